@@ -13,13 +13,12 @@ from typing import Final, TypeAlias
 import click
 
 from bench.sections import Table, write_option
-from moot.lab.model.goals import Groups, is_reached
 from moot.lab.model.history import History
 from moot.lab.model.history.observer import CurrentViews
 from moot.lab.model.history.records import EXITS, FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen, Waited
 from moot.lab.model.operations import Partition
 from moot.lab.model.scenario import Scenario
-from moot.lab.model.views import Status, Views, agreed
+from moot.lab.model.views import Status, Views, agreed, groups
 from moot.lab.runs.processes import RunOptions, run_on_agents
 from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.scenario_file import load
@@ -78,7 +77,8 @@ def rejoined(member: str) -> Callable[[Views], bool]:
 
 def is_split(views: Views) -> bool:
     """Whether the pool has split into two groups."""
-    return is_reached(Groups(2), views, list(views))
+    pools = groups(views)
+    return len(pools) == 2 and all(agreed({name: views[name] for name in pool}) for pool in pools)
 
 
 def measure(history: History) -> Timings:

@@ -7,14 +7,17 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from moot.lab.checks.gaps import unreadable_list
+from moot.gossip.text import count
+from moot.lab.checks.gaps import describe_overloads, doubted, explained, longest_brief_gap, unreadable_list
 from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, too_early, took
+from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, took
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 
 Count: TypeAlias = Annotated[int, Meta(ge=0)]
 _POLLED: Final = frozenset({Observable.MEMBERS, Observable.VALUES})
+_LIMITS: Final = ("within", "grace")
+"""The bounds that are more lenient if they are longer."""
 
 
 class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
@@ -34,23 +37,46 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
         raise NotImplementedError
 
     def verdict(self, run: Timeline) -> Verdict:
-        """Judge a run by the agents that supply what this checker needs, and allow for delays and gaps in polling."""
+        """Judge a run by the agents that supply what this checker needs, and allow for the lab's own limits.
+
+        A violation that polling, a stall or lost packets could explain is unknown. So is a success while a member
+        list was unreadable.
+        """
         try:
-            run = run.observed_by(self.needs())
-            verdict = self.judge(run)
+            observed = run.observed_by(self.needs())
+            verdict = self.judge(observed)
         except NotApplicable as reason:
             return reason.verdict
-        if verdict.outcome is Outcome.HOLDS and Observable.MEMBERS in self.needs():
-            doubt = unreadable_list(run)
-            return verdict if doubt is None else doubt
-        if verdict.outcome is not Outcome.VIOLATED or not run.polling or _POLLED.isdisjoint(self.needs()):
-            return verdict
-        longer = {name: seconds + run.polling for name, seconds in self.durations().items()}
-        lenient = replace(self, **longer).judge(run)
-        if lenient.outcome is Outcome.VIOLATED:
-            return verdict
-        summary = f"{verdict.summary}, but polling every {took(run.polling)} may have caused that"
-        return too_early(summary, lenient.decided_at, **verdict.figures)
+        if verdict.outcome is Outcome.VIOLATED:
+            verdict = self._beyond_doubt(observed, verdict)
+        if Observable.MEMBERS in self.needs():
+            verdict = doubted(verdict, unreadable_list(observed))
+        if ignored := len(run.observers) - len(observed.observers):
+            needs = " and ".join(need.noun for need in self.needs())
+            verdict = verdict.noting(f"not judged: {count(ignored, 'member')} whose {needs} the lab cannot observe")
+        if verdict.outcome is Outcome.HOLDS:
+            verdict = verdict.noting(describe_overloads(run.serious_overloads()))
+        return verdict
+
+    def _beyond_doubt(self, run: Timeline, violation: Verdict) -> Verdict:
+        """Judge a run again in the program's favour, and return the violation only if it remains."""
+        if run.overloads:
+            run = run.blaming_lab()
+            excused = self.judge(run)
+            if excused.outcome is not Outcome.VIOLATED:
+                return explained(violation, describe_overloads(run.overloads), excused.decided_at)
+            violation = excused
+        delays = {str(overload): overload.seconds for overload in run.overloads if overload.seconds < run.shortest}
+        if run.polling and not _POLLED.isdisjoint(self.needs()):
+            delays[f"the lab polls only every {took(run.polling)}"] = run.polling
+            delays["a poll timed out"] = longest_brief_gap(run)
+        limits = {name: seconds for name, seconds in self.durations().items() if name in _LIMITS}
+        if not delays or not limits:
+            return violation
+        cause = max(delays, key=delays.__getitem__)
+        slack = delays[cause]
+        lenient = replace(self, **{name: seconds + slack for name, seconds in limits.items()}).judge(run)
+        return violation if lenient.outcome is Outcome.VIOLATED else explained(violation, cause, lenient.decided_at)
 
     def durations(self) -> dict[str, float]:
         """The bounds that are durations, in seconds, including those that have their default values."""

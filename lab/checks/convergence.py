@@ -1,90 +1,32 @@
-"""The checker for agreement between views. `moot.lab.model.views` defines what it means to agree."""
+"""The checker for the convergence of views."""
 
-from bisect import bisect_right
 from collections import Counter
-from collections.abc import Set
-from itertools import pairwise
-from math import inf, nextafter
-from operator import attrgetter
-from typing import Final, NamedTuple
+from collections.abc import Iterator, Set
+from math import inf
 
 from msgspec.structs import replace
 
-from moot.gossip.faults.model import FORGED_NAMES
-from moot.gossip.text import count, natural
-from moot.lab.checks.checker import Checker
-from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
-from moot.lab.model.amounts import Seconds
+from moot.gossip.text import count
+from moot.lab.checks.agreement import AgreementChecker, Dispute, Examination
+from moot.lab.checks.gaps import list_gaps
+from moot.lab.checks.timeline import Span, Timeline
+from moot.lab.checks.verdicts import Verdict, wrong_view
+from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import Observable
-from moot.lab.model.history.records import RESOLUTION, Command, FaultBegan, FaultEnded, Life, LifeEvent, Record
-from moot.lab.model.operations import ForceLeave, Join, Prune
-from moot.lab.model.views import is_settled
-
-NAMES_MAX: Final = 3
-"""How many external members a summary names."""
-
-
-class Agreement(NamedTuple):
-    """When the observers came to agree for good. If they did not, `at` is `inf`, and `dispute` says about what."""
-
-    at: float
-    dispute: str
-
-
-class AgreementChecker(Checker):
-    """The base of checkers which require that connected agents agree `within` seconds after each disturbance."""
-
-    within: Seconds = 60.0
-
-    def _agreement(self, run: Timeline, connected: Set[str], at: float, until: float) -> Agreement:
-        """Follow the observers among the connected agents from one disturbance to the next."""
-        raise NotImplementedError
-
-    def _judge_agreement(self, run: Timeline, subject: str) -> Verdict:
-        """`subject` is what must agree, as a plural noun."""
-        disturbances = _disturbances(run)
-        late = []
-        settled = []
-        decided_at = None
-        for at, following in pairwise([*sorted(disturbances), inf]):
-            connected = _agents_that_must_agree(run, at)
-            if connected.isdisjoint(run.observers):
-                continue
-            until = min(following, run.end)
-            agreement = self._agreement(run, connected, at, until)
-            if at < until and agreement.at - at <= self.within:
-                settled.append(agreement.at - at)
-            elif until - at >= self.within:
-                text = f"no agreement; {agreement.dispute}"
-                if agreement.at < inf:
-                    text = f"{subject} agreed {took(agreement.at - at)} after the last disturbance"
-                late.append(Evidence(at + self.within, text, disturbances[at]))
-            elif until == run.end:
-                decided_at = at + self.within
-        slowest = max(settled, default=0.0)
-        if late:
-            return violated(f"{subject} did not agree within {took(self.within)}", late, slowest=slowest)
-        if not disturbances:
-            return unknown("there was no disturbance")
-        if decided_at is not None:
-            return too_early("the run ended too early after the last disturbance; increase `settle`", decided_at)
-        if not settled:
-            return unknown("faults and disturbances left no time to agree")
-        summary = f"{subject} agreed at most {took(slowest)} after a disturbance"
-        return holds(summary, slowest=slowest, times=len(settled))
+from moot.lab.model.symptoms import Claim, Truth
+from moot.lab.model.views import GONE, SUSPICION_MAX, Status
 
 
 class Convergence(AgreementChecker):
-    """After a disturbance, views agree on the running members in at most `within` seconds, and stay in agreement.
+    """At most `within` seconds after a disturbance, views list exactly the running members of their pool as alive.
 
-    Disturbances are joins, force-leaves, prunes, faults that begin or end, and agents starting, pausing or exiting.
-    Each restarts the clock. If `listed` is set, views must also agree about members that are gone. Paused agents are
-    ignored, and so are members that the cluster did not start.
+    They must stay that way until the next disturbance. A member counts as alive only at its current address, and
+    until a view has suspected it for 30 s (times the program's pace). If `listed` is set, views must also agree
+    about the status of members that are gone.
 
-    Only faults that separate running agents excuse disagreement. Two agents are separated if both UDP and TCP are
-    blocked in at least one direction, by a partition, a cut or a loss of 100%. If a minority is cut off completely,
-    the majority must still agree. Any other separation excuses all views, because accusations spread by gossip.
+    While links are cut, each set of members that all reach each other is judged by itself. A member is left out if an
+    agent that it is cut off from can still talk to that set, because accusations spread by gossip. Paused agents
+    are left out too, and so are members that the cluster did not start.
     """
 
     listed: bool = False
@@ -94,78 +36,115 @@ class Convergence(AgreementChecker):
 
     def judge(self, run: Timeline) -> Verdict:
         verdict = self._judge_agreement(run, "views")
-        if external := sorted(_external(run), key=natural):
-            names = ", ".join(external) if len(external) <= NAMES_MAX else count(len(external), "member")
-            return replace(verdict, summary=f"{verdict.summary}, ignoring {names}, which the cluster did not start")
+        if run.outsiders:
+            return verdict.noting(f"not judged: {count(len(run.outsiders), 'member')} that the cluster did not start")
         return verdict
 
-    def _agreement(self, run: Timeline, connected: Set[str], at: float, until: float) -> Agreement:
-        observers = {agent for agent in run.observers if agent in connected}
+    def _examine(self, run: Timeline, window: Span) -> Examination:
+        at = window.began
         member_of = {life.agent: life.member for life in run.lifetimes if life.covers(at)}
-        running = {member_of[agent] for agent in connected}
-        down = run.subjects() - set(member_of.values()) - _external(run)
-        statuses = {
-            subject: {observer: run.status(observer, subject, at) for observer in observers}
-            for subject in (running - run.always_alive(observers)) | down
-        }
+        listed = run.subjects()
+        down = listed.difference(member_of.values(), run.outsiders)
+        links = run.links(run.lasting_faults_at(at))
+        unreadable = {agent for agent, gaps in list_gaps(run).items() if any(gap.overlaps(*window) for gap in gaps)}
+        readable = set(run.observers) - unreadable
+        awake = run.awake(at)
+        found = Examination(is_partial=len(awake) < len(member_of) or bool(unreadable))
+        for members in run.pools_before(window.ended).split(sorted(awake)):
+            pool = frozenset(members)
+            for clique in _cliques(links, pool):
+                found.is_partial |= clique != pool
+                observers = clique & readable
+                if not observers or len(clique) == 1 < len(pool):
+                    continue
+                # a member without a view need not be part of the pool
+                running = {
+                    member_of[agent]
+                    for agent in _undisputed(links, clique, pool)
+                    if agent in readable or member_of[agent] in listed
+                }
+                # a small minority would have to probe many unreachable members before it gets to a dead one
+                gone = down if 2 * len(clique) >= len(pool) else set()
+                found.is_empty &= not (running or gone)
+                found.disputes += _missing(run, window, observers, running)
+                for member in sorted(gone):
+                    found.disputes += self._lingering(run, window, observers, member)
+                self._add_suspicions(found, run, window, observers, running)
+        return found
 
-        def is_disputed(subject: str) -> bool:
-            different = set(statuses[subject].values())
-            return not is_settled(different, is_running=subject in running) or (self.listed and len(different) > 1)
+    def _lingering(self, run: Timeline, window: Span, observers: Set[str], member: str) -> Iterator[Dispute]:
+        """Yield the last time at which each view was wrong about a member that is not running."""
+        truth = run.truth(member, window.began)
+        courses = {observer: run.course(observer, member, *window) for observer in sorted(observers)}
+        final = Counter(course[-1][1].status for course in courses.values())
+        usual = max(sorted(GONE), key=lambda status: (final[status] and status is not Status.NONE, final[status]))
+        for observer, course in courses.items():
+            coverage = run.coverage[observer]
+            expected = GONE
+            if self.listed and coverage.is_exact:
+                expected = frozenset({usual})
+            elif self.listed and usual is not Status.NONE and final[usual]:
+                expected = coverage.unlisted | {usual}
+            if wrong := [(span, seen) for span, seen in course if seen.status not in expected]:
+                span, seen = wrong[-1]
+                evidence = wrong_view(span.began, seen, truth)
+                if seen.status in GONE:
+                    others = Claim.of(usual).sentence("others", "it", plural=True)
+                    evidence = replace(
+                        evidence, text=f"{Claim.of(seen.status).sentence(observer, member)}, but {others}"
+                    )
+                yield Dispute(span, evidence)
 
-        disputed = {subject for subject in statuses if is_disputed(subject)}
-        agreed_at = inf if disputed else at
-        for seen in run.changes[bisect_right(run.changes, at, key=attrgetter("at")) :]:
-            belongs_to_next_disturbance = seen.at == until and until < run.end
-            if seen.at > until or belongs_to_next_disturbance:
-                break
-            if seen.observer not in observers or seen.subject not in statuses:
-                continue
-            statuses[seen.subject][seen.observer] = seen.status
-            if is_disputed(seen.subject):
-                disputed.add(seen.subject)
-            else:
-                disputed.discard(seen.subject)
-            agreed_at = inf if disputed else min(agreed_at, seen.at)
-        if not disputed:
-            return Agreement(agreed_at, "")
-        member = min(disputed)
-        counts = sorted(Counter(statuses[member].values()).items())
-        opinions = ", ".join(f"{status} in {count(views, 'view')}" for status, views in counts)
-        return Agreement(inf, f"{member} is {opinions}")
+    def _add_suspicions(
+        self, found: Examination, run: Timeline, window: Span, observers: Set[str], running: Set[str]
+    ) -> None:
+        """A suspicion of a running member is a dispute once it has lasted too long, and undecided until then."""
+        suspicions = [
+            (span, seen)
+            for (observer, member), spans in run.suspicions.items()
+            if observer in observers and member in running
+            for span, seen in spans
+            if span.ended > window.began
+        ]
+        # On a lossy network, some suspicion is always open. So do not wait for those that follow a refuted one.
+        deadline = window.began + self.within
+        refuted_at = min((span.ended for span, _ in suspicions if span.began > deadline), default=inf)
+        for span, seen in suspicions:
+            started_at = max(life.began for life in run.lives_by_member[seen.subject] if life.covers(window.began))
+            too_long_at = max(span.began, started_at) + SUSPICION_MAX * run.pace
+            if too_long_at < min(span.ended, window.ended, run.end):
+                ended = span.ended if span.ended < window.ended else inf
+                evidence = wrong_view(too_long_at, seen, Truth.RUNNING, f"without a break since {span.began:.1f}s")
+                found.disputes.append(Dispute(Span(too_long_at, ended), evidence))
+            elif span.ended == window.ended == inf and span.began < refuted_at:
+                found.decided_at = max(too_long_at, found.decided_at or 0.0)
 
 
-def _external(run: Timeline) -> set[str]:
-    """The real members that the cluster did not start. The history does not say when they were running."""
-    return run.subjects().difference(run.lives_by_member, run.history.names, FORGED_NAMES)
+def _cliques(links: Connectivity, pool: Set[str]) -> Iterator[set[str]]:
+    """Divide a pool into sets of agents that all reach each other."""
+    rest = set(pool)
+    while rest:
+        clique = links.clique(rest)
+        yield clique
+        rest -= clique
 
 
-def _disturbances(run: Timeline) -> dict[float, Record]:
-    """The records that restart the clock, keyed by time. The starts before the first operation are not included."""
-    disturbances: dict[float, Record] = {}
-    first = inf
-    for record in run.history.records:
-        match record:
-            case Life(what=LifeEvent.STARTED):
-                disturbances[record.at] = record
-            case Life() | FaultBegan() | FaultEnded():
-                disturbances[record.at] = record
-                first = min(first, record.at)
-            case Command():
-                if isinstance(record.operation, Join | ForceLeave | Prune):
-                    disturbances[record.began] = record
-                first = min(first, record.began - RESOLUTION)
-    return {at: record for at, record in disturbances.items() if at >= first}
+def _undisputed(links: Connectivity, clique: Set[str], pool: Set[str]) -> Set[str]:
+    """The agents of a clique that no misled agent can accuse there."""
+    others = pool - clique
+    heard = [agent for agent in others if not clique.isdisjoint(links.reached_from([agent], pool))]
+    return {agent for agent in clique if links.cuts(agent).either_way.isdisjoint(heard)}
 
 
-def _agents_that_must_agree(run: Timeline, at: float) -> Set[str]:
-    """The agents whose views of each other must converge after a disturbance at this time."""
-    after = nextafter(at, inf)
-    period = next(run.periods(after, after))
-    awake = frozenset(agent for agent in run.running(at) if run.runs(agent, after, after))
-    if not period.has_cuts:
-        return awake
-    largest = max((awake - period.cuts(agent).both_ways for agent in awake), key=len, default=awake)
-    rest = awake - largest
-    is_clean_split = all(awake & period.cuts(agent).either_way == rest for agent in largest)
-    return largest if is_clean_split and len(rest) < len(largest) else frozenset()
+def _missing(run: Timeline, window: Span, observers: Set[str], running: Set[str]) -> Iterator[Dispute]:
+    """Yield the last time at which each view did not have a running member as alive, at its current address."""
+    in_order = sorted(observers)
+    for member in sorted(running - run.always_alive(observers)):
+        addresses = {life.address for life in run.lives_by_member[member]}
+        old = {address for address in addresses if run.is_old_address(member, address, window.began)}
+        for observer in in_order:
+            for span, seen in reversed(run.course(observer, member, *window)):
+                if seen.status is not Status.ALIVE or seen.address in old:
+                    claim = Claim.OLD_ADDRESS if seen.status is Status.ALIVE else None
+                    yield Dispute(span, wrong_view(span.began, seen, Truth.RUNNING, claim=claim))
+                    break

@@ -1,15 +1,20 @@
-"""Finds the times at which the lab could not observe a running member. A checker that missed them does not hold."""
+"""The limits of the lab: times at which it could not observe a running member, or failed itself.
+
+A checker that missed something does not hold, and a violation that the lab may have caused is not one.
+"""
 
 from collections.abc import Iterator, Sequence
 from math import inf
 from typing import Final, NamedTuple
 
 from moot.lab.checks.timeline import Lifetime, Span, Timeline
-from moot.lab.checks.verdicts import Verdict, too_early, took, unknown
-from moot.lab.model.history.records import Listing, Value
+from moot.lab.checks.verdicts import Outcome, Verdict, too_early, took, unknown
+from moot.lab.model.history.records import Listing, Overload, Value
 
 BRIEF_GAP: Final = 3.0
-"""For how many seconds, plus the polling interval, a member list may be unreadable. One slow poll takes less."""
+"""For how many seconds, plus the polling interval, a list or value may be unreadable. One slow poll takes less."""
+AFTERMATH: Final = 30.0
+"""For how many seconds a failure of the lab can explain a violation, at the pace 1."""
 START_ALLOWANCE: Final = 30.0
 """How many seconds a new process gets to report a value for the first time."""
 
@@ -19,37 +24,98 @@ class _Reading(NamedTuple):
     is_readable: bool
 
 
-def unreadable_list(run: Timeline) -> Verdict | None:
-    """An unknown verdict if an observer's member list was unreadable for more than a moment, and otherwise None."""
+def doubted(verdict: Verdict, doubt: Verdict | None) -> Verdict:
+    """Let a doubt replace a verdict that holds, and add it to the summary of any other."""
+    if doubt is None:
+        return verdict
+    if verdict.outcome is Outcome.HOLDS:
+        return doubt.noting(f"apart from that, {verdict.summary}")
+    return verdict.noting(doubt.summary)
+
+
+def explained(violation: Verdict, cause: str, decided_at: float | None = None) -> Verdict:
+    """The unknown verdict for a violation that the lab may have caused."""
+    return too_early(f"{cause}, which may explain this: {violation.summary}", decided_at, **violation.figures)
+
+
+def describe_overloads(overloads: Sequence[Overload]) -> str:
+    """The worst of the lab's failures in words, or an empty string if there are none."""
+    if not overloads:
+        return ""
+    worst = max(overloads, key=lambda overload: (overload.seconds, overload.dropped))
+    return str(worst) if len(overloads) == 1 else f"{worst}, the worst of {len(overloads)} overloads"
+
+
+def list_gaps(run: Timeline) -> dict[str, list[Span]]:
+    """The intervals in which each observer's member list was unreadable for more than a moment."""
+    gaps: dict[str, list[Span]] = {}
+    for agent, gap in _list_gaps(run):
+        if gap.seconds > BRIEF_GAP + run.polling:
+            gaps.setdefault(agent, []).append(gap)
+    return gaps
+
+
+def longest_brief_gap(run: Timeline) -> float:
+    """For how many seconds a view or value can have been out of date, in a gap that is too brief to report."""
+    gaps = [gap for _, gap in _list_gaps(run)]
+    gaps += [gap for name in run.value_names for _, gap in _value_gaps(run, name)]
+    return max((gap.seconds + run.polling for gap in gaps if gap.seconds <= BRIEF_GAP + run.polling), default=0.0)
+
+
+def _list_gaps(run: Timeline) -> Iterator[tuple[str, Span]]:
     listings = run.history.of(Listing)
     for agent in dict.fromkeys(listing.agent for listing in listings if listing.agent in run.observers):
         readings = [_Reading(listing.at, listing.is_readable) for listing in listings if listing.agent == agent]
         for life in run.lives[agent]:
-            for gap in _gaps(run, life, readings):
-                if gap.ended - gap.began > BRIEF_GAP + run.polling:
-                    return _unknown(f"the member list of {agent}", gap)
+            yield from ((agent, gap) for gap in _gaps(run, life, readings))
+
+
+def unreadable_list(run: Timeline) -> Verdict | None:
+    """An unknown verdict if an observer's member list was unreadable for more than a moment, and otherwise None."""
+    for agent, gaps in list_gaps(run).items():
+        return _unknown(f"the member list of {agent}", gaps[0])
     return None
 
 
-def unreadable_value(run: Timeline, name: str, longer_than: float) -> Verdict | None:
-    """An unknown verdict if a problem of `longer_than` seconds could hide in a gap of a value, and otherwise None."""
+def reporters(run: Timeline, name: str) -> list[str]:
+    """The observers whose programs have a value with this name."""
+    agents = {value.agent for value in run.history.of(Value) if value.name == name and value.agent in run.coverage}
+    programs = {run.coverage[agent].program for agent in agents}
+    return [agent for agent in run.observers if run.coverage[agent].program in programs]
+
+
+def value_gaps(run: Timeline, name: str, longer_than: float = BRIEF_GAP) -> list[tuple[str, Span]]:
+    """The intervals in which a value that an agent had reported before was unreadable for too long."""
+    return [(agent, gap) for agent, gap in _value_gaps(run, name) if gap.seconds > longer_than + run.polling]
+
+
+def _value_gaps(run: Timeline, name: str) -> Iterator[tuple[str, Span]]:
+    for life, readings in _value_readings(run, name):
+        yield from ((life.agent, gap) for gap in _gaps(run, life, readings))
+
+
+def _value_readings(run: Timeline, name: str) -> Iterator[tuple[Lifetime, list[_Reading]]]:
+    """Yield each process that should report a value, and its readings from the first successful one on."""
     values = [value for value in run.history.of(Value) if value.name == name]
-    programs = {run.coverage[value.agent].program for value in values if value.agent in run.coverage}
+    for agent in reporters(run, name):
+        readings = [_Reading(value.at, value.value is not None) for value in values if value.agent == agent]
+        for life in run.lives[agent]:
+            first = next((at for at, is_readable in readings if is_readable and life.covers(at)), inf)
+            yield life, [reading for reading in readings if reading.at >= first]
+
+
+def unreadable_value(run: Timeline, name: str, longer_than: float = BRIEF_GAP) -> Verdict | None:
+    """An unknown verdict if a problem of `longer_than` seconds could hide in a gap of a value, and otherwise None."""
+    for agent, gap in value_gaps(run, name, longer_than):
+        return _unknown(f"`{name}` of {agent}", gap)
     undecided = None
-    for life in run.lifetimes:
-        if life.agent not in run.observers or run.coverage[life.agent].program not in programs:
-            continue
+    for life, readings in _value_readings(run, name):
         subject = f"`{name}` of {life.agent}"
-        readings = [_Reading(value.at, value.value is not None) for value in values if value.agent == life.agent]
-        first = next((at for at, is_readable in readings if is_readable and life.covers(at)), inf)
-        for start in _while_running(run, life, Span(life.began, first)):
-            if start.ended - start.began > max(START_ALLOWANCE, longer_than + run.polling):
+        for start in _while_running(run, life, Span(life.began, readings[0].at if readings else inf)):
+            if start.seconds > max(START_ALLOWANCE, longer_than + run.polling):
                 return _unknown(subject, start)
-            if first == inf and start.ended == run.end:
+            if not readings and start.ended == run.end:
                 undecided = too_early(f"{subject} has not been readable since its start", run.end + START_ALLOWANCE)
-        for gap in _gaps(run, life, [reading for reading in readings if reading.at >= first]):
-            if gap.ended - gap.began > longer_than + run.polling:
-                return _unknown(subject, gap)
     return undecided
 
 
@@ -65,7 +131,7 @@ def only_default(run: Timeline, name: str) -> Verdict | None:
 
 
 def _unknown(subject: str, gap: Span) -> Verdict:
-    return unknown(f"{subject} could not be read for {took(gap.ended - gap.began)}, from {gap.began:.1f}s")
+    return unknown(f"{subject} could not be read for {took(gap.seconds)}, from {gap.began:.1f}s")
 
 
 def _gaps(run: Timeline, life: Lifetime, readings: Sequence[_Reading]) -> Iterator[Span]:

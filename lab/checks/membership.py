@@ -1,34 +1,29 @@
 """Checkers for the order of membership changes: old news never overrides newer news."""
 
+from collections import Counter
 from collections.abc import Iterator
 from itertools import pairwise
 from math import inf
 
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.timeline import RUNNING, Timeline
-from moot.lab.checks.verdicts import (
-    Evidence,
-    NotApplicable,
-    Verdict,
-    describe,
-    holds,
-    too_early,
-    took,
-    unknown,
-    violated,
-)
+from moot.lab.checks.excuses import Deadlines, Excuses, by_cause, cuts_between, name_of, pauses_of
+from moot.lab.checks.gaps import list_gaps
+from moot.lab.checks.timeline import Lifetime, Span, Timeline
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated, wrong_view
 from moot.lab.model.amounts import Seconds
-from moot.lab.model.coverage import Coverage, Observable
-from moot.lab.model.history.records import RESOLUTION, Command, Sample, Seen
-from moot.lab.model.operations import Prune
-from moot.lab.model.views import Status
+from moot.lab.model.coverage import Observable
+from moot.lab.model.history.records import RESOLUTION, Command, Life, LifeEvent, Sample, Seen
+from moot.lab.model.operations import Delay, Flood, Loss, Prune, Reorder, Slow
+from moot.lab.model.symptoms import Claim, Symptom, Truth
+from moot.lab.model.views import GONE, RUNNING, Status
 
 
 class Zombie(Checker):
     """A pruned dead member disappears from all views in at most `within` seconds, and stays out until it restarts.
 
-    If even one view keeps the member, the stale entry can spread to all the others again.
+    If even one view keeps the member, the stale entry can spread to all the others again. An observer's time starts
+    again after it was paused, or cut off from the member that got the request.
     """
 
     within: Seconds = 60.0
@@ -37,94 +32,114 @@ class Zombie(Checker):
         return [Observable.MEMBERS]
 
     def judge(self, run: Timeline) -> Verdict:
-        listed = (*RUNNING, Status.FAILED, Status.LEFT)
-        evidence = []
-        judged = 0
-        undecided = 0
-        decided_at = None
-        for member, at, until in _prunes_of_dead_members(run):
-            deadline = at + self.within
-            for observer in (agent for agent in run.observers if run.runs(agent, at, at)):
-                judged += 1
-                removed_at = run.first_seen(observer, member, [Status.NONE], at, until)
-                back_at = run.first_seen(observer, member, listed, removed_at, until)
+        deadlines = Deadlines(run, self.within, list_gaps(run))
+        for prune, member, absent in _prunes_of_dead_members(run):
+            at, until = absent
+            for observer in run.observers:
+                if run.life_at(observer, at) is None:
+                    continue
+                unlisted = run.coverage[observer].unlisted
+                removed_at = run.first_seen(observer, member, unlisted, at, until)
+                back_at = run.first_seen(observer, member, set(Status) - unlisted, removed_at, until)
+                deadline = deadlines.judge(observer, at, removed_at, until=until, source=prune.by[0])
                 if back_at < inf:
                     seen = run.view(observer, member, back_at)
-                    evidence.append(Evidence(back_at, f"{observer} lists {member} again, as {describe(seen)}", seen))
-                elif removed_at > deadline and run.runs(observer, at, min(until, deadline)):
-                    if until < deadline:
-                        undecided += 1
-                        decided_at = deadline if until == run.end else decided_at
-                        continue
-                    seen = run.view(observer, member, deadline)
-                    text = f"{observer} still lists {member}, as {describe(seen)}"
-                    evidence.append(Evidence(deadline, f"{text}, {took(self.within)} after it was pruned", seen))
-        if evidence:
-            return violated(f"{count(len(evidence), 'view')} listed a pruned member", evidence, zombies=len(evidence))
-        if undecided:
-            return too_early("too little time was left to judge a prune", decided_at)
-        if not judged:
-            return unknown("no member was pruned while it was down")
-        return holds(f"{count(judged, 'view')} removed a pruned member for good", judged=judged)
+                    deadlines.evidence.append(wrong_view(back_at, seen, Truth.PRUNED, "again after it was pruned"))
+                elif deadline is not None and removed_at > deadline.at:
+                    seen = run.view(observer, member, deadline.at)
+                    when = f"{took(deadline.at - at)} after it was pruned"
+                    deadlines.evidence.append(wrong_view(deadline.at, seen, Truth.PRUNED, when))
+        success = holds(
+            f"{count(deadlines.judged, 'view')} removed a pruned member for good", judged=deadlines.judged
+        )
+        failure = f"{count(len(deadlines.evidence), 'view')} listed a pruned member"
+        verdict = deadlines.verdict(success, failure=failure, subject="prune of a dead member")
+        if any(run.coverage[observer].missing is not Status.NONE for observer in run.observers):
+            return verdict.noting("the recipe's `missing` hides whether a list still has a member that is gone")
+        return verdict
 
 
-def _prunes_of_dead_members(run: Timeline) -> Iterator[tuple[str, float, float]]:
-    """Yield the member, the time of the prune, and the time at which the member restarted or the run ended."""
+def _prunes_of_dead_members(run: Timeline) -> Iterator[tuple[Prune, str, Span]]:
+    """Yield each prune, its member, and the time from then until the member restarted or the run ended."""
     for command in run.history.of(Command):
         if isinstance(command.operation, Prune) and not command.error:
             at = command.began + RESOLUTION  # so that it follows a kill in the same step
             for member in command.operation.member:
                 until = run.absent_until(member, at)
                 if until > at:
-                    yield member, at, until
+                    yield command.operation, member, Span(at, until)
 
 
 class Resurrection(Checker):
-    """Once a view shows a dead member as failed or left, it never shows it as running unless the member restarts.
+    """Once a view shows a dead member as gone, it never shows it as running unless the member restarts.
 
-    A violation means that a stale message overrode newer state.
+    A violation means that a stale message overrode newer state. But if the member had a reason to say that it is
+    alive in its last `grace` seconds, as after a restart, that news may still arrive once, up to `grace` seconds
+    after the exit or after a cut has ended.
     """
+
+    grace: Seconds = 30.0
 
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
 
     def judge(self, run: Timeline) -> Verdict:
+        excuses = Excuses(run, self.grace, unhealthy=True)
         evidence = []
+        excused: Counter[str] = Counter()
         judged = 0
         for gone in (life for life in run.lifetimes if life.exit):
-            member = gone.member
-            until = run.absent_until(member, gone.ended)
+            until = run.absent_until(gone.member, gone.ended)
             for observer in run.observers:
-                gone_at = _first_seen_gone(run, observer, member, gone.ended, until)
-                if gone_at == inf or until == gone.ended:
+                life = run.life_at(observer, gone.ended)
+                if life is None or until == gone.ended or (observer, gone.member) not in run.views:
                     continue
-                judged += 1
-                back_at = run.first_seen(observer, member, RUNNING, gone_at, until)
-                if back_at < inf and run.runs(observer, gone.ended, back_at):
-                    seen = run.view(observer, member, back_at)
-                    incarnation = "" if seen.incarnation is None else f", incarnation {seen.incarnation}"
-                    text = f"{observer} sees {member} {describe(seen)}{incarnation}, but it is gone"
-                    evidence.append(Evidence(back_at, text, seen))
+                course = [seen for _, seen in run.course(observer, gone.member, gone.ended, min(until, life.ended))]
+                judged += any(seen.status in GONE for seen in course)
+                returns = [
+                    seen for before, seen in pairwise(course) if before.status in GONE and seen.status in RUNNING
+                ]
+                if returns and (cause := self._true_news(run, excuses, gone, returns[0])):
+                    excused[cause] += 1
+                    del returns[0]
+                if returns:
+                    truth = run.truth(gone.member, gone.ended)
+                    evidence.append(wrong_view(returns[0].at, returns[0], truth, f"again although {truth.clause}"))
         if evidence:
             summary = f"{count(len(evidence), 'view')} showed a dead member as running"
-            return violated(summary, evidence, views=len(evidence))
-        if not judged:
-            return unknown("no view showed a member as failed or left")
-        return holds(f"{count(judged, 'view')} never showed a dead member as running", views=judged)
+            verdict = violated(summary, evidence, views=len(evidence))
+        elif judged:
+            verdict = holds(f"{count(judged, 'view')} never revived a dead member", views=judged)
+        else:
+            verdict = unknown("no view showed a dead member as gone")
+        return verdict.noting(*by_cause(excused, "excused by"))
 
-
-def _first_seen_gone(run: Timeline, observer: str, member: str, since: float, until: float) -> float:
-    """The first time in the interval at which a view shows that a member has failed or left, or `inf`."""
-    changes = run.views.get((observer, member), [])
-    failures = [seen.at for seen in changes if since <= seen.at < until and run.is_failure(seen)]
-    return min([run.first_seen(observer, member, [Status.FAILED, Status.LEFT], since, until), *failures])
+    def _true_news(self, run: Timeline, excuses: Excuses, gone: Lifetime, back: Seen) -> str | None:
+        """Why a view's return to `alive` can be news that the member sent before its exit, if it can."""
+        holdups = [span for span, _ in run.faults] + [pause for pauses in run.pauses.values() for pause in pauses]
+        holdups += [Span(overload.began, overload.at) for overload in run.excusing_overloads()]
+        since = back.at - self.grace
+        if gone.ended < since and not any(run.is_lasting(span) and span.overlaps(since, back.at) for span in holdups):
+            return None
+        at_exit = Seen(gone.ended, back.observer, gone.member, Status.LEFT)
+        if excuse := excuses.find(at_exit):
+            return excuse.cause
+        since = gone.ended - self.grace
+        for span, fault in run.faults:
+            is_misleading = isinstance(fault, Loss | Delay | Reorder | Slow | Flood)
+            if is_misleading and run.is_lasting(Span(max(span.began, since), min(span.ended, gone.ended))):
+                return name_of(fault)
+        if run.status(back.observer, gone.member, gone.ended) in GONE:
+            return "news that was still on its way"
+        return None
 
 
 class LeftStaysLeft(Checker):
     """A member that leaves is marked as left, or removed, in every view in at most `within` seconds.
 
     It must stay that way until it restarts, because agents keep trying to reconnect to members that they see as
-    failed. Observers that were cut off from the member are ignored.
+    failed. But `failed` is accepted from a program that has no status `left`, and from an observer that a pause or
+    cut kept from hearing of the leave.
     """
 
     within: Seconds = 30.0
@@ -133,46 +148,60 @@ class LeftStaysLeft(Checker):
         return [Observable.MEMBERS]
 
     def judge(self, run: Timeline) -> Verdict:
-        observers = [agent for agent in run.observers if _can_show_leave(run.coverage[agent])]
-        if run.observers and not observers:
-            raise NotApplicable("the member lists show a member that has left as failed")
-        evidence = []
-        judged = 0
-        undecided = 0
-        decided_at = None
+        deadlines = Deadlines(run, self.within, list_gaps(run))
+        without_left = _programs_without_left(run)
+        excused: Counter[str] = Counter()
         for gone in (life for life in run.lifetimes if life.has_left):
             until = run.absent_until(gone.member, gone.ended)
-            deadline = min(until, gone.ended + self.within)
-            periods = list(run.periods(gone.ended - self.within, deadline))
-            for observer in observers:
-                if observer == gone.agent or not run.runs(observer, gone.ended, deadline):
+            for observer in run.observers:
+                life = run.life_at(observer, gone.ended)
+                if life is None or observer == gone.agent:
                     continue
-                if any(gone.agent in period.cuts(observer).either_way for period in periods):
-                    continue
-                wrong_at = run.first_seen(observer, gone.member, [*RUNNING, Status.FAILED], deadline, until)
-                if wrong_at == deadline and deadline < gone.ended + self.within:
-                    undecided += 1
-                    decided_at = gone.ended + self.within if until == run.end else decided_at
-                    continue
-                judged += 1
-                if wrong_at < inf and run.runs(observer, gone.ended, wrong_at):
-                    seen = run.view(observer, gone.member, wrong_at)
-                    when = f"{took(self.within)} after it left" if wrong_at == deadline else "but it left"
-                    text = f"{observer} sees {gone.member} {describe(seen)}, {when}"
-                    evidence.append(Evidence(wrong_at, text, seen))
-        if evidence:
-            summary = f"{count(len(evidence), 'view')} did not show that a member left"
-            return violated(summary, evidence, views=len(evidence))
-        if undecided:
-            return too_early("too little time was left to judge a leave", decided_at)
-        if not judged:
-            return unknown("no member left")
-        return holds(f"{count(judged, 'view')} showed that a member left", judged=judged)
+                course = run.course(observer, gone.member, gone.ended, min(until, life.leaving_at, life.ended))
+                accepted = run.coverage[observer].unlisted | {Status.LEFT}
+                if run.coverage[observer].program in without_left:
+                    accepted = GONE
+                elif course[-1][1].status is Status.FAILED and (cause := self._missed_leave(run, observer, gone)):
+                    accepted = GONE
+                    excused[cause] += 1
+                wrong = [(span, seen) for span, seen in course if seen.status not in accepted]
+                right_at = wrong[-1][0].ended if wrong else gone.ended
+                deadline = deadlines.judge(observer, gone.ended, right_at, until=until)
+                if deadline is not None and right_at > deadline.at:
+                    span, seen = next(entry for entry in wrong if entry[0].ended > deadline.at)
+                    at = max(span.began, deadline.at)
+                    deadlines.evidence.append(
+                        wrong_view(at, seen, Truth.LEFT, f"{took(at - gone.ended)} after it left")
+                    )
+        success = holds(f"{count(deadlines.judged, 'view')} showed that a member left", judged=deadlines.judged)
+        failure = f"{count(len(deadlines.evidence), 'view')} did not show that a member left"
+        verdict = deadlines.verdict(success, failure=failure, subject="leave")
+        remarks = [f"`failed` counts as `left`, which {program} never showed" for program in sorted(without_left)]
+        return verdict.noting(*remarks, *by_cause(excused, "excused by"))
+
+    def _missed_leave(self, run: Timeline, observer: str, gone: Lifetime) -> str | None:
+        """Why an observer can have missed a leave, if it can."""
+        began = min(gone.leaving_at, gone.ended)
+        if (
+            run.first_seen(observer, gone.member, [Status.LEFT], began, run.absent_until(gone.member, gone.ended))
+            < inf
+        ):
+            return None
+        if run.status(observer, gone.member, began) is Status.FAILED:
+            return "a failure before the leave"
+        for span, text in (*pauses_of(run, observer), *cuts_between(run, observer, gone.agent)):
+            if span.overlaps(began, gone.ended + run.shortest):
+                return text
+        return next((str(overload) for overload in run.excusing_overloads(began, gone.ended + run.shortest)), None)
 
 
-def _can_show_leave(coverage: Coverage) -> bool:
-    """Whether a view can show a member that has left as left, or at least not as failed."""
-    return Status.LEFT in coverage.statuses or Status.FAILED not in coverage.statuses
+def _programs_without_left(run: Timeline) -> set[str]:
+    """The programs whose recipes do not mention the status `left`, and whose lists have never shown it."""
+    programs = {run.coverage[agent].program for agent in run.observers if not run.coverage[agent].has_left}
+    for (observer, _), changes in run.views.items() if programs else ():
+        if observer in run.coverage and any(seen.status is Status.LEFT for seen in changes):
+            programs.discard(run.coverage[observer].program)
+    return programs
 
 
 class NeverFalls(Checker):
@@ -189,17 +218,19 @@ class NeverFalls(Checker):
         judged = 0
         for before, seen in _comparable_views(run):
             judged += 1
+            symptom = Symptom(seen.observer, seen.subject, Truth.RUNNING, Claim.OLDER)
             if _fell(before.incarnation, seen.incarnation) and not _predates_restart(run, before, seen.at):
                 text = f"incarnation of {seen.subject} fell from {before.incarnation} to {seen.incarnation}"
-                evidence.append(Evidence(seen.at, f"{seen.observer}: {text}", seen))
+                evidence.append(Evidence(seen.at, f"{seen.observer}: {text}", seen, symptom))
             if _fell(before.ltime, seen.ltime):
                 text = f"Lamport time of {seen.subject} fell from {before.ltime} to {seen.ltime}"
-                evidence.append(Evidence(seen.at, f"{seen.observer}: {text}", seen))
+                evidence.append(Evidence(seen.at, f"{seen.observer}: {text}", seen, symptom))
         for earlier, sample in _comparable_samples(run):
             judged += 1
             if _fell(earlier.ltime, sample.ltime):
                 text = f"the member clock of {sample.agent} fell from {earlier.ltime} to {sample.ltime}"
-                evidence.append(Evidence(sample.at, text, sample))
+                symptom = Symptom(sample.agent, sample.agent, Truth.RUNNING, Claim.OLDER)
+                evidence.append(Evidence(sample.at, text, sample, symptom))
         if evidence:
             return violated(f"counters decreased {count(len(evidence), 'time')}", evidence, steps=len(evidence))
         if not judged:
@@ -230,13 +261,13 @@ def _comparable_views(run: Timeline) -> Iterator[tuple[Seen, Seen]]:
 def _comparable_samples(run: Timeline) -> Iterator[tuple[Sample, Sample]]:
     """Yield the consecutive samples of each process's Lamport clock."""
     latest: dict[str, Sample] = {}
-    for sample in run.history.of(Sample):
-        if sample.ltime is None or sample.agent not in run.observers:
-            continue
-        earlier = latest.get(sample.agent)
-        latest[sample.agent] = sample
-        if earlier and run.life_at(sample.agent, earlier.at) is run.life_at(sample.agent, sample.at):
-            yield earlier, sample
+    for record in run.history.records:  # a restart can have the same time as a sample, so only the order tells
+        if isinstance(record, Life) and record.what is LifeEvent.STARTED:
+            latest.pop(record.agent, None)
+        elif isinstance(record, Sample) and record.ltime is not None and record.agent in run.observers:
+            if record.agent in latest:
+                yield latest[record.agent], record
+            latest[record.agent] = record
 
 
 def _predates_restart(run: Timeline, old: Seen, at: float) -> bool:

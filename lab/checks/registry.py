@@ -4,16 +4,14 @@ from typing import Final
 
 import msgspec
 
-from moot.lab.checks import convergence, failures, membership, services, traffic, values
+from moot.lab.checks import accuracy, convergence, detection, membership, services, traffic, values
 from moot.lab.checks.checker import Checker
 from moot.lab.model.amounts import decode_seconds
 from moot.lab.model.scenario import Expect
 
 _BUILT_IN: Final[tuple[type[Checker], ...]] = (
-    failures.Completeness,
-    failures.Detection,
-    failures.Accuracy,
-    failures.Flaps,
+    detection.Detection,
+    accuracy.Accuracy,
     convergence.Convergence,
     membership.Zombie,
     membership.Resurrection,

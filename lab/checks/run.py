@@ -3,14 +3,21 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
-from math import inf, nextafter
 from operator import attrgetter
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import count
-from moot.lab.checks.gaps import only_default, unreadable_list, unreadable_value
-from moot.lab.checks.timeline import Period, Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
+from moot.lab.checks.gaps import (
+    AFTERMATH,
+    describe_overloads,
+    doubted,
+    explained,
+    only_default,
+    unreadable_list,
+    unreadable_value,
+)
+from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, too_early, took, unknown, violated
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history import History
 from moot.lab.model.history.records import (
@@ -78,11 +85,7 @@ class State:
 
     def connected(self, one: str, other: str) -> bool:
         """Whether the faults let UDP or TCP through between two members, in both directions."""
-        return other not in self._period().cuts(one).either_way
-
-    def _period(self) -> Period:
-        after = nextafter(self.began, inf)
-        return next(self._timeline.periods(after, after))
+        return other not in self._timeline.links_at(self.began).cuts(one).either_way
 
     def _reporting(self, needed: Observable) -> list[str]:
         observers = self._timeline.supplying([needed])
@@ -173,7 +176,10 @@ class Run:
             if span.seconds - self.polling > longer_than
         ]
         if evidence:
-            return violated(evidence[0].text, evidence, longest=longest)
+            verdict = violated(evidence[0].text, evidence, longest=longest)
+            if all(span.seconds - self.polling - self._stalled_for(span) <= longer_than for span in spans):
+                return explained(verdict, describe_overloads(self._timeline.overloads))
+            return self.qualify(verdict)
         for name in sorted(self._usage.values):
             if (doubt := unreadable_value(self._timeline, name, longer_than)) is not None:
                 return doubt
@@ -188,17 +194,28 @@ class Run:
         summary = f"the problem occurred {count(len(spans), 'time')}, for at most {took(longest)}"
         return self.qualify(holds(f"{summary}; {took(longer_than)} is allowed", longest=longest))
 
-    def qualify(self, verdict: Verdict) -> Verdict:
-        """Turn `holds` into `unknown` if the checker has read outdated views, or a value that was never found.
+    def _stalled_for(self, span: Span) -> float:
+        overlaps = (min(span.ended, each.at) - max(span.began, each.began) for each in self._timeline.overloads)
+        return sum(seconds for seconds in overlaps if seconds > 0)
 
-        `never` and the decorator `checker` call this.
+    def qualify(self, verdict: Verdict) -> Verdict:
+        """Turn a verdict into `unknown` if the lab's own limits make it doubtful.
+
+        It does not hold if the checker has read outdated views, or a value that was never found. It is not violated
+        if all its evidence follows a stall of the lab, or packets that the lab has lost. `never` and the decorator
+        `checker` call this.
         """
+        if verdict.outcome is Outcome.VIOLATED:
+            run = self._timeline.blaming_lab()
+            times = [(piece.at - AFTERMATH * run.pace, piece.at) for piece in verdict.evidence] or [(0.0, self.end)]
+            causes = [run.excusing_overloads(since, until) for since, until in times]
+            return explained(verdict, describe_overloads(causes[0])) if all(causes) else verdict
         if not verdict:
             return verdict
         doubts = [only_default(self._timeline, name) for name in sorted(self._usage.values)]
         if self._usage.views:
             doubts.append(unreadable_list(self._timeline))
-        return next((doubt for doubt in doubts if doubt is not None), verdict)
+        return doubted(verdict, next((doubt for doubt in doubts if doubt is not None), None))
 
 
 def _ready_at(history: History) -> float:

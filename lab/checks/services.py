@@ -3,13 +3,15 @@
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from functools import cache
 from math import inf
 
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
-from moot.lab.checks.gaps import unreadable_list
+from moot.lab.checks.excuses import Deadlines
+from moot.lab.checks.gaps import AFTERMATH, doubted, list_gaps, unreadable_list
 from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.goals import format_goal
@@ -24,12 +26,14 @@ from moot.lab.model.history.records import (
     Waited,
 )
 from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.symptoms import Claim, Symptom, Truth
 
 
 class Delivery(Checker):
     """Every agent that keeps running receives each user event exactly once, in at most `within` seconds.
 
-    Events trigger handler scripts, so a lost or repeated event means a lost or repeated action.
+    Events trigger handler scripts, so a lost or repeated event means a lost or repeated action. Only the sender's
+    pool is judged. An agent's time starts again after it was paused, or cut off from the sender.
     """
 
     within: Seconds = 30.0
@@ -38,31 +42,27 @@ class Delivery(Checker):
         return [Observable.EVENTS]
 
     def judge(self, run: Timeline) -> Verdict:
-        wrong: list[Evidence] = []
-        judged = 0
-        open_deadlines = []
+        deadlines = Deadlines(run, self.within, {})
+        pools_before = cache(run.pools_before)
         for agent, sends, deliveries in _events_by_agent(run):
-            wrong += _repeats(run, agent, sends, deliveries)
-            expected = [sent for sent in sends if run.runs(agent, sent.at, min(sent.at + self.within, run.end))]
-            judged += len(expected)
+            deadlines.evidence += _repeats(run, agent, sends, deliveries)
+            expected = [sent for sent in sends if run.life_at(agent, sent.at)]
             for sent, delivery in zip(expected, self._matched(expected, deliveries), strict=True):
-                deadline = sent.at + self.within
+                if agent not in pools_before(sent.at).of(sent.agent):
+                    continue
+                deadline = deadlines.judge(agent, sent.at, delivery.at if delivery else inf, source=sent.agent)
                 missing = f"{agent} did not get {sent.name}"
-                if delivery is None and deadline > run.end:
-                    open_deadlines.append(deadline)
-                elif delivery is None:
-                    wrong.append(Evidence(deadline, f"{missing} within {took(self.within)}", sent))
-                elif delivery.at > deadline:
+                if deadline is not None and delivery is None:
+                    symptom = Symptom(agent, sent.name, Truth.SENT, Claim.MISSING)
+                    text = f"{missing} within {took(deadline.at - sent.at)}"
+                    deadlines.evidence.append(Evidence(deadline.at, text, sent, symptom))
+                elif deadline is not None and delivery is not None and delivery.at > deadline.at:
+                    symptom = Symptom(agent, sent.name, Truth.SENT, Claim.LATE)
                     text = f"{missing} until {took(delivery.at - sent.at)} after it was sent"
-                    wrong.append(Evidence(delivery.at, text, delivery))
-        if wrong:
-            summary = f"events were missing, late or repeated {count(len(wrong), 'time')}"
-            return violated(summary, wrong, judged=judged)
-        if open_deadlines:
-            return too_early("the run ended too early after an event", max(open_deadlines))
-        if not judged:
-            return unknown("no event was sent")
-        return holds(f"every event was delivered within {took(self.within)}", judged=judged)
+                    deadlines.evidence.append(Evidence(delivery.at, text, delivery, symptom))
+        success = holds(f"every event was delivered within {took(self.within)}", judged=deadlines.judged)
+        failure = f"events were missing, late or repeated {count(len(deadlines.evidence), 'time')}"
+        return deadlines.verdict(success, failure=failure, subject="event")
 
     def _matched(
         self, sends: Sequence[EventSent], deliveries: Sequence[EventDelivered]
@@ -101,12 +101,13 @@ def _repeats(
         own = [delivery for delivery in deliveries if life.began <= delivery.at <= life.ended]
         for number, delivery in enumerate(own, 1):
             if number > bisect_right(sent_at, delivery.at):
-                yield Evidence(delivery.at, f"{agent} got {delivery.name} {len(own)} times", delivery)
+                symptom = Symptom(agent, delivery.name, Truth.SENT, Claim.REPEATED)
+                yield Evidence(delivery.at, f"{agent} got {delivery.name} {len(own)} times", delivery, symptom)
                 break
 
 
 class KeyCoverage(Checker):
-    """At the end of the run all agents have the same keys and the same primary key.
+    """At the end of the run the agents of each pool have the same keys and the same primary key.
 
     An agent cannot read messages that are encrypted with a key that it lacks.
     """
@@ -119,16 +120,20 @@ class KeyCoverage(Checker):
         states = [last[agent] for agent in run.observers if agent in last and run.life_at(agent, run.end)]
         if not states:
             return unknown("no agent reported its keys")
-        common, same = Counter(_keyring(state) for state in states).most_common(1)[0]
-        others = [
-            Evidence(state.at, f"{state.agent} has {_listed(state.keys)}; most agents have {_listed(common)}", state)
-            for state in states
-            if _keyring(state) != common
-        ]
+        by_agent = {state.agent: state for state in states}
+        others = []
+        keyrings = []
+        for pool in run.pools_before(inf).split(list(by_agent)):
+            [(common, same)] = Counter(_keyring(by_agent[agent]) for agent in pool).most_common(1)
+            keyrings.append(f"{count(same, 'agent')} with {_listed(common)}")
+            for state in (by_agent[agent] for agent in pool if _keyring(by_agent[agent]) != common):
+                text = f"{state.agent} has {_listed(state.keys)}; most agents have {_listed(common)}"
+                symptom = Symptom(state.agent, "keys", Truth.CONNECTED, Claim.DIFFERENT)
+                others.append(Evidence(state.at, text, state, symptom))
+        figures = {"same": len(states) - len(others), "agents": len(states)}
         if others:
-            summary = f"{count(len(others), 'agent')} with different keys"
-            return violated(summary, others, same=same, agents=len(states))
-        return holds(f"{count(same, 'agent')} with {_listed(common)}", same=same, agents=len(states))
+            return violated(f"{count(len(others), 'agent')} with different keys", others, **figures)
+        return holds("; ".join(keyrings), **figures)
 
 
 def _keyring(state: KeyState) -> tuple[str, ...]:
@@ -152,23 +157,32 @@ class Answered(Checker):
         return [Observable.HTTP]
 
     def judge(self, run: Timeline) -> Verdict:
-        probes = [
-            probe
-            for probe in run.history.of(HttpProbe)
-            if probe.agent in run.observers and run.runs(probe.agent, probe.at, probe.at)
-        ]
+        sent = [probe for probe in run.history.of(HttpProbe) if probe.agent in run.observers]
+        probes = [probe for probe in sent if not self._was_held_up(run, probe)]
         if not probes:
             return unknown("no HTTP response times were measured")
         late = []
         for probe in probes:
             if probe.seconds is None:
-                late.append(Evidence(probe.at, f"{probe.agent} did not answer", probe))
+                symptom = Symptom("", probe.agent, Truth.RUNNING, Claim.MISSING)
+                late.append(Evidence(probe.at, f"{probe.agent} did not answer", probe, symptom))
             elif probe.seconds > self.within:
-                late.append(Evidence(probe.at, f"{probe.agent} answered after {took(probe.seconds)}", probe))
+                symptom = Symptom("", probe.agent, Truth.RUNNING, Claim.LATE)
+                late.append(Evidence(probe.at, f"{probe.agent} answered after {took(probe.seconds)}", probe, symptom))
         slowest = max((probe.seconds for probe in probes if probe.seconds is not None), default=0.0)
+        figures = {"slowest": slowest, "asked": len(probes)}
         if late:
-            return violated(f"{count(len(late), 'answer')} late or missing", late, slowest=slowest, asked=len(probes))
-        return holds(f"{count(len(probes), 'answer')} within {took(slowest)}", slowest=slowest, asked=len(probes))
+            verdict = violated(f"{count(len(late), 'answer')} late or missing", late, **figures)
+        else:
+            verdict = holds(f"{count(len(probes), 'answer')} within {took(slowest)}", **figures)
+        ignored = len(sent) - len(probes)
+        return verdict.noting(f"{ignored} not judged, because the agent was paused or down" if ignored else "")
+
+    def _was_held_up(self, run: Timeline, probe: HttpProbe) -> bool:
+        """Whether the agent exited, or was paused for half of the time limit, before its answer was due."""
+        run = run.with_shortest(min(run.shortest, self.within / 2))
+        due = probe.at + min(self.within, inf if probe.seconds is None else probe.seconds)
+        return not run.runs(probe.agent, probe.at, due) or bool(run.excusing_overloads(probe.at, due))
 
 
 class Commands(Checker):
@@ -185,22 +199,32 @@ class Commands(Checker):
         commands = run.history.of(Command)
         if not commands:
             return unknown("no command was run")
-        if self.strict_only:
-            commands = [command for command in commands if not command.is_excused]
+        excused = sum(command.is_excused for command in commands) if self.strict_only else 0
+        commands = [
+            command
+            for command in commands
+            if not (self.strict_only and command.is_excused) and not run.excusing_overloads(command.began, command.at)
+        ]
         failures = [command for command in commands if command.error]
         evidence = []
         for command in commands:
             text = format_operation(command.operation)
             if command.error and len(failures) > self.failed:
-                evidence.append(Evidence(command.at, f"{text}: {command.error}", command))
+                symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.FAILED)
+                evidence.append(Evidence(command.at, f"{text}: {command.error}", command, symptom))
             if exceeds(command.seconds, self.within):
-                evidence.append(Evidence(command.at, f"{text} took {took(command.seconds)}", command))
+                symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.LATE)
+                evidence.append(Evidence(command.at, f"{text} took {took(command.seconds)}", command, symptom))
         slowest = max((command.seconds for command in commands), default=0.0)
+        figures = {"failed": len(failures), "slowest": slowest}
         if evidence:
-            summary = f"{count(len(evidence), 'command')} failed or took too long"
-            return violated(summary, evidence, failed=len(failures), slowest=slowest)
-        summary = f"{count(len(commands), 'command')} within {took(slowest)}"
-        return holds(summary, failed=len(failures), slowest=slowest)
+            verdict = violated(f"{count(len(evidence), 'command')} failed or took too long", evidence, **figures)
+        else:
+            verdict = holds(f"{count(len(commands), 'command')} within {took(slowest)}", **figures)
+        return verdict.noting(
+            f"{len(failures)} failed, as allowed" if 0 < len(failures) <= self.failed else "",
+            f"{count(excused, 'failure')} excused by a lenient step or an exit" if excused else "",
+        )
 
 
 class Exits(Checker):
@@ -213,10 +237,12 @@ class Exits(Checker):
             return unknown("no member was started")
         evidence = []
         for life in run.history.of(Life):
-            if life.what is LifeEvent.ENDED:
-                evidence.append(Evidence(life.at, f"{life.agent} exited by itself; see its log", life))
+            symptom = Symptom("", life.agent, Truth.RUNNING, Claim.EXITED)
+            if life.what is LifeEvent.ENDED and not run.excusing_overloads(life.at - AFTERMATH * run.pace, life.at):
+                evidence.append(Evidence(life.at, f"{life.agent} exited by itself; see its log", life, symptom))
             elif life.is_unasked:
-                evidence.append(Evidence(life.at, f"{life.agent} died of a signal that no operation sent", life))
+                text = f"{life.agent} died of a signal that no operation sent"
+                evidence.append(Evidence(life.at, text, life, symptom))
         summary = f"{count(len(evidence), 'exit')} that no operation caused"
         if len(evidence) > self.most:
             return violated(summary, evidence, exits=len(evidence))
@@ -230,16 +256,29 @@ class Reached(Checker):
         waits = run.history.of(Waited)
         if not waits:
             return unknown("no step waited for a goal")
-        missed = []
-        for wait in waits:
-            if not wait.reached:
-                goal = "ready" if wait.is_startup else format_goal(wait.goal)
-                missed.append(Evidence(wait.at, f"{goal}: not within {took(wait.seconds)}", wait))
-                missed += [Evidence(wait.at, obstacle, wait) for obstacle in wait.obstacles]
-        if missed:
-            failures = sum(not wait.reached for wait in waits)
-            return violated(f"{count(failures, 'goal')} not reached in time", missed, waits=len(waits))
-        if (doubt := unreadable_list(run)) is not None:
-            return doubt
+        missed = [wait for wait in waits if not wait.reached]
+        gaps = list_gaps(run)
+        evidence = []
+        for wait in missed:
+            if run.excusing_overloads(wait.at - wait.seconds - AFTERMATH * run.pace, wait.at):
+                continue
+            # an unreadable list is no evidence, and neither is its outdated content
+            unreadable = {agent for agent in gaps if any(gap.overlaps(wait.at, wait.at) for gap in gaps[agent])}
+            obstacles = [
+                obstacle
+                for obstacle in wait.obstacles
+                if obstacle.symptom.observer not in unreadable and obstacle.symptom.claim is not Claim.UNREADABLE
+            ]
+            goal = "ready" if wait.is_startup else format_goal(wait.goal)
+            when = f"after {took(round(wait.seconds, 1))} of waiting for `{goal}`"
+            evidence += [Evidence(wait.at, f"{obstacle}, {when}", wait, obstacle.symptom) for obstacle in obstacles]
         longest = max(wait.seconds for wait in waits)
-        return holds(f"{count(len(waits), 'goal')} reached within {took(longest)}", waits=len(waits), longest=longest)
+        summary = f"{count(len(missed), 'goal')} not reached in time"
+        if evidence:
+            verdict = violated(summary, evidence, waits=len(waits))
+        elif missed:
+            verdict = unknown(f"{summary}, but the lab could not tell why")
+        else:
+            summary = f"{count(len(waits), 'goal')} reached within {took(longest)}"
+            verdict = holds(summary, waits=len(waits), longest=longest)
+        return doubted(verdict, unreadable_list(run))

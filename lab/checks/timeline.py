@@ -1,36 +1,53 @@
-"""Indexes a history, so that checkers can look up processes, views and faults at any time."""
+"""Indexes a history, so that checkers can look up the truth and the members' claims at any time.
+
+The truth is what the lab did and saw itself: which processes ran, at which addresses, in which pools, and which links
+worked. The claims are the members' views. A checker compares the two, and follows four rules:
+
+1. It judges against the truth. Views that agree on something false have not converged.
+2. An excuse needs a cause that could have had this effect, and the verdict says what it has excused or left out.
+   A pause or fault that is shorter than `Timeline.shortest` excuses nothing.
+3. It never blames a program for the lab's own failures; see `Checker.verdict`.
+4. Each violation has a `Symptom`.
+"""
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Collection, Iterator, Sequence, Set
+from collections.abc import Collection, Sequence, Set
 from copy import copy
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import pairwise
 from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
 
 from moot.lab.checks.verdicts import NotApplicable
+from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.history import History
+from moot.lab.model.history.observer import Outsiders
 from moot.lab.model.history.records import (
     EXITS,
+    RESOLUTION,
     Command,
     FaultBegan,
     FaultEnded,
     Introduced,
     Life,
     LifeEvent,
+    Overload,
+    Record,
     Refuted,
     Seen,
+    Sockets,
     Value,
 )
-from moot.lab.model.operations import Fault, ForceLeave, Prune
-from moot.lab.model.operations.faults import effects
+from moot.lab.model.operations import Fault, Join, Joined
+from moot.lab.model.pools import Pools
+from moot.lab.model.symptoms import Truth
 from moot.lab.model.views import Status
 
-GONE: Final = (Status.FAILED, Status.LEFT, Status.NONE)
-RUNNING: Final = (Status.ALIVE, Status.LEAVING)
-"""GONE and RUNNING together cover every status in a view."""
+SHORTEST_EXCUSE: Final = 1.0
+"""The default of `Timeline.shortest` in seconds, at the pace 1."""
 
 
 class Span(NamedTuple):
@@ -42,8 +59,15 @@ class Span(NamedTuple):
     def covers(self, at: float) -> bool:
         return self.began <= at < self.ended
 
+    def overlaps(self, since: float, until: float) -> bool:
+        return self.began <= until and since <= self.ended
 
-@dataclass(slots=True)
+    @property
+    def seconds(self) -> float:
+        return self.ended - self.began
+
+
+@dataclass(slots=True, eq=False)
 class Lifetime:
     """One run of an agent's process. `member` is its name in the pool, which two agents can share.
 
@@ -53,6 +77,8 @@ class Lifetime:
     agent: str
     member: str
     began: float
+    address: str
+    location: str
     ended: float = inf
     exit: Life | None = None
     leaving_at: float = inf
@@ -71,44 +97,12 @@ class Lifetime:
         return self.exit is not None and not self.has_left and self.leaving_at == inf
 
 
-class Cuts(NamedTuple):
-    """The agents that one agent cannot reach, and those that cannot reach it, because both UDP and TCP are cut."""
-
-    unreached: frozenset[str]
-    unheard: frozenset[str]
-
-    @property
-    def either_way(self) -> frozenset[str]:
-        return self.unreached | self.unheard
-
-    @property
-    def both_ways(self) -> frozenset[str]:
-        return self.unreached & self.unheard
-
-
-class Period:
+class Period(NamedTuple):
     """An interval during which the faults did not change."""
 
-    def __init__(self, began: float, ended: float, active: Sequence[Fault], agents: Sequence[str]) -> None:
-        self.began = began
-        self.ended = ended
-        self.faults = effects(active)
-        self.has_cuts = bool(self.faults.sides) or any(fault.loss == 1.0 for fault in self.faults.links.values())
-        self._agents = agents
-        self._cuts: dict[str, Cuts] = {}
-
-    def cuts(self, agent: str) -> Cuts:
-        if agent not in self._cuts:
-            others = [other for other in self._agents if other != agent] if self.has_cuts else []
-            self._cuts[agent] = Cuts(
-                unreached=frozenset(other for other in others if self.is_cut(agent, other)),
-                unheard=frozenset(other for other in others if self.is_cut(other, agent)),
-            )
-        return self._cuts[agent]
-
-    def is_cut(self, source: str, to: str) -> bool:
-        """Whether neither UDP nor TCP gets from one agent to another."""
-        return self.faults.is_cut(source, to, "packet") and self.faults.is_cut(source, to, "stream")
+    began: float
+    ended: float
+    links: Connectivity
 
 
 class Timeline:
@@ -117,7 +111,6 @@ class Timeline:
     def __init__(self, history: History) -> None:
         self.history = history
         self.end = max((record.at for record in history.records), default=0.0)
-        self.changes = history.of(Seen)
         self.views: dict[tuple[str, str], list[Seen]] = {}
         """The view changes for each (observer, subject) pair. When the observer restarts, the status becomes NONE.
 
@@ -129,18 +122,19 @@ class Timeline:
         self.faults: list[tuple[Span, Fault]] = []
         """Each fault and its time span, sorted by start time."""
         self.refutations: dict[str, list[Refuted]] = {}
-        self.accusations: dict[tuple[str, str], list[float]] = {}
-        """When members were suspected or seen as failed, keyed by (observer, member) and by (accuser, member)."""
+        self.accusations: list[Seen] = []
+        """The changes from `alive` to any other status."""
+        self.suspicions: dict[tuple[str, str], list[tuple[Span, Seen]]] = {}
+        """Each unbroken suspicion and its first record, for each (observer, subject) pair."""
         self._subjects: dict[str, set[str]] = {}
         self.coverage: dict[str, Coverage] = {}
         self._clients = {life.agent for life in history.of(Life) if life.is_client}
-        self._dropped: set[Seen] = set()
-        self._removals = [
-            (command.operation.member, command.began)
-            for command in history.of(Command)
-            if isinstance(command.operation, ForceLeave | Prune)
-        ]
+        self._pools = Pools(())
+        self._pool_changes: list[Record] = []
+        self._outsiders = Outsiders()
         self._read(history)
+        self.outsiders = self._outsiders.names.difference(history.names)
+        """The real members that the cluster did not start. The history does not say when they were running."""
         self.observers = list(self.lives)
         """The agents whose observations count; see `observed_by`."""
         self.value_names = sorted({value.name for value in history.of(Value)})
@@ -148,13 +142,20 @@ class Timeline:
         self.lives_by_member: dict[str, list[Lifetime]] = {}
         for life in self.lifetimes:
             self.lives_by_member.setdefault(life.member, []).append(life)
-        agents = list(dict.fromkeys([*history.names, *self.lives]))
-        marks = sorted({at for span, _ in self.faults for at in span} | {-inf, inf})
-        self._periods = [Period(began, ended, self.faults_at(began), agents) for began, ended in pairwise(marks)]
+        self.pace = max((coverage.pace for coverage in self.coverage.values()), default=1.0)
+        self.shortest = SHORTEST_EXCUSE * self.pace
+        """A pause, fault or stall that lasts fewer seconds than this excuses nothing."""
+        self.overloads = history.of(Overload)
+        self._blames_lab = False
+        self._agents = list(dict.fromkeys([*history.names, *self.lives]))
+        self._transports = {sockets.agent: sockets.transports for sockets in history.of(Sockets)}
 
     def _read(self, history: History) -> None:
         active: dict[Fault, float] = {}
         for record in history.records:
+            self._outsiders.apply(record)
+            if _change_pools(self._pools, record, self.lives.keys()):
+                self._pool_changes.append(record)
             match record:
                 case Seen():
                     self._read_seen(record)
@@ -172,30 +173,33 @@ class Timeline:
         self.faults.sort(key=lambda entry: entry[0].began)
 
     def _read_seen(self, seen: Seen) -> None:
-        changes = self.views[seen.observer, seen.subject] = self._changes(seen.observer, seen.subject)
-        if changes and changes[-1].status is Status.ALIVE and self._is_unexplained_removal(seen):
-            self._dropped.add(seen)
-        changes.append(seen)
+        before = self._change_view(seen)
         self._subjects.setdefault(seen.observer, set()).add(seen.subject)
-        if seen.suspected or self.is_failure(seen):
-            for agent in {seen.observer, seen.accuser}:
-                self.accusations.setdefault((agent, seen.subject), []).append(seen.at)
+        if before is not None and before.status is Status.ALIVE and seen.status is not Status.ALIVE:
+            self.accusations.append(seen)
 
-    def _is_unexplained_removal(self, seen: Seen) -> bool:
-        """Whether a view that cannot show failures has dropped a member that no operation has removed."""
-        coverage = self.coverage.get(seen.observer)
-        if seen.status is not Status.NONE or coverage is None or Status.FAILED in coverage.statuses:
-            return False
-        return not any(seen.subject in members and at <= seen.at for members, at in self._removals)
+    def _change_view(self, seen: Seen) -> Seen | None:
+        """Add a change to its view, and return the previous one."""
+        pair = seen.observer, seen.subject
+        changes = self.views[pair] = self._changes(*pair)
+        before = changes[-1] if changes else None
+        changes.append(seen)
+        if not seen.continues_suspicion(before):
+            if before is not None and before.suspected:
+                span, first = self.suspicions[pair].pop()
+                self.suspicions[pair].append((Span(span.began, seen.at), first))
+            if seen.suspected:
+                self.suspicions.setdefault(pair, []).append((Span(seen.at, inf), seen))
+        return before
 
     def _read_life(self, record: Life) -> None:
         lives = self.lives.setdefault(record.agent, [])
         pauses = self.pauses.setdefault(record.agent, [])
         if record.what is LifeEvent.STARTED:
             for subject in self._subjects_of(record.agent):
-                changes = self.views[record.agent, subject] = self._changes(record.agent, subject)
-                changes.append(Seen(record.at, record.agent, subject, Status.NONE))
-            lives.append(Lifetime(record.agent, record.member or record.agent, record.at))
+                self._change_view(Seen(record.at, record.agent, subject, Status.NONE))
+            member = record.member or record.agent
+            lives.append(Lifetime(record.agent, member, record.at, record.address, record.location))
             self.coverage[record.agent] = record.coverage
         elif record.what is LifeEvent.PAUSED:
             pauses.append(Span(record.at, inf))
@@ -207,6 +211,35 @@ class Timeline:
             elif record.what in EXITS:
                 lives[-1].ended = record.at
                 lives[-1].exit = record
+
+    # excuses
+
+    def is_lasting(self, span: Span) -> bool:
+        """Whether a pause or a fault is long enough to excuse anything."""
+        return span.seconds + RESOLUTION >= self.shortest
+
+    def lasting_pauses(self, agent: str) -> list[Span]:
+        return [pause for pause in self.pauses.get(agent, ()) if self.is_lasting(pause)]
+
+    def with_shortest(self, seconds: float) -> "Timeline":
+        changed = copy(self)
+        changed.shortest = seconds
+        return changed
+
+    def serious_overloads(self) -> list[Overload]:
+        """The failures of the lab that can have misled the members."""
+        return [each for each in self.overloads if each.dropped or each.seconds >= self.shortest]
+
+    def blaming_lab(self) -> "Timeline":
+        """A copy in which the lab's own failures are excuses too."""
+        changed = copy(self)
+        changed._blames_lab = True
+        return changed
+
+    def excusing_overloads(self, since: float = -inf, until: float = inf) -> list[Overload]:
+        """The failures of the lab during an interval that count as excuses. Only `blaming_lab` has any."""
+        overloads = self.serious_overloads() if self._blames_lab else []
+        return [each for each in overloads if each.began <= until and since <= each.at]
 
     # observers
 
@@ -230,6 +263,8 @@ class Timeline:
         narrowed.observers = self.supplying(needs)
         ignored = set(self.observers).difference(narrowed.observers) | self._clients
         narrowed.views = {pair: changes for pair, changes in self.views.items() if pair[0] not in ignored}
+        narrowed.accusations = [seen for seen in self.accusations if seen.observer not in ignored]
+        narrowed.suspicions = {pair: spans for pair, spans in self.suspicions.items() if pair[0] not in ignored}
         narrowed._introductions = {
             name: record for name, record in self._introductions.items() if name not in ignored
         }
@@ -254,11 +289,43 @@ class Timeline:
         """The agents that were running or paused at time `at`."""
         return {life.agent for life in self.lifetimes if life.covers(at)}
 
+    def awake(self, at: float) -> set[str]:
+        """The agents that were running at time `at`, and not in a lasting pause."""
+        paused = {
+            agent
+            for agent, pauses in self.pauses.items()
+            if any(pause.covers(at) and self.is_lasting(pause) for pause in pauses)
+        }
+        return self.running(at) - paused
+
     def runs(self, agent: str, since: float, until: float) -> bool:
-        """Whether an agent ran throughout the interval without being paused."""
+        """Whether an agent ran throughout the interval without a lasting pause."""
         was_up = any(life.began <= since and until <= life.ended for life in self.lives.get(agent, ()))
-        was_paused = any(pause.began <= until and since <= pause.ended for pause in self.pauses.get(agent, ()))
-        return was_up and not was_paused
+        return was_up and not any(pause.overlaps(since, until) for pause in self.lasting_pauses(agent))
+
+    def truth(self, member: str, at: float) -> Truth:
+        """The state of a member's processes at time `at`."""
+        lives = [life for life in self.lives_by_member.get(member, ()) if life.began <= at]
+        current = [life.agent for life in lives if life.covers(at)]
+        if current:
+            is_paused = all(any(pause.covers(at) for pause in self.lasting_pauses(agent)) for agent in current)
+            return Truth.PAUSED if is_paused else Truth.RUNNING
+        if lives:
+            return Truth.LEFT if max(lives, key=attrgetter("ended")).has_left else Truth.DEAD
+        return Truth.DEAD if member in self.history.names else Truth.NONEXISTENT
+
+    def is_old_address(self, member: str, address: str, at: float) -> bool:
+        """Whether a member once had this address, but none of its processes had it at time `at`."""
+        lives = [life for life in self.lives_by_member.get(member, ()) if life.address == address]
+        return bool(address and lives) and not any(life.covers(at) for life in lives)
+
+    def pools_before(self, until: float) -> Pools:
+        """The pools that the members had been told to join, or had joined, before a time."""
+        pools = Pools(())
+        for record in self._pool_changes:
+            if (record.began if isinstance(record, Command) else record.at) < until:
+                _change_pools(pools, record, self.lives.keys())
+        return pools
 
     def absent_until(self, member: str, since: float) -> float:
         """When the member next starts, or else when the run ends. Returns `since` if the member is already up."""
@@ -283,12 +350,14 @@ class Timeline:
         return {subject for _, subject in self.views}.union(self._introductions)
 
     def always_alive(self, observers: Set[str]) -> set[str]:
-        """The members that all these observers got in their first list, and whose status no view has changed."""
+        """The members that all these observers got in their first list, and that have stayed alive ever since."""
         introduced = self._introductions.get(min(observers, default=""))
         if introduced is None or not observers <= introduced.members.keys():
             return set()
-        changed = {seen.subject for views in self.views.values() for seen in views if seen.status is not Status.ALIVE}
-        return introduced.members.keys() - changed
+        if any(len(self.lives[observer]) > 1 for observer in observers):  # a new process has to learn them again
+            return set()
+        restarted = {member for member, lives in self.lives_by_member.items() if len(lives) > 1}
+        return introduced.members.keys() - restarted - {seen.subject for seen in self.accusations}
 
     def view_count(self) -> int:
         """The number of pairs of an observer and another member that it has listed."""
@@ -309,9 +378,14 @@ class Timeline:
     def status(self, observer: str, subject: str, at: float) -> Status:
         return self.view(observer, subject, at).status
 
-    def is_failure(self, seen: Seen) -> bool:
-        """Whether a view declares a member failed. Some programs just stop listing it."""
-        return seen.status is Status.FAILED or (seen.status is Status.NONE and seen in self._dropped)
+    def course(self, observer: str, subject: str, since: float, until: float) -> list[tuple[Span, Seen]]:
+        """The states of one view during an interval. The last one lasts until `inf`."""
+        views = self._changes(observer, subject)
+        first = bisect_right(views, since, key=attrgetter("at"))
+        later = views[first : bisect_left(views, until, key=attrgetter("at"))]
+        states = [views[first - 1] if first else Seen(since, observer, subject, Status.NONE), *later]
+        marks = [since, *(seen.at for seen in later), inf]
+        return [(Span(*span), seen) for span, seen in zip(pairwise(marks), states, strict=True)]
 
     def first_seen(
         self, observer: str, subject: str, statuses: Collection[Status], since: float, until: float = inf
@@ -329,10 +403,39 @@ class Timeline:
         """The faults that were active at time `at`, oldest first."""
         return [fault for span, fault in self.faults if span.covers(at)]
 
-    def periods(self, since: float, until: float) -> Iterator[Period]:
-        """The periods that overlap the interval."""
-        first = bisect_left(self._periods, since, key=attrgetter("ended"))
-        for period in self._periods[first:]:
-            if period.began > until:
-                return
-            yield period
+    def lasting_faults_at(self, at: float) -> list[Fault]:
+        return [fault for span, fault in self.faults if span.covers(at) and self.is_lasting(span)]
+
+    def links(self, faults: Sequence[Fault], *, any_block: bool = False) -> Connectivity:
+        """The links between the agents under these faults; see `Connectivity`."""
+        return Connectivity(faults, self._agents, self._transports, any_block=any_block)
+
+    @cached_property
+    def periods(self) -> list[Period]:
+        """The whole run, divided at each change of the faults."""
+        marks = sorted({at for span, _ in self.faults for at in span} | {-inf, inf})
+        return [Period(began, ended, self.links(self.faults_at(began))) for began, ended in pairwise(marks)]
+
+    def links_at(self, at: float) -> Connectivity:
+        return self.periods[bisect_right(self.periods, at, key=attrgetter("began")) - 1].links
+
+
+def _change_pools(pools: Pools, record: Record, members: Set[str]) -> bool:
+    """Apply a record to the pools, and return whether it may have changed them."""
+    match record:
+        case Seen(observer=observer, subject=subject, status=Status.ALIVE):
+            if subject in pools.of(observer) or subject not in members:
+                return False
+            pools.merge(observer, subject)
+        case Life(agent=agent, what=LifeEvent.STARTED):
+            pools.move(agent, record.peers)
+            pools.merge(agent, record.member or agent)
+        case Introduced(members=introduced):
+            for one, other in pairwise(introduced):
+                pools.merge(one, other)
+        case Command(operation=Join(joining, targets), reply=Joined(reached, asked), error="") if reached == asked:
+            for one, other in pairwise(name for name in (*joining, *targets) if name in members):
+                pools.merge(one, other)
+        case _:
+            return False
+    return True

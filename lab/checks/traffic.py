@@ -7,12 +7,15 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta
 
+from moot.lab.checks.agreement import disturbances_of, share_of_time
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, too_early, took, unknown, violated
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
-from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life, LifeEvent, Sample, Waited
+from moot.lab.model.history.records import Command, Sample, Waited
+from moot.lab.model.operations import Request
+from moot.lab.model.symptoms import Claim, Symptom, Truth
 
 IDLE_MIN: Final = 1.0
 """A lower idle rate counts as this one, so that a single message is not a storm."""
@@ -53,9 +56,11 @@ class Quiet(Checker):
         loud = []
         rates = []
         decided_at = None
+        unjudged = 0.0
         for at, following in pairwise([*disturbances, inf]):
             until = min(following, run.end)
-            if run.faults_at(at) or any(pause.covers(at) for pauses in run.pauses.values() for pause in pauses):
+            if run.lasting_faults_at(at) or run.awake(at) != run.running(at):
+                unjudged += until - at
                 continue
             deadline = at + self.within + self.window
             for end in sorted({min(deadline, until), until}):
@@ -66,7 +71,7 @@ class Quiet(Checker):
                     rates.append(rate)
                     since = end - self.window
                     text = f"{rate:.1f} {traffic.counter}/s per member, {took(since - at)} after a disturbance"
-                    loud.append(Evidence(since, text))
+                    loud.append(Evidence(since, text, symptom=Symptom("", traffic.counter, Truth.IDLE, Claim.BUSY)))
                 elif following == inf and end < deadline:
                     decided_at = deadline
         highest = max(rates, default=0.0)
@@ -78,21 +83,14 @@ class Quiet(Checker):
         if not rates:
             return unknown("faults and disturbances left no time to calm down")
         summary = f"traffic returned to {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
-        return holds(summary, idle=idle, rate=highest)
+        verdict = holds(summary, idle=idle, rate=highest)
+        return verdict.noting(share_of_time("not judged", unjudged, run.end - disturbances[0]))
 
 
 def _disturbances(run: Timeline) -> list[float]:
-    """When operations began and ended, and when processes or faults changed. The initial starts are not included."""
-    times = set()
-    for record in run.history.records:
-        match record:
-            case Command():
-                times |= {record.began, record.at}
-            case Life(what=LifeEvent.STARTED):
-                continue  # the later starts are part of a command
-            case Life() | FaultBegan() | FaultEnded():
-                times.add(record.at)
-    return sorted(times)
+    """The disturbances of `convergence`, and the times at which requests began and ended."""
+    requests = [command for command in run.history.of(Command) if isinstance(command.operation, Request)]
+    return sorted({*disturbances_of(run), *(at for command in requests for at in (command.began, command.at))})
 
 
 class _Traffic:

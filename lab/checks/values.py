@@ -1,26 +1,38 @@
 """The checker for the values that a recipe names, such as the leader."""
 
+import re
 from collections import Counter
-from collections.abc import Set
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache
 from math import inf
+from typing import Final, NamedTuple
 
-from moot.gossip.text import count
-from moot.lab.checks.convergence import Agreement, AgreementChecker
-from moot.lab.checks.gaps import only_default
-from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import Verdict, unknown
+from moot.lab.checks.agreement import AgreementChecker, Dispute, Examination
+from moot.lab.checks.gaps import doubted, only_default, reporters, unreadable_value, value_gaps
+from moot.lab.checks.timeline import Lifetime, Span, Timeline
+from moot.lab.checks.verdicts import Evidence, Verdict, unknown
+from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import Observable
-from moot.lab.model.history.records import Life, LifeEvent, Value
+from moot.lab.model.history.records import Value
+from moot.lab.model.symptoms import Claim, Symptom, Truth
+
+_HOST: Final = re.compile(r"(?:\w+://)?(?:[^@/\s]+@)?(?P<host>[^:@/\s]+)(?P<port>:\d+)?(?:[/@]\S*)?")
+"""A value that is a name or an address, such as `moot-3.global`, `rabbit@moot-3` or `http://127.77.0.3:80`."""
 
 
 class SameValue(AgreementChecker):
-    """After a disturbance, all connected members report the same value in at most `within` seconds.
+    """At most `within` seconds after a disturbance, a connected majority reports the same value, and keeps doing so.
 
-    `name` is a key of the recipe's `[values]`. A member whose value is empty or unreadable does not agree.
-    Disturbances and separations count as for `convergence`. As there, the members must then stay in agreement.
+    `name` is a key of the recipe's `[values]`. The value must not be empty, and must be `equals` if that is set. If
+    it is the name or address of a member, that member must be running and within reach.
+
+    Members are compared if they run the same program in the same pool, region and datacenter. While any port is
+    blocked between some of them, one majority whose members all reach each other must agree.
     """
 
     name: str = "leader"
+    equals: str | None = None
 
     def needs(self) -> list[Observable]:
         return [Observable.VALUES]
@@ -28,28 +40,153 @@ class SameValue(AgreementChecker):
     def judge(self, run: Timeline) -> Verdict:
         if (doubt := only_default(run, self.name)) is not None:
             return doubt
-        if not any(record.name == self.name and record.value for record in run.history.of(Value)):
+        values = [record for record in run.history.of(Value) if record.name == self.name and record.value]
+        if not values:
             known = ", ".join(run.value_names) or "none"
             return unknown(f"no member reported a value for `{self.name}`; the values are: {known}")
-        return self._judge_agreement(run, f"values of {self.name}")
+        verdict = self._judge_agreement(run, f"values of {self.name}")
+        if verdict:
+            verdict = verdict.noting(f"the last one was {values[-1].value!r}")
+        return doubted(verdict, unreadable_value(run, self.name))
 
-    def _agreement(self, run: Timeline, connected: Set[str], at: float, until: float) -> Agreement:
-        values: dict[str, str | None] = {agent: None for agent in run.observers if agent in connected}
-        agreed_at = inf
-        for record in run.history.records:
-            belongs_to_next_disturbance = record.at == until and until < run.end
-            if record.at > until or belongs_to_next_disturbance:
+    def _examine(self, run: Timeline, window: Span) -> Examination:
+        at = window.began
+        faults = run.lasting_faults_at(at)
+        links = run.links(faults, any_block=True)
+        awake = run.awake(at)
+        unreadable = {agent for agent, gap in value_gaps(run, self.name) if gap.overlaps(*window)}
+        found = Examination()
+        for lives in self._systems(run, window):
+            voters = {life.agent for life in lives if life.covers(at)} & awake
+            size = len({life.member for life in lives})
+            majority = links.clique(voters)
+            found.is_partial |= len(majority) < sum(life.covers(at) for life in lives)
+            if 2 * len(majority) > size and not majority <= unreadable:
+                found.is_empty = False
+                vote = _Vote(self, run, at, links, run.links(faults), voters, voters & unreadable, size)
+                found.disputes += vote.last_disputes(window)
+        return found
+
+    def _systems(self, run: Timeline, window: Span) -> Iterator[list[Lifetime]]:
+        """Yield the latest processes of the members that should have the same value, without those that have left."""
+        for pool in run.pools_before(window.ended).split(reporters(run, self.name)):
+            systems: dict[tuple[str, str], list[Lifetime]] = {}
+            for agent in pool:
+                lives = [life for life in run.lives[agent] if life.began <= window.began]
+                if lives and lives[-1].leaving_at > window.began:
+                    systems.setdefault((run.coverage[agent].program, lives[-1].location), []).append(lives[-1])
+            yield from systems.values()
+
+
+class _Flaw(NamedTuple):
+    reason: str
+    subject: str
+    truth: Truth
+    claim: Claim
+
+
+@dataclass
+class _Vote:
+    """The `voters` are the running members of a system with `size` members, after the disturbance at time `at`.
+
+    `intact` are the links on which nothing is blocked, and `working` those that still carry gossip.
+    """
+
+    checker: SameValue
+    run: Timeline
+    at: float
+    intact: Connectivity
+    working: Connectivity
+    voters: set[str]
+    unreadable: set[str]
+    size: int
+
+    def __post_init__(self) -> None:
+        self._flaw = cache(self._find_flaw)
+
+    def last_disputes(self, window: Span) -> list[Dispute]:
+        """What was wrong just before the voters agreed for good, or at the end of the window if they did not."""
+        last: list[Dispute] = []
+        for span, values in self._states(window):
+            if not self._has_majority(values):
+                last = [Dispute(span, evidence) for evidence in self._dissent(span.began, values)]
+        return last
+
+    def _states(self, window: Span) -> Iterator[tuple[Span, Mapping[str, Value]]]:
+        """Yield the latest values of the voters after each change. A value outlasts a poll that fails."""
+        values: dict[str, Value] = {}
+        began = window.began
+        for record in self.run.history.of(Value):
+            if record.name != self.checker.name or record.agent not in self.voters or record.value is None:
+                continue
+            if record.at >= window.ended:
                 break
-            if isinstance(record, Value) and record.name == self.name and record.agent in values:
-                values[record.agent] = record.value
-            elif isinstance(record, Life) and record.what is LifeEvent.STARTED and record.agent in values:
-                values[record.agent] = None
+            if record.at > began:
+                yield Span(began, record.at), values
+                began = record.at
+            if self.run.life_at(record.agent, record.at) is self.run.life_at(record.agent, self.at):
+                values[record.agent] = record
+        yield Span(began, inf), values
+
+    def _has_majority(self, values: Mapping[str, Value]) -> bool:
+        """Whether a majority has one correct value, and every voter that reaches all of it belongs to it."""
+        for value in {record.value for record in values.values()}:
+            if value and self._flaw(value) is None:
+                holders = {agent for agent, record in values.items() if record.value == value} | self.unreadable
+                clique = self.intact.clique(holders)
+                is_maximal = all(clique & self.intact.cuts(agent).either_way for agent in self.voters - holders)
+                if is_maximal and 2 * len(clique) > self.size:
+                    return True
+        return False
+
+    def _dissent(self, at: float, values: Mapping[str, Value]) -> Iterator[Evidence]:
+        name = self.checker.name
+        agents = sorted(self.intact.clique(self.voters) - self.unreadable)
+        texts = {agent: values[agent].value if agent in values else None for agent in agents}
+        correct = Counter(text for text in texts.values() if text and self._flaw(text) is None)
+        usual = next((text for text, _ in correct.most_common(1)), None)
+        for agent, text in texts.items():
+            symptom = Symptom(agent, name, Truth.CONNECTED, Claim.DIFFERENT)
+            if not text:
+                problem = f"{agent} has no {name}"
+                symptom = Symptom(agent, name, Truth.CONNECTED, Claim.EMPTY)
+            elif flaw := self._flaw(text):
+                problem = f"{agent} has the {name} {text!r}, {flaw.reason}"
+                symptom = Symptom(agent, flaw.subject, flaw.truth, flaw.claim)
+            elif text != usual:
+                problem = f"{agent} has the {name} {text!r}, but others have {usual!r}"
             else:
                 continue
-            different = set(values.values())
-            agreed_at = min(agreed_at, record.at) if len(different) == 1 and all(different) else inf
-        opinions = [
-            f"{'unreadable' if value is None else repr(value)} for {count(members, 'member')}"
-            for value, members in Counter(values.values()).most_common()
-        ]
-        return Agreement(max(at, agreed_at), f"{self.name} is {', '.join(opinions)}")
+            yield Evidence(at, problem, values.get(agent), symptom)
+
+    def _find_flaw(self, value: str) -> _Flaw | None:
+        """Why a value is wrong even if all members report it."""
+        if self.checker.equals not in (None, value):
+            return _Flaw(f"not {self.checker.equals!r}", self.checker.name, Truth.CONNECTED, Claim.DIFFERENT)
+        named = _named_by(value, self.run.lifetimes)
+        if not named:
+            return None
+        member = named[0].member
+        truth = self.run.truth(member, self.at)
+        current = [life.agent for life in named if life.covers(self.at)]
+        if truth is Truth.RUNNING and not current:
+            return _Flaw(f"an address that {member} has left", member, truth, Claim.OLD_ADDRESS)
+        if truth is Truth.RUNNING:
+            majority = self.intact.clique(self.voters)
+            if any(majority - self.working.cuts(agent).either_way for agent in current):
+                return None
+            truth = Truth.UNREACHABLE
+        return _Flaw(f"which is {member}, although {truth.clause}", member, truth, Claim.NAMED)
+
+
+def _named_by(value: str, lives: Sequence[Lifetime]) -> list[Lifetime]:
+    """The processes whose name or address a value is."""
+    match = _HOST.fullmatch(value)
+    if match is None:
+        return []
+    host = match["host"]
+    by_name = [life for life in lives if life.member in (host, host.partition(".")[0])]
+    by_address = [life for life in lives if life.address == host + (match["port"] or "")]
+    by_host = [life for life in lives if life.address.rpartition(":")[0] == host]
+    # on macOS, all members have the same host
+    return by_name or by_address or (by_host if len({life.agent for life in by_host}) == 1 else [])

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from moot.gossip.durations import format_duration
 from moot.lab.model.history.records import Record, Seen
-from moot.lab.model.symptoms import Symptom
+from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import Status
 
 EVIDENCE_MAX = 20
@@ -60,6 +60,10 @@ class Verdict(Struct, frozen=True):
     def __bool__(self) -> bool:
         return self.outcome is Outcome.HOLDS
 
+    def noting(self, *remarks: str) -> "Verdict":
+        """A copy whose summary also has these remarks, such as what was not judged. Empty ones are skipped."""
+        return replace(self, summary="; ".join([self.summary, *filter(None, remarks)]))
+
     def described_by(self, checker: object) -> "Verdict":
         """A copy whose description is the first paragraph of a checker's docstring."""
         return replace(self, description=(inspect.getdoc(checker) or "").partition("\n\n")[0])
@@ -102,3 +106,11 @@ def took(seconds: float) -> str:
 def describe(seen: Seen) -> str:
     """A member's status in a view as one word, which is `suspect` for an alive member under suspicion."""
     return "suspect" if seen.suspected and seen.status is Status.ALIVE else seen.status.value
+
+
+def wrong_view(at: float, seen: Seen, truth: Truth, when: str = "", *, claim: Claim | None = None) -> Evidence:
+    """Evidence such as `a sees b as failed although it is running`. `when` replaces the part with `although`."""
+    if claim is None:
+        claim = Claim.SUSPECT if seen.suspected and seen.status is Status.ALIVE else Claim.of(seen.status)
+    text = f"{claim.sentence(seen.observer, seen.subject)} {when or f'although {truth.clause}'}"
+    return Evidence(at, text, seen, Symptom(seen.observer, seen.subject, truth, claim))

@@ -21,6 +21,7 @@ from moot.lab.model.history.records import Command
 from moot.lab.model.operations import Fault, Operation
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.symptoms import Obstacle
 
 T = TypeVar("T")
 START_TIMEOUT: Final = 120.0
@@ -131,9 +132,9 @@ class Cluster:
         """
         return self._send(control.WaitFor(goal, within, starting), float)
 
-    def obstacles(self, goal: Goal) -> list[str]:
-        """Sentences that say why a goal is not reached. The list is empty if it is reached."""
-        return self._ask(control.GetObstacles(goal), list[str])
+    def obstacles(self, goal: Goal) -> list[Obstacle]:
+        """Why a goal is not reached. The list is empty if it is reached."""
+        return self._ask(control.GetObstacles(goal), list[Obstacle])
 
     def faults(self) -> ActiveFaults:
         return tuple(self._ask(control.GetFaults(), list[Fault]))

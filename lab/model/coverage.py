@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
-from moot.lab.model.views import Status
+from moot.lab.model.views import GONE, Status
 
 
 class Observable(enum.StrEnum):
@@ -32,14 +32,36 @@ class Observable(enum.StrEnum):
 
 
 class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
-    """`program` is a short name such as `nomad`. `interval` is the time between polls in seconds, or 0 if the agent
-    reports each change when it happens. `statuses` are those that its view can show.
-    """
+    """What the lab can observe of an agent, and how to read it. `program` is a short name such as `nomad`."""
 
     program: str
     observables: tuple[Observable, ...]
     interval: Annotated[float, Meta(ge=0.0, le=1e6)] = 0.0
-    statuses: tuple[Status, ...] = tuple(Status)
+    """The time between polls in seconds, or 0 if the agent reports each change when it happens."""
+    pace: Annotated[float, Meta(gt=0.0, le=1e6)] = 1.0
+    """How many times longer than moot the program takes to notice things."""
+    is_exact: bool = True
+    """Whether its list keeps the members that are gone, and tells `failed` from `left`, as Serf's does."""
+    has_left: bool = True
+    """Whether its list is known to have the status `left`."""
+    missing: Status = Status.NONE
+    """The status that the history gives a member that its list has dropped."""
+    admits_outsiders: bool = False
+    """Whether agents that the cluster did not start can reach it."""
+
+    @property
+    def unlisted(self) -> frozenset[Status]:
+        """The statuses that can mean that the list does not have a member."""
+        return frozenset({Status.NONE, self.missing})
+
+    def equivalents(self, status: Status) -> frozenset[Status]:
+        """The statuses that count as this one.
+
+        A program may forget a member that is gone at any time, and may force a failed member to leave.
+        """
+        if self.is_exact or status not in GONE:
+            return frozenset({status})
+        return GONE if status is Status.FAILED else self.unlisted | {status}
 
 
 MOOT: Final = Coverage("moot", tuple(kind for kind in Observable if kind is not Observable.VALUES))

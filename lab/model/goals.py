@@ -1,14 +1,13 @@
 """Conditions on the views that a step can wait for, such as `agreed`, `3 failed` and `groups 2`."""
 
 import re
-from collections.abc import Sequence, Set
 from typing import TypeAlias, assert_never
 
 from msgspec import Struct
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model.selectors import Selector, format_selector, parse_selector, select_with_external
-from moot.lab.model.views import Status, Views, agreed, groups
+from moot.lab.model.selectors import Selector, format_selector, parse_selector
+from moot.lab.model.views import Status
 
 NO_VIEWS = "goals need a member list, which no member reports; add [members] to the recipe"
 
@@ -19,7 +18,8 @@ class _Goal(Struct, frozen=True, tag_field="kind", forbid_unknown_fields=True): 
 class Agreed(_Goal, frozen=True, tag="agreed"):
     """Every running agent sees all running agents, and no other agents, as alive.
 
-    They also agree on which external members are alive. Those are members that the cluster did not start.
+    They also agree on which external members are alive. Those are members that the cluster did not start. An entry
+    does not count as alive if it has an old address, or has been under suspicion for `SUSPICION_MAX`.
     """
 
 
@@ -30,7 +30,10 @@ class Groups(_Goal, frozen=True, tag="groups"):
 
 
 class HasStatus(_Goal, frozen=True, tag="status"):
-    """Every running agent sees these members with this status. In text, `Status.NONE` is written as `gone`."""
+    """Every running agent sees these members with this status. In text, `Status.NONE` is written as `gone`.
+
+    The kinds of "gone" that a program has can stand in for each other; see `Coverage.equivalents`.
+    """
 
     members: Selector
     status: Status
@@ -62,28 +65,5 @@ def format_goal(goal: Goal) -> str:
             return f"groups {count}"
         case HasStatus(members, status):
             return f"{format_selector(members)} {'gone' if status is Status.NONE else status}"
-        case _:
-            assert_never(goal)
-
-
-def is_reached(goal: Goal, views: Views, names: Sequence[str], external: Set[str] = frozenset()) -> bool:
-    """Whether a goal holds in the views of all running agents.
-
-    `names` lists the cluster's members in order, and `external` has the other members that an agent has ever listed.
-    Raises ConfigError if a number or a pattern selects no member.
-    """
-    match goal:
-        case Agreed():
-            return agreed(views, external)
-        case Groups(count):
-            pools = groups(views)
-            return len(pools) == count and all(
-                agreed({name: views[name] for name in pool}, external) for pool in pools
-            )
-        case HasStatus(members, status):
-            wanted = select_with_external(members, names)
-            if not views or set(wanted).difference(names, external):  # a misspelt name must not count as `gone`
-                return False
-            return all(view.get(name, Status.NONE) is status for view in views.values() for name in wanted)
         case _:
             assert_never(goal)

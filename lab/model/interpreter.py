@@ -94,6 +94,8 @@ class Interpreter:
         self._signalled: dict[str, float] = {}
         """The time at which each process was sent a signal that has not taken effect yet."""
         self._starts: Counter[str] = Counter()
+        self._joining: dict[str, tuple[str, ...]] = {}
+        """The members whose pool each agent that is about to start will join."""
         self._leaving: set[str] = set()
         self._left: set[str] = set()
         """The members whose latest process was asked to leave. That empties the snapshot, even if the leave fails."""
@@ -118,14 +120,24 @@ class Interpreter:
 
     def state(self) -> ClusterState:
         """The current state, which says whether a goal is reached."""
+        current = self.current
+        coverage = {name: self._backend.coverage(name) for name in self.roster.members}
+        with_left = {coverage[name].program for name in current.showed_left if name in coverage}
+        for name, known in coverage.items():
+            if not known.has_left and known.program in with_left:
+                coverage[name] = replace(known, has_left=True)
         return ClusterState(
             views=self.views(),
             members=self.roster.members,
             processes={name: self._backend.state(name) for name in self.roster.names},
-            external=self.current.ever_listed.difference(self.roster.names),
-            viewless={name for name in self.roster.members if not self._has_view(name)},
-            unreadable=self.current.unreadable,
+            coverage=coverage,
+            left=self._left,
+            strangers=current.ever_listed.difference(self.roster.names),
+            external=current.outsiders.names.difference(self.roster.names),
+            unreadable=current.unreadable,
+            outdated=current.outdated(self._scheduler.now),
             faults=self.faults,
+            transports=current.transports,
             agent_names=self.roster.by_member,
         )
 
@@ -143,10 +155,19 @@ class Interpreter:
         self._left.discard(name)
         self._starts[name] += 1
         self.roster.place(name, address)
-        original = original_of(name) if CLONE in name else ""
-        is_client = not self.roster.agents[name].is_member
-        coverage = self._backend.coverage(name)
-        self._record(Life(self._scheduler.now, name, LifeEvent.STARTED, original, address, is_client, coverage))
+        agent = self.roster.agents[name]
+        start = Life(
+            self._scheduler.now,
+            name,
+            LifeEvent.STARTED,
+            member=original_of(name) if CLONE in name else "",
+            address=address,
+            is_client=not agent.is_member,
+            coverage=self._backend.coverage(name),
+            peers=self._joining.pop(name, ()),
+            location="/".join(filter(None, (agent.group.region, agent.group.datacenter))),
+        )
+        self._record(start)
 
     def on_change(self, name: str, *, by_signal: bool = False) -> None:
         """Record that a process has paused, resumed or exited. `by_signal` means that a signal has ended it."""
@@ -210,7 +231,7 @@ class Interpreter:
         servers = tuple(self.in_state(ProcessState.NEW, self.roster.members)[:PEERS_MAX])
         clients = [name for name, agent in self.roster.agents.items() if not agent.is_member]
         startups += [Startup(name, servers) for name in self.in_state(ProcessState.NEW, clients)]
-        await self._backend.start(startups)
+        await self._start(startups)
 
     async def run(self, operation: Operation) -> Outcome:
         """Run an operation, and wait until it has finished.
@@ -373,6 +394,15 @@ class Interpreter:
                 if fault not in faults:
                     self._record(FaultEnded(self._scheduler.now, fault))
 
+    async def _start(self, startups: Sequence[Startup]) -> None:
+        agents = self.roster.agents
+        for startup in startups:
+            peers = startup.peers or startup.fallback_peers
+            self._joining[startup.name] = tuple(
+                peer for peer in peers if agents[peer].label == agents[startup.name].label
+            )
+        await self._backend.start(startups)
+
     async def _restart(self, operation: op.Start | op.Restart | op.Move) -> None:
         names = operation.members
         await self._signal([name for name in names if not self._has_ended(name)], Signal.TERMINATE)
@@ -387,7 +417,7 @@ class Interpreter:
             startups.append(
                 Startup(name, peers if needs_peers else (), fresh, wipe=operation.fresh, fallback_peers=peers)
             )
-        await self._backend.start(startups)
+        await self._start(startups)
 
     def _remembers_peers(self, name: str) -> bool:
         """Whether the snapshot of a member's last process lists any other member."""
@@ -407,9 +437,7 @@ class Interpreter:
                 self.pools.merge(original_of(name), name)
         elif not operation.alone:
             self._add_to_first_pool(names)
-        await self._backend.start(
-            [Startup(name, self._peers(name, names, via), keys_from=keys_from) for name in names]
-        )
+        await self._start([Startup(name, self._peers(name, names, via), keys_from=keys_from) for name in names])
 
     def _add_to_first_pool(self, names: Sequence[str]) -> None:
         """New members belong to the pool of the first running member that has their label."""

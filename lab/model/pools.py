@@ -25,9 +25,16 @@ class Pools:
         """Combine the pools of two members."""
         pool = self._pool(one)
         if other not in pool:
-            added = self._pool(other)
+            added, pool = sorted([self._pool(other), pool], key=len)
             pool |= added
             self._pool_of |= dict.fromkeys(added, pool)
+
+    def move(self, name: str, peers: Sequence[str]) -> None:
+        """Note that a member starts, and joins these peers. If they are in other pools, it leaves its own."""
+        if peers and self._pool(name).isdisjoint(peers):
+            self._pool_of.pop(name).remove(name)
+        for peer in peers:
+            self.merge(peer, name)
 
     def split(self, names: Sequence[str]) -> list[Selector]:
         """Sort members into their pools, keeping their order."""

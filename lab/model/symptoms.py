@@ -4,6 +4,8 @@ import enum
 
 from msgspec import Struct
 
+from moot.lab.model.views import Status
+
 
 class Truth(enum.StrEnum):
     """What the lab knows about a subject."""
@@ -22,6 +24,12 @@ class Truth(enum.StrEnum):
     CONNECTED = "connected"
     """The observers reach each other, so they should agree."""
     IDLE = "idle"
+
+    @property
+    def clause(self) -> str:
+        """The truth about a member in words, such as `it has left`."""
+        special = {Truth.LEFT: "it has left", Truth.PRUNED: "it was pruned", Truth.NONEXISTENT: "it never existed"}
+        return special.get(self, f"it is {self}")
 
 
 class Claim(enum.StrEnum):
@@ -45,10 +53,27 @@ class Claim(enum.StrEnum):
     DIFFERENT = "different"
     # of an event, a request or a process
     MISSING = "missing"
+    UNREADABLE = "unreadable"
     LATE = "late"
     REPEATED = "repeated"
     EXITED = "exited"
     BUSY = "busy"
+
+    @classmethod
+    def of(cls, status: Status) -> "Claim":
+        """The claim of a view that gives a member this status."""
+        return cls.UNLISTED if status is Status.NONE else cls(status.value)
+
+    def sentence(self, observers: str, subject: str, *, plural: bool = False) -> str:
+        """A claim about a member in words, such as `moot-1 sees moot-3 as failed`."""
+        ending = "" if plural else "s"
+        if self is Claim.UNLISTED:
+            return f"{observers} {'do' if plural else 'does'} not list {subject}"
+        if self is Claim.SUSPECT:
+            return f"{observers} suspect{ending} {subject}"
+        if self is Claim.OLD_ADDRESS:
+            return f"{observers} list{ending} {subject} at an old address"
+        return f"{observers} see{ending} {subject} as {self}"
 
 
 class Symptom(Struct, frozen=True):
@@ -66,3 +91,13 @@ class Symptom(Struct, frozen=True):
     def name(self) -> str:
         """A name for all symptoms of this kind, such as `running-as-leaving`."""
         return f"{self.truth}-as-{self.claim}"
+
+
+class Obstacle(Struct, frozen=True):
+    """A reason why a goal is not reached, as a sentence and as data."""
+
+    text: str
+    symptom: Symptom
+
+    def __str__(self) -> str:
+        return self.text

@@ -4,8 +4,8 @@ The live page repeats `groups` in JavaScript; `tests/fixtures/lab/views.json` ke
 """
 
 import enum
-from collections.abc import Collection, Mapping, Set
-from typing import TypeAlias
+from collections.abc import Mapping, Set
+from typing import Final, TypeAlias
 
 from moot.gossip.faults.model import FORGED_NAMES
 from moot.lab.model.selectors import original_of
@@ -22,6 +22,12 @@ class Status(enum.StrEnum):
     """The observer does not list the member."""
 
 
+GONE: Final = frozenset({Status.FAILED, Status.LEFT, Status.NONE})
+RUNNING: Final = frozenset({Status.ALIVE, Status.LEAVING})
+"""GONE and RUNNING together cover every status in a view."""
+SUSPICION_MAX: Final = 30.0
+"""A running member counts as alive in a view that has suspected it for less than this many seconds, at the pace 1."""
+
 View: TypeAlias = Mapping[str, Status]
 """The status of each member that an observer lists."""
 Views: TypeAlias = Mapping[str, View]
@@ -33,15 +39,10 @@ def alive_in(view: View) -> frozenset[str]:
     return frozenset(name for name, status in view.items() if status is Status.ALIVE)
 
 
-def is_settled(statuses: Collection[Status], *, is_running: bool) -> bool:
-    """Whether the observers are right about one member: it is alive for all if it is running, and else for none."""
-    return all((status is Status.ALIVE) == is_running for status in statuses)
-
-
 def agreed(views: Views, external: Set[str] = frozenset()) -> bool:
     """Whether every member is settled, given the views of all running agents. False if no agent is running.
 
-    `external` are the members that the cluster did not start. Only the agents can tell whether those are running, so
+    `external` are real members that the cluster did not start. Only the agents can tell whether those are running, so
     it is enough that they agree. A forged member is never running.
     """
     if not views:

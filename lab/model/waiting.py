@@ -7,16 +7,19 @@ from typing import Final, assert_never
 from msgspec.structs import replace
 
 from moot.gossip.faults.model import FORGED_NAMES
+from moot.gossip.record import Transport
 from moot.gossip.text import count, natural, printable
-from moot.lab.model import goals
 from moot.lab.model.backend import ProcessState
+from moot.lab.model.connectivity import Connectivity
+from moot.lab.model.coverage import MOOT, Coverage, Observable
 from moot.lab.model.errors import Unsupported
-from moot.lab.model.goals import Agreed, Goal, Groups, HasStatus
+from moot.lab.model.goals import NO_VIEWS, Agreed, Goal, Groups, HasStatus
 from moot.lab.model.operations import Pause
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import original_of, select_with_external, with_agent_names
-from moot.lab.model.views import Status, Views, agreed, alive_in, groups
+from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
+from moot.lab.model.views import GONE, Status, Views, agreed, alive_in, groups
 
 LINES_MAX: Final = 8
 NAMES_MAX: Final = 4
@@ -42,13 +45,20 @@ class ClusterState:
     members: Sequence[str]
     processes: Mapping[str, ProcessState]
     """The state of each member and client."""
-    external: Set[str] = frozenset()
+    coverage: Mapping[str, Coverage] = field(default_factory=dict)
+    """What each member reveals. The default is that of moot's agents."""
+    left: Set[str] = frozenset()
+    """The members whose latest process was asked to leave."""
+    strangers: Set[str] = frozenset()
     """The members that an agent has listed at some time, but that the cluster did not start."""
-    viewless: Set[str] = frozenset()
-    """The members whose programs reveal no member list."""
+    external: Set[str] = frozenset()
+    """The strangers that can be real agents. The others were forged or invented."""
     unreadable: Set[str] = frozenset()
     """The members whose lists cannot be read at the moment."""
+    outdated: Mapping[tuple[str, str], Claim] = field(default_factory=dict)
+    """The entries that say `alive` but do not count as such, by observer and subject."""
     faults: ActiveFaults = ()
+    transports: Mapping[str, Sequence[Transport]] = field(default_factory=dict)
     agent_names: Mapping[str, str] = field(default_factory=dict)
     """The agent for each name in the pool, such as `moot-3.global`."""
 
@@ -59,86 +69,132 @@ class ClusterState:
         return [format_operation(fault) for fault in (*self.faults, *pauses)]
 
     def is_reached(self, goal: Goal) -> bool:
-        """Whether all agents have started, and the goal holds."""
-        holds = goals.is_reached(self._renamed(goal), self._views_for(goal), self.members, self.external)
-        return holds and ProcessState.NEW not in self.processes.values()
+        """Whether all agents have started, all lists can be read, and the goal holds in them."""
+        return next(self._obstacles(goal), None) is None
 
-    def obstacles(self, goal: Goal) -> list[str]:
-        """Sentences that say why a goal is not reached. The list is empty if it is reached."""
-        if self.is_reached(goal):
-            return []
-        found = []
+    def obstacles(self, goal: Goal) -> list[Obstacle]:
+        """The first reasons why a goal is not reached. The list is empty if it is reached."""
+        found = [replace(obstacle, text=printable(obstacle.text)) for obstacle in self._obstacles(goal)]
+        if len(found) > LINES_MAX:
+            found[LINES_MAX - 1 :] = [replace(found[LINES_MAX - 1], text=f"and {len(found) - LINES_MAX + 1} more")]
+        return found
+
+    def _obstacles(self, goal: Goal) -> Iterator[Obstacle]:
+        viewless = {name for name, each in self.coverage.items() if Observable.MEMBERS not in each.observables}
+        if len(viewless) == len(self.members):
+            raise Unsupported(NO_VIEWS)
         if starting := [name for name, state in self.processes.items() if state is ProcessState.NEW]:
-            found.append(f"still starting: {_some(starting)}")
+            yield Obstacle(f"still starting: {_some(starting)}", Symptom("", starting[0], Truth.RUNNING, Claim.LATE))
         if unreadable := [name for name in self.views if name in self.unreadable]:
-            found.append(f"the member list of {_some(unreadable)} cannot be read, so it may be out of date")
-        if self.views:
-            found += self._differences(self._renamed(goal), self._views_for(goal))
-        else:
-            found.append("no agent with a view is running")
-        return _shortened(found)
-
-    def _renamed(self, goal: Goal) -> Goal:
-        if not isinstance(goal, HasStatus):
-            return goal
-        return replace(goal, members=with_agent_names(goal.members, self.agent_names))
-
-    def _views_for(self, goal: Goal) -> Views:
-        if len(self.viewless) == len(self.members):
-            raise Unsupported(goals.NO_VIEWS)
-        if not self.viewless or isinstance(goal, HasStatus):
-            return self.views
-        return {  # members without a view may or may not be part of the pool
-            observer: {name: view[name] for name in view.keys() - self.viewless}
-            for observer, view in self.views.items()
-        }
-
-    def _differences(self, goal: Goal, views: Views) -> Iterator[str]:
+            text = f"the member list of {_some(unreadable)} cannot be read"
+            yield Obstacle(text, Symptom("", unreadable[0], Truth.RUNNING, Claim.UNREADABLE))
+        if not self.views:
+            yield Obstacle("no agent with a view is running", Symptom("", "", Truth.DEAD, Claim.MISSING))
+            return
         match goal:
             case Agreed():
-                yield from self._disagreements(views)
+                yield from self._disagreements(self._counted_views(viewless))
             case Groups(wanted):
-                pools = groups(views)
-                if len(pools) != wanted:
-                    yield f"the agents form {count(len(pools), 'group')}, not {wanted}"
-                for pool in pools:
-                    alive = _some(sorted(alive_in(views[pool[0]]), key=natural)) or "no member"
-                    has_agreed = agreed({name: views[name] for name in pool}, self.external)
-                    problem = "" if has_agreed else ", but a group must see exactly its own agents"
-                    yield f"{_some(pool)} {'sees' if len(pool) == 1 else 'see'} {alive} as alive{problem}"
+                yield from self._wrong_groups(self._counted_views(viewless), wanted)
             case HasStatus(members, status):
-                for name in select_with_external(members, self.members):
-                    if name not in self.members and name not in self.external:
-                        yield f"{name} is not an agent of this cluster, and no agent has ever listed it"
-                    elif wrong := [
-                        agent for agent, view in views.items() if view.get(name, Status.NONE) is not status
-                    ]:
-                        yield f"{self._describe(name)}, and {self._opinions(name, wrong)}"
+                for name in select_with_external(with_agent_names(members, self.agent_names), self.members):
+                    yield from self._wrong_statuses(name, status)
             case _:
                 assert_never(goal)
 
-    def _disagreements(self, views: Views) -> Iterator[str]:
+    def _counted_views(self, viewless: Set[str]) -> Views:
+        """The views without outdated entries, and without viewless members, which may not be part of the pool."""
+        ignored = dict.fromkeys(self.views, viewless)
+        running = set(map(original_of, self.views))
+        for observer, subject in self.outdated:
+            if observer in ignored and subject in running:
+                ignored[observer] = ignored[observer] | {subject}
+        return {
+            observer: {name: view[name] for name in view.keys() - ignored[observer]} if ignored[observer] else view
+            for observer, view in self.views.items()
+        }
+
+    def _disagreements(self, views: Views) -> Iterator[Obstacle]:
+        if agreed(views, self.external):
+            return
         running = set(map(original_of, views))
-        alive = {observer: alive_in(view) for observer, view in views.items()}
-        for name in sorted(running.union(*alive.values()), key=natural):
-            wrong = [observer for observer in views if (name in alive[observer]) != (name in running)]
-            if name in self.external and name not in FORGED_NAMES:
-                if len(wrong) < len(views):
-                    yield f"{self._describe(name)}, and the agents disagree: {self._opinions(name, list(views))}"
-            elif wrong:
-                yield f"{self._describe(name)}, but {self._opinions(name, wrong)}"
+        named: set[str] = set()
+        for view in views.values():  # one view at a time, because `is_reached` needs only the first obstacle
+            for name in sorted((alive_in(view) ^ running) - named, key=natural):
+                named.add(name)
+                wrong = [agent for agent in views if (views[agent].get(name) is Status.ALIVE) != (name in running)]
+                if name not in self.external:
+                    yield self._obstacle(name, "but", wrong)
+                elif len(wrong) < len(views):
+                    yield self._obstacle(name, "and the agents disagree:", list(views))
+
+    def _wrong_groups(self, views: Views, wanted: int) -> Iterator[Obstacle]:
+        pools = groups(views)
+        if len(pools) != wanted:
+            listed = "; ".join(_some(pool) for pool in pools[:NAMES_MAX])
+            text = f"the agents form {count(len(pools), 'group')}, not {wanted}: {listed}"
+            if len(pools) > wanted:
+                yield Obstacle(text, self._symptom(pools[0][0], pools[-1][0]))
+            else:
+                yield Obstacle(text, Symptom(pools[0][0], pools[0][-1], Truth.UNREACHABLE, Claim.ALIVE))
+            return
+        links = Connectivity(self.faults, views, self.transports)
+        for first, *others in pools:
+            yield from self._disagreements({name: views[name] for name in (first, *others)})
+            reached = links.reached_from([first], views.keys())
+            if cut_off := [name for name in others if name not in reached]:
+                text = f"{first} cannot reach {_some(cut_off)}, but {self._opinions(first, cut_off)}"
+                yield Obstacle(text, Symptom(cut_off[0], first, Truth.UNREACHABLE, Claim.ALIVE))
+
+    def _wrong_statuses(self, name: str, status: Status) -> Iterator[Obstacle]:
+        if name not in self.members and name not in self.strangers:  # a misspelt name must not count as `gone`
+            text = f"{name} is not an agent of this cluster, and no agent has ever listed it"
+            yield Obstacle(text, Symptom("", name, Truth.NONEXISTENT, Claim.UNLISTED))
+        elif wrong := [observer for observer in self.views if not self._shows(observer, name, status)]:
+            yield self._obstacle(name, "and", wrong)
+
+    def _shows(self, observer: str, name: str, status: Status) -> bool:
+        coverage = self.coverage.get(observer, MOOT)
+        shown = self.views[observer].get(name, Status.NONE)
+        # without the status `left`, a member that leaves looks failed; but a force-leave must still change something
+        if status is Status.LEFT and name in self.left and not coverage.has_left:
+            return shown in GONE
+        return shown in coverage.equivalents(status) and (observer, name) not in self.outdated
+
+    def _obstacle(self, name: str, conjunction: str, observers: Sequence[str]) -> Obstacle:
+        text = f"{self._describe(name)}, {conjunction} {self._opinions(name, observers)}"
+        return Obstacle(text, self._symptom(observers[0], name))
 
     def _describe(self, name: str) -> str:
         if name in self.processes:
             has_running_clone = name not in self.views and name in map(original_of, self.views)
             return f"a clone of {name} is running" if has_running_clone else f"{name} {_STATES[self.processes[name]]}"
-        return f"{name} is a forged member" if name in FORGED_NAMES else f"{name} was not started by this cluster"
+        if name in self.external:
+            return f"{name} was not started by this cluster"
+        return f"{name} is a forged member" if name in FORGED_NAMES else f"{name} never existed"
+
+    def _symptom(self, observer: str, name: str) -> Symptom:
+        state = self.processes.get(name)
+        if state is ProcessState.RUNNING or name in self.external or name in map(original_of, self.views):
+            truth = Truth.RUNNING
+        elif state is ProcessState.PAUSED:
+            truth = Truth.PAUSED
+        elif state is None:
+            truth = Truth.NONEXISTENT
+        else:
+            truth = Truth.LEFT if name in self.left else Truth.DEAD
+        return Symptom(observer, name, truth, self._claim(observer, name))
+
+    def _claim(self, observer: str, name: str) -> Claim:
+        return self.outdated.get((observer, name)) or Claim.of(self.views[observer].get(name, Status.NONE))
 
     def _opinions(self, name: str, observers: Sequence[str]) -> str:
-        by_status: dict[Status, list[str]] = {}
+        by_claim: dict[Claim, list[str]] = {}
         for observer in observers:
-            by_status.setdefault(self.views[observer].get(name, Status.NONE), []).append(observer)
-        return "; ".join(_opinion(agents, status) for status, agents in by_status.items())
+            by_claim.setdefault(self._claim(observer, name), []).append(observer)
+        return "; ".join(
+            claim.sentence(_some(agents), "it", plural=len(agents) > 1) for claim, agents in by_claim.items()
+        )
 
 
 def describe_views(views: Views) -> list[str]:
@@ -152,20 +208,9 @@ def describe_views(views: Views) -> list[str]:
         members = {status: sorted((name for name in view if view[name] is status), key=natural) for status in Status}
         statuses = "; ".join(f"{_some(listed)} {status}" for status, listed in members.items() if listed)
         lines.append(f"view of {_some(names)}: {statuses or 'empty'}")
-    return _shortened(lines)
-
-
-def _shortened(lines: list[str]) -> list[str]:
     if len(lines) > LINES_MAX:
-        lines = [*lines[: LINES_MAX - 1], f"and {len(lines) - LINES_MAX + 1} more"]
+        lines[LINES_MAX - 1 :] = [f"and {len(lines) - LINES_MAX + 1} more"]
     return [printable(line) for line in lines]
-
-
-def _opinion(observers: Sequence[str], status: Status) -> str:
-    is_one = len(observers) == 1
-    if status is Status.NONE:
-        return f"{_some(observers)} {'does' if is_one else 'do'} not list it"
-    return f"{_some(observers)} {'sees' if is_one else 'see'} it as {status}"
 
 
 def _some(names: Sequence[str]) -> str:

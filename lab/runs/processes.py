@@ -24,6 +24,7 @@ from moot.lab.model.history.records import Ended, Life, Waited
 from moot.lab.model.operations import Operation, Request
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Scenario, Step, Wait
+from moot.lab.model.symptoms import Obstacle
 from moot.lab.runs.library import run_names
 from moot.lab.runs.results import Result, Trial, judge, skipped
 from moot.lab.runs.runner import ScenarioRunner
@@ -118,7 +119,7 @@ class ProcessDriver:
     def is_reached(self, goal: Goal) -> bool:
         return self._cluster.wait(goal, 0.0) is not None
 
-    def obstacles(self, goal: Goal) -> Sequence[str]:
+    def obstacles(self, goal: Goal) -> Sequence[Obstacle]:
         return self._cluster.obstacles(goal)
 
     def run(self, scenario: Scenario, progress: Callable[[str], None]) -> None:
@@ -130,7 +131,7 @@ class ProcessDriver:
         runner = ScenarioRunner(scenario, self.history.seed, self, progress)
         has_views = bool(self._cluster.status().views)
         if has_views and not runner.await_ready():
-            obstacles = "; ".join(self.history.of(Waited)[-1].obstacles)
+            obstacles = "; ".join(map(str, self.history.of(Waited)[-1].obstacles))
             raise ClusterError(f"the agents of {scenario.name} did not find each other: {obstacles}")
         runner.play()
         self._announce_failed_requests()

@@ -20,6 +20,7 @@ from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Scenario, Step, Wait
 from moot.lab.model.selectors import select, select_with_external
+from moot.lab.model.symptoms import Obstacle
 from moot.lab.runs.variations import expand_random_steps
 
 POLL_INTERVAL: Final = 0.1
@@ -56,8 +57,8 @@ class Driver(Protocol):
     def is_reached(self, goal: Goal) -> bool:
         """Whether the goal holds in the view of every running member."""
 
-    def obstacles(self, goal: Goal) -> Sequence[str]:
-        """Sentences that say why the goal is not reached."""
+    def obstacles(self, goal: Goal) -> Sequence[Obstacle]:
+        """Why the goal is not reached."""
 
 
 class ScenarioRunner:

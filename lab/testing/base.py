@@ -26,6 +26,7 @@ from moot.lab.model.operations.faults import ActiveFaults, steps_to_end
 from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.spec_file import locate_recipe
+from moot.lab.model.symptoms import Obstacle
 from moot.lab.model.views import Views
 from moot.lab.model.waiting import describe_views
 
@@ -216,11 +217,11 @@ class BaseCluster(ABC):
             if unchanged:
                 self._run(replace(injection.undo, members=unchanged))
 
-    def _report(self, headline: str, obstacles: Sequence[str]) -> str:
+    def _report(self, headline: str, obstacles: Sequence[Obstacle]) -> str:
         paused = [op.Pause((name,)) for name, state in self._processes().items() if state is ProcessState.PAUSED]
         faults = "; ".join(format_operation(fault) for fault in (*self._faults(), *paused))
         views = describe_views(self.views())
-        return "\n  ".join([headline, *obstacles, *views, f"faults: {faults or 'none'}", *self._notes()])
+        return "\n  ".join([headline, *map(str, obstacles), *views, f"faults: {faults or 'none'}", *self._notes()])
 
     # what each kind of cluster supplies
 
@@ -241,7 +242,7 @@ class BaseCluster(ABC):
         """Wait until a goal is reached. Returns False after `within` seconds."""
 
     @abstractmethod
-    def _obstacles(self, goal: Goal) -> Sequence[str]: ...
+    def _obstacles(self, goal: Goal) -> Sequence[Obstacle]: ...
 
     @abstractmethod
     def _run(self, operation: Operation) -> OperationResult: ...

@@ -17,6 +17,7 @@ from moot.lab.model.history import History
 from moot.lab.model.operations import Operation
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.selectors import parse_selector, select, with_agent_names
+from moot.lab.model.symptoms import Obstacle
 from moot.lab.model.views import Views
 from moot.lab.testing.base import BaseCluster
 from moot.lab.testing.options import ClusterOptions, check_names, config_warnings, spec_of
@@ -98,7 +99,7 @@ class BlockingCluster(BaseCluster):
     def _await(self, goal: Goal, within: float) -> bool:
         return self.cluster.wait(goal, within) is not None
 
-    def _obstacles(self, goal: Goal) -> Sequence[str]:
+    def _obstacles(self, goal: Goal) -> Sequence[Obstacle]:
         return self.cluster.obstacles(goal)
 
     def _run(self, operation: Operation) -> OperationResult:

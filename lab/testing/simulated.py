@@ -14,6 +14,7 @@ from moot.lab.model.history import History
 from moot.lab.model.operations import ForceLeave, Operation, Prune
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.scenario import Scenario
+from moot.lab.model.symptoms import Obstacle
 from moot.lab.model.views import Views
 from moot.lab.runs.runner import POLL_INTERVAL, TIME_DIGITS
 from moot.lab.runs.simulated.simulation import Simulation
@@ -73,7 +74,7 @@ class SimulatedCluster(BaseCluster):
             self.sleep(min(POLL_INTERVAL, deadline - self.now))
         return is_reached
 
-    def _obstacles(self, goal: Goal) -> Sequence[str]:
+    def _obstacles(self, goal: Goal) -> Sequence[Obstacle]:
         return self._simulation.obstacles(goal)
 
     def _run(self, operation: Operation) -> OperationResult:

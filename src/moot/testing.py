@@ -6,7 +6,8 @@ Requires the `testing` extra; see docs/testing.md for examples.
 from moot.gossip.errors import ConfigError, GossipError
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.checks.convergence import Convergence
-from moot.lab.checks.failures import Accuracy, Completeness, Detection, Flaps
+from moot.lab.checks.accuracy import Accuracy
+from moot.lab.checks.detection import Detection
 from moot.lab.checks.membership import LeftStaysLeft, NeverFalls, Resurrection, Zombie
 from moot.lab.checks.services import Answered, Commands, Delivery, Exits, KeyCoverage, Reached
 from moot.lab.checks.traffic import Quiet
@@ -33,13 +34,11 @@ __all__ = [
     "ClusterError",
     "ClusterOptions",
     "Commands",
-    "Completeness",
     "ConfigError",
     "Convergence",
     "Delivery",
     "Detection",
     "Exits",
-    "Flaps",
     "GossipError",
     "Group",
     "History",

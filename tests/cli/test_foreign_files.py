@@ -7,7 +7,7 @@ import pytest
 
 from tests.cli.commands import moot
 
-HEADER = {"moot-history": 2, "scenario": "dark-host"}
+HEADER = {"moot-history": 3, "scenario": "dark-host"}
 
 
 @pytest.fixture(autouse=True)

@@ -178,7 +178,8 @@ def _await_agreement(cluster: Cluster, began: float, within: float, *, quiet: bo
             counts = [len(alive_in(view)) for view in cluster.status().views.values()]
             click.echo(f"\r{counts.count(size)} of {size} agents see all others ", nl=False, err=True)
         if time.monotonic() - began > within:
-            raise ClusterError("\n  ".join([f"the agents do not agree after {within:g} s", *cluster.obstacles(goal)]))
+            obstacles = map(str, cluster.obstacles(goal))
+            raise ClusterError("\n  ".join([f"the agents do not agree after {within:g} s", *obstacles]))
     if show_progress:
         click.echo("\r" + " " * 40 + "\r", nl=False, err=True)
 

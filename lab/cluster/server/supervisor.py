@@ -156,7 +156,7 @@ class Supervisor:
         """Run an operation, and wait until it has finished. Raises GossipError."""
         if isinstance(operation, op.ForceLeave | op.Prune):
             return await self._force_leave(operation)
-        external = self.interpreter.state().external & set(op.names_in(operation))
+        external = self.interpreter.state().strangers & set(op.names_in(operation))
         if external and not isinstance(operation, op.Join):
             raise Refused(f"{min(external)} was not started by this cluster, so `{operation.verb}` cannot select it")
         outcome = await self.interpreter.run(operation)

@@ -13,7 +13,7 @@ from moot.lab.model import operations as op
 from moot.lab.model.backend import supported
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import Refused, Unsupported
-from moot.lab.model.goals import NO_VIEWS, Goal, HasStatus, format_goal
+from moot.lab.model.goals import NO_VIEWS, Goal
 from moot.lab.model.operations import Operation
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.operations.keys import without_key
@@ -47,8 +47,9 @@ class Support:
         )
 
     def coverage(self, agent: AgentSpec) -> Coverage:
-        """The coverage of the agent's program, plus traffic if the network counts it."""
-        coverage = self._programs(agent.program).coverage
+        """The coverage of the agent's program, and what the network adds to it."""
+        is_open = self._spec.network_kind == "loopback"
+        coverage = replace(self._programs(agent.program).coverage, admits_outsiders=is_open)
         if self._network.counts_traffic and Observable.TRAFFIC not in coverage.observables:
             return replace(coverage, observables=(*coverage.observables, Observable.TRAFFIC))
         return coverage
@@ -97,8 +98,9 @@ class Support:
         roster = Roster(self._spec, self.member_name)
         for operation in operations:
             self._check_step(operation, roster)
-        for goal in goals:
-            self._check_goal(goal, roster)
+        coverages = [self.coverage(roster.agents[name]) for name in roster.members]
+        if goals and not any(Observable.MEMBERS in coverage.observables for coverage in coverages):
+            raise Unsupported(NO_VIEWS)
 
     def _check_step(self, operation: Operation, roster: Roster) -> None:
         try:
@@ -109,15 +111,3 @@ class Support:
             return  # the run records this as a failed command
         if isinstance(resolved, op.Add | op.Clone):
             roster.add(roster.new_agents(resolved))
-
-    def _check_goal(self, goal: Goal, roster: Roster) -> None:
-        coverages = [self.coverage(roster.agents[name]) for name in roster.members]
-        with_views = [coverage for coverage in coverages if Observable.MEMBERS in coverage.observables]
-        if not with_views:
-            raise Unsupported(NO_VIEWS)
-        for coverage in with_views:
-            if isinstance(goal, HasStatus) and goal.status not in coverage.statuses:
-                raise Unsupported(
-                    f"the goal `{format_goal(goal)}` cannot be reached, because the member list of "
-                    f"{coverage.program} never shows that status"
-                )

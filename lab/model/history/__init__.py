@@ -3,7 +3,7 @@
 A file has one JSON object per line. The first is the header, and the rest are records, whose type is in `t`:
 
 ```json
-{"moot-history": 2, "scenario": "crash", "seed": 1, "source": "processes", "names": ["moot-1", "moot-2"]}
+{"moot-history": 3, "scenario": "crash", "seed": 1, "source": "processes", "names": ["moot-1", "moot-2"]}
 {"t":"life","at":0.01243,"agent":"moot-1","what":"started","address":"127.77.0.1:4648"}
 {"t":"seen","at":0.571,"observer":"moot-1","subject":"moot-2","status":"alive","incarnation":1}
 {"t":"command","at":2.6,"operation":{"verb":"kill","members":["moot-2"]},"display":{"text":"kill moot-2",…}}
@@ -27,7 +27,7 @@ from moot.lab.model.operations import Add, Clear, Leave, Operation, ProcessOpera
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import Selector, format_selector
 
-FORMAT: Final = 2
+FORMAT: Final = 3
 _LONG_LIST: Final = 3
 """The live page abbreviates lists with at least this many names."""
 Source: TypeAlias = Literal["simulator", "processes"]

@@ -15,6 +15,7 @@ from moot.gossip.text import count
 from moot.lab.model.coverage import MOOT, Coverage
 from moot.lab.model.goals import Goal
 from moot.lab.model.operations import Fault, Operation, Reply
+from moot.lab.model.symptoms import Obstacle
 from moot.lab.model.views import Status
 
 Time: TypeAlias = Annotated[float, Meta(ge=-sys.float_info.max, le=sys.float_info.max)]
@@ -52,6 +53,10 @@ class Seen(_Record, frozen=True, tag="seen"):
     address: str = ""
     sender: str = ""
     transport: Transport | None = None
+
+    def continues_suspicion(self, before: "Seen | None") -> bool:
+        """Whether this record and an earlier one of the same view are about the same suspicion."""
+        return before is not None and before.suspected and self.suspected and before.incarnation == self.incarnation
 
 
 class Introduced(_Record, frozen=True, tag="introduced"):
@@ -91,6 +96,7 @@ class Life(_Record, frozen=True, tag="life"):
 
     Only the record of a start has the remaining fields. For a clone, `member` is the agent whose name it claims.
     `is_client` marks an agent that is not a member, and so has no view. `coverage` says what can be observed.
+    `peers` are the members whose pool it was started to join, and `location` is its group's region and datacenter.
     """
 
     agent: str
@@ -100,6 +106,8 @@ class Life(_Record, frozen=True, tag="life"):
     is_client: bool = False
     coverage: Coverage = MOOT
     is_unasked: bool = False
+    peers: tuple[str, ...] = ()
+    location: str = ""
 
 
 class FaultBegan(_Record, frozen=True, tag="fault-began"):
@@ -138,8 +146,7 @@ class Waited(_Record, frozen=True, tag="waited"):
     seconds: Time
     reached: bool
     is_startup: bool = False
-    obstacles: tuple[str, ...] = ()
-    """Sentences that say why the goal was not reached."""
+    obstacles: tuple[Obstacle, ...] = ()
 
 
 class EventSent(_Record, frozen=True, tag="event-sent"):

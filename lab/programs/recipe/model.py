@@ -1,6 +1,5 @@
 """The tables of a recipe. Their texts are templates with variables such as `$host`; see `variables`."""
 
-import re
 import shlex
 from collections.abc import Mapping
 from pathlib import Path
@@ -9,7 +8,6 @@ from typing import Annotated, Any, Final, Literal, TypeAlias
 from msgspec import Meta, Struct, field
 
 from moot.lab.model.amounts import Seconds
-from moot.lab.model.views import Status
 
 Words: TypeAlias = str | list[str | int | list[str | int]]
 """A command line, as one string or as a list. The words of an inner list are repeated or omitted together."""
@@ -74,11 +72,9 @@ class MemberList(Action, frozen=True, kw_only=True):
     """The status of a member that is no longer listed."""
 
     @property
-    def possible_statuses(self) -> tuple[Status, ...]:
-        """The statuses that a view can show. Without a status field, all listed members are alive."""
-        if self.status or (isinstance(self.lines, str) and "status" in re.compile(self.lines).groupindex):
-            return tuple(Status)
-        return (Status.ALIVE, Status(self.missing))
+    def has_left(self) -> bool:
+        """Whether the recipe says that the list has the status `left`."""
+        return "left" in (self.missing, *self.statuses.values())
 
 
 class ValueSource(Action, frozen=True, kw_only=True):

@@ -77,6 +77,13 @@ class KnownAgents:
             return entry.name or entry.address, entry.address
         return (entry.name if entry.name in self.by_member else agent.member), agent.gossip
 
+    def precedence(self, entry: Entry) -> tuple[bool, bool, bool]:
+        """Of several entries for one member, the highest counts: a live one, and above all one at a dead address."""
+        agent = self.at(entry.address or entry.name)
+        is_live = entry.status in ("alive", "suspect")
+        is_old = agent is not None and agent.has_ended
+        return is_live, is_old == is_live, entry.status == "alive"
+
 
 class Poller:
     """Repeats one action. Each poller has its own task and connection, so a slow one delays no other."""
@@ -201,10 +208,9 @@ class MemberPoller(Poller):
             self._report(Listing(now, self._agent.name, is_readable=True))
         self._known.refresh()
         view: dict[str, tuple[ListedStatus, str]] = {}
-        for entry in entries:
+        for entry in sorted(entries, key=self._known.precedence):  # a member may be listed more than once
             name, address = self._known.identify(entry)
-            if name not in view or view[name][0] != "alive":  # a member may also be listed at its old address
-                view[name] = entry.status, address
+            view[name] = entry.status, address
         self.listed = list(view)
         self._lists_itself |= self._agent.member in view
         if not self._lists_itself:  # many programs list only their peers

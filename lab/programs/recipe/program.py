@@ -25,10 +25,11 @@ from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.selectors import original_of
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
+from moot.lab.model.views import Status
 from moot.lab.programs.recipe.actions import ActionFailed, Caller, environment_of
 from moot.lab.programs.recipe.direct_requests import command_of
 from moot.lab.programs.recipe.file import used_variables, variables_in
-from moot.lab.programs.recipe.model import STANDARD_OPERATIONS, Action, Condition, OperationAction, Recipe
+from moot.lab.programs.recipe.model import STANDARD_OPERATIONS, Action, Condition, MemberList, OperationAction, Recipe
 from moot.lab.programs.recipe.output import excerpt
 from moot.lab.programs.recipe.polling import (
     POLL_TIMEOUT,
@@ -114,13 +115,18 @@ class RecipeProgram:
     @property
     def coverage(self) -> Coverage:
         """The interval is that of the process that was launched last."""
-        observables = []
-        if self._recipe.members is not None:
-            observables.append(Observable.MEMBERS)
-        if self._recipe.values:
-            observables.append(Observable.VALUES)
-        statuses = () if self._recipe.members is None else self._recipe.members.possible_statuses
-        return Coverage(self._recipe.name, tuple(observables), self._interval, statuses)
+        recipe = self._recipe
+        members = recipe.members or MemberList()
+        sources = {Observable.MEMBERS: recipe.members, Observable.VALUES: recipe.values}
+        return Coverage(
+            recipe.name,
+            tuple(observable for observable, source in sources.items() if source),
+            self._interval,
+            recipe.pace,
+            is_exact=False,
+            has_left=members.has_left,
+            missing=Status(members.missing),
+        )
 
     def member_name(self, agent: AgentSpec) -> str:
         return fill(self._recipe.member, name_variables(agent))

@@ -6,6 +6,8 @@ from functools import partial
 from math import inf
 from typing import Final, TypeVar
 
+from msgspec.structs import replace
+
 from moot.gossip.errors import GossipError
 from moot.gossip.faults.model import LinkFault
 from moot.lab.model.backend import ProcessState
@@ -15,8 +17,9 @@ from moot.lab.model.history.records import SAMPLE_INTERVAL, Ended
 from moot.lab.model.interpreter import Outcome
 from moot.lab.model.operations import Operation
 from moot.lab.model.scenario import Scenario
+from moot.lab.model.symptoms import Obstacle
 from moot.lab.runs.results import Crash, Result, Trial, judge
-from moot.lab.runs.runner import POLL_INTERVAL, ScenarioRunner
+from moot.lab.runs.runner import POLL_INTERVAL, TIME_DIGITS, ScenarioRunner
 from moot.lab.runs.simulated.simulator import Simulator
 
 T = TypeVar("T")
@@ -25,8 +28,7 @@ ENGINE_BUGS: Final = (AssertionError, ArithmeticError, AttributeError, LookupErr
 
 def run(scenario: Scenario, seed: int = 0, *, wire: bool = False, baseline: LinkFault | None = None) -> Result:
     """Simulate a scenario and judge the run. `Simulator` describes `wire` and `baseline`."""
-    history = Simulation(scenario, seed, wire=wire, baseline=baseline).play()
-    return Result(scenario, history, judge(scenario, history))
+    return Simulation(scenario, seed, wire=wire, baseline=baseline).play()
 
 
 def run_trial(trial: Trial, baseline: LinkFault | None = None) -> Result:
@@ -57,24 +59,32 @@ class Simulation:
         self.interpreter = self._simulator.interpreter
         self._next_sample = 0.0
 
-    def play(self) -> History:
-        """Start the members, play the scenario, and return the history."""
+    def play(self) -> Result:
+        """Start the members, play the scenario, and go on until no checker needs more time."""
         runner = ScenarioRunner(self.scenario, self.seed, self)
         self.boot()
         runner.await_ready()
         runner.play()
-        return self.end()
+        played_until = self.now
+        while True:
+            history = replace(self.history_so_far(), records=[*self.history.records, Ended(self.now)])
+            verdicts = judge(self.scenario, history)
+            needed = max((verdict.decided_at or 0.0 for _, verdict in verdicts), default=0.0)
+            overtime = self.now - played_until
+            if needed < self.now or overtime >= self.scenario.timeout:
+                self.end()
+                return Result(self.scenario, history, verdicts)
+            # double the overtime at each step, because judging a large run takes long
+            self.pass_time(round(min(self.now + max(1.0, overtime), needed + POLL_INTERVAL), TIME_DIGITS))
 
     def boot(self) -> None:
         """Start all members. Raises GossipError."""
         self._complete(self.interpreter.start_cluster)
 
-    def end(self) -> History:
-        """Check the members' invariants, record the end of the run, and return the history."""
+    def end(self) -> None:
+        """Stop all tasks, and check the members' invariants."""
         self._scheduler.close()
         self._simulator.check_invariants()
-        self.history_so_far().add(Ended(self.now))
-        return self.history
 
     def history_so_far(self) -> History:
         """The history, with the current members, metrics and keys."""
@@ -106,7 +116,7 @@ class Simulation:
     def is_reached(self, goal: Goal) -> bool:
         return self.interpreter.state().is_reached(goal)
 
-    def obstacles(self, goal: Goal) -> Sequence[str]:
+    def obstacles(self, goal: Goal) -> Sequence[Obstacle]:
         return self.interpreter.state().obstacles(goal)
 
     def pass_time(self, until: float) -> None:

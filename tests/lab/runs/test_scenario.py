@@ -145,7 +145,7 @@ def test_random_faults_end_with_their_time() -> None:
         RandomFaults(faults=tuple(FAULT_GENERATORS), lasts=60.0, every=3.0), wait("agreed"), size=6
     )
     lab = Simulation(scenario, 3)
-    history = lab.play()
+    history = lab.play().history
     assert len(lab.cluster.hosts) == 6
     assert not lab.cluster.faults.links
     assert judge(scenario, history)[0][1].outcome is Outcome.HOLDS

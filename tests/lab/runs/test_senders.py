@@ -50,7 +50,7 @@ def test_each_sender_sent_a_message_that_arrived_at_that_moment(seed: int) -> No
     simulation = Simulation(load(SCENARIO), seed)
     sent: dict[tuple[str, str, str], list[Sent]] = defaultdict(list)
     simulation.cluster.network.trace = lambda one: sent[one.source, one.to, one.protocol].append(one)
-    history = simulation.play()
+    history = simulation.play().history
 
     received = [record for record in history.records if isinstance(record, Seen | EventDelivered) and record.sender]
     for record in received:

@@ -1,0 +1,292 @@
+"""Why a view may be wrong or late although its program is correct.
+
+`Excuses` finds the cause of a false accusation. `Deadlines` gives observers more time while they cannot act.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cache
+from itertools import groupby, pairwise
+from math import inf
+from typing import Final, NamedTuple
+
+from moot.lab.checks.timeline import Lifetime, Period, Span, Timeline
+from moot.lab.checks.verdicts import Evidence, Verdict, too_early, unknown, violated
+from moot.lab.model.connectivity import Connectivity
+from moot.lab.model.coverage import Observable
+from moot.lab.model.history.records import Command, Seen
+from moot.lab.model.operations import Clone, ForceLeave, Operation, Pause, Prune, SetClock, Slow
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.views import Status
+
+CAUSES_MAX: Final = 3
+"""How many causes a summary names."""
+CAUSE_LENGTH_MAX: Final = 80
+
+
+class Cause(NamedTuple):
+    """Something that has misled or hindered a member, such as `pause moot-3`."""
+
+    span: Span
+    text: str
+
+
+class Excuse(NamedTuple):
+    """`is_certain` is false if a misled member could have spread the accusation, but the accuser is unknown."""
+
+    cause: str
+    is_certain: bool = True
+
+
+@cache
+def name_of(operation: Operation) -> str:
+    """An operation as a summary names it. The text is cut short if it lists many members."""
+    text = format_operation(operation)
+    return text if len(text) <= CAUSE_LENGTH_MAX else f"{text[:CAUSE_LENGTH_MAX]}..."
+
+
+def by_cause(counts: Counter[str], wording: str) -> list[str]:
+    """A remark for each of the most common causes, such as `12 excused by cut moot-3` for `excused by`."""
+    common = counts.most_common(CAUSES_MAX)
+    if others := counts.total() - sum(number for _, number in common):
+        common.append(("other causes", others))
+    return [f"{number} {wording} {cause}" for cause, number in common]
+
+
+def pauses_of(run: Timeline, agent: str) -> list[Cause]:
+    return [Cause(pause, name_of(Pause((agent,)))) for pause in run.lasting_pauses(agent)]
+
+
+def _while(run: Timeline, condition: Callable[[Period], bool]) -> Iterator[Span]:
+    """Yield the unbroken intervals in which the links met a condition, unless they are too short to count."""
+    for is_met, group in groupby(run.periods, key=lambda period: period.links.has_cuts and condition(period)):
+        periods = list(group)
+        if is_met and run.is_lasting(span := Span(periods[0].began, periods[-1].ended)):
+            yield span
+
+
+def cuts_between(run: Timeline, one: str, other: str) -> list[Cause]:
+    """The times at which the link between two agents was cut in at least one direction."""
+    spans = _while(run, lambda period: other in period.links.cuts(one).either_way)
+    return [Cause(span, name_of(run.links_at(span.began).cause(one, other))) for span in spans]
+
+
+class Excuses:
+    """Finds what can have made a correct program accuse a running member during the last `grace` seconds.
+
+    With `unhealthy`, a member that is slow or has a wrong clock may be accused too.
+    """
+
+    def __init__(self, run: Timeline, grace: float, *, unhealthy: bool = False) -> None:
+        self._run = run
+        self._grace = grace
+        self._unhealthy = unhealthy
+        self._removals = [each for each in run.history.of(Command) if isinstance(each.operation, ForceLeave | Prune)]
+        self._accused_at: dict[tuple[str, str], list[float]] = {}
+        for seen in (*run.accusations, *(seen for spans in run.suspicions.values() for _, seen in spans)):
+            for agent in {seen.observer, seen.accuser}:
+                self._accused_at.setdefault((agent, seen.subject), []).append(seen.at)
+        self._misled = cache(self._find_misled)
+        self._informed = cache(self._find_informed)
+
+    def find(self, seen: Seen) -> Excuse | None:
+        """The excuse for a view that suspects or accuses a member, or None if there is none."""
+        since = seen.at - self._grace
+        for cause in self._direct_causes(seen):
+            if cause.span.overlaps(since, seen.at):
+                return Excuse(cause.text)
+        return self._find_rumour(seen, since)
+
+    def _direct_causes(self, seen: Seen) -> Iterator[Cause]:
+        """Yield what has happened to the accused member, or between it and the observer, at any time."""
+        run = self._run
+        member = seen.subject
+        lives = run.lives_by_member.get(member, [])
+        for life in lives:
+            yield from pauses_of(run, life.agent)
+            yield from cuts_between(run, seen.observer, life.agent)
+        for earlier, later in pairwise(run.lives.get(member, [])):
+            yield Cause(Span(earlier.ended, later.began), f"the restart of {member}")
+        is_removal = seen.status is not Status.ALIVE and (
+            seen.status is not Status.FAILED or seen.status in run.coverage[seen.observer].unlisted
+        )
+        for life in lives:
+            if life.agent != member and (is_removal or life.ended <= seen.at):
+                yield Cause(Span(life.began, life.ended), name_of(Clone((member,))))
+        for command in self._removals if is_removal else ():
+            if isinstance(command.operation, ForceLeave | Prune) and member in command.operation.member:
+                yield Cause(Span(command.began, command.at), f"{command.operation.verb} {member}")
+        for span, fault in run.faults if self._unhealthy else ():
+            if isinstance(fault, Slow | SetClock) and member in fault.members and run.is_lasting(span):
+                yield Cause(span, name_of(fault))
+        yield from pauses_of(run, seen.observer)
+        yield from (Cause(Span(overload.began, overload.at), str(overload)) for overload in run.excusing_overloads())
+
+    def _find_rumour(self, seen: Seen, since: float) -> Excuse | None:
+        """An excuse by a third member that was misled, and whose accusation can have reached the observer."""
+        run = self._run
+        uncertain = None
+        for life, cause in self._misled(seen.subject):
+            if not cause.span.overlaps(since, seen.at):
+                continue
+            if self._informed(life, cause.span.began).get(seen.observer, inf) > seen.at:
+                continue
+            reveals_accusations = Observable.SUSPICIONS in run.coverage[life.agent].observables
+            if reveals_accusations and not self._has_accused(life.agent, seen.subject, cause.span.began, seen.at):
+                continue
+            if reveals_accusations and seen.accuser in run.lives:
+                return Excuse(cause.text)
+            uncertain = uncertain or Excuse(cause.text, is_certain=False)
+        return uncertain
+
+    def _has_accused(self, agent: str, member: str, since: float, until: float) -> bool:
+        since = min(since, until - self._grace) - self._run.shortest
+        return any(since <= at <= until for at in self._accused_at.get((agent, member), ()))
+
+    def _find_misled(self, member: str) -> list[tuple[Lifetime, Cause]]:
+        """The processes that a pause or cut has misled about a member. A span begins once that has happened.
+
+        A member that still hears the accused one, or is still heard by it, should find out the truth. So a cut in one
+        direction counts only if it separates the accused member from half of the others.
+        """
+        run = self._run
+        misled = [
+            (life, Cause(Span(pause.ended, pause.ended), text))
+            for life in run.lifetimes
+            for pause, text in pauses_of(run, life.agent)
+            if life.covers(pause.ended) and life.covers(pause.began)
+        ]
+        for accused in dict.fromkeys(life.agent for life in run.lives_by_member.get(member, ())):
+            separated = {period.began: _separated(run, period, accused) for period in run.periods}
+            for agent in sorted(set().union(*separated.values())):
+                for span in _while(run, lambda period: agent in separated[period.began]):  # noqa: B023
+                    text = name_of(run.links_at(span.began).cause(agent, accused))
+                    for life in run.lives.get(agent, ()):
+                        cut_off = Span(max(span.began, life.began), min(span.ended, life.ended))
+                        if run.is_lasting(cut_off):
+                            misled.append((life, Cause(Span(cut_off.began + run.shortest, cut_off.ended), text)))
+        return misled
+
+    def _find_informed(self, source: Lifetime, since: float) -> Mapping[str, float]:
+        """The earliest time at which each agent can have heard what a process has been saying since a time."""
+        run = self._run
+        changes = {at for life in run.lifetimes for at in (life.began, life.ended)}
+        changes.update(at for pauses in run.pauses.values() for pause in pauses for at in pause)
+        changes.update(period.began for period in run.periods)
+        informed = {source: since}
+        for at in sorted({since} | {at for at in changes if since < at < inf}):
+            awake = run.awake(at)
+            lives = {life.agent: life for life in run.lifetimes if life.covers(at) and life.agent in awake}
+            senders = [agent for agent, life in lives.items() if life in informed]
+            for agent in run.links_at(at).reached_from(senders, lives.keys()):
+                informed.setdefault(lives[agent], at)
+        return {life.agent: at for life, at in reversed(informed.items())}
+
+
+def _separated(run: Timeline, period: Period, accused: str) -> frozenset[str]:
+    cuts = period.links.cuts(accused)
+    if cuts.either_way == cuts.both_ways:
+        return cuts.both_ways
+    others = run.running(period.began) - {accused}
+    return cuts.either_way if 2 * len(others & cuts.either_way) >= len(others) else cuts.both_ways
+
+
+class Deadline(NamedTuple):
+    """An observer's time for a reaction runs from `start` to `at`."""
+
+    start: float
+    at: float
+
+
+class Deadlines:
+    """Judges whether observers react in time, and builds the verdict.
+
+    An observer gets `within` seconds in a row in which it runs and is connected, and in which its list can be read.
+    `gaps` are the times at which it cannot be read. Add the violations to `evidence`.
+    """
+
+    def __init__(self, run: Timeline, within: float, gaps: Mapping[str, Sequence[Span]]) -> None:
+        self.evidence: list[Evidence] = []
+        self.judged = 0
+        self._run = run
+        self._within = within
+        self._gaps = gaps
+        self._decided_at: float | None = None
+        self._extended: Counter[str] = Counter()
+        self._skipped: Counter[str] = Counter()
+        self._survivors = cache(self._find_survivors)
+        self._reached = cache(Connectivity.reached_from)
+
+    def judge(
+        self, observer: str, since: float, reacted_at: float, *, until: float = inf, source: str = ""
+    ) -> Deadline | None:
+        """The deadline of an observer that was running at `since`, or None if its reaction cannot be judged.
+
+        The caller compares it with `reacted_at`. After `until`, there is nothing left to react to. If the observer
+        needs news from a `source`, it must be connected to that. Otherwise any other member will do.
+        """
+        run = self._run
+        life = run.life_at(observer, since)
+        assert life is not None
+        start = since
+        hindrance = ""
+        for span, text in sorted(self._hindrances(observer, source)):
+            if span.ended > start and span.began < min(start + self._within, reacted_at):
+                start = span.ended
+                hindrance = text
+        deadline = Deadline(min(start, reacted_at), start + self._within)
+        last = min(until, life.leaving_at, life.ended, run.end)
+        if min(reacted_at, deadline.at) <= last:
+            self.judged += 1
+            if since + self._within < reacted_at <= deadline.at:
+                self._extended[hindrance] += 1
+            return deadline
+        if last < run.end:
+            self.skip("a restart" if last == until else f"the exit of {observer}")
+        elif start == inf:
+            self.skip(hindrance)
+        else:
+            self._decided_at = max(deadline.at, self._decided_at or 0.0)
+        return None
+
+    def skip(self, cause: str) -> None:
+        """Count a view that is not judged."""
+        self._skipped[cause] += 1
+
+    def verdict(self, success: Verdict, *, failure: str, subject: str) -> Verdict:
+        """`failure` is the summary if there is evidence. `subject` is what observers react to, such as `crash`."""
+        if self.evidence:
+            verdict = violated(failure, self.evidence, **success.figures)
+        elif self._decided_at is not None:
+            verdict = too_early(f"the run ended too early after the last {subject}", self._decided_at)
+        elif not self.judged:
+            verdict = unknown(f"there was no {subject} to judge")
+        else:
+            verdict = success
+        return verdict.noting(
+            *by_cause(self._extended, "got more time because of"), *by_cause(self._skipped, "not judged because of")
+        )
+
+    def _hindrances(self, observer: str, source: str) -> Iterable[Cause]:
+        run = self._run
+        yield from pauses_of(run, observer)
+        for gap in self._gaps.get(observer, ()):
+            yield Cause(Span(gap.began, inf if gap.ended == run.end else gap.ended), "an unreadable list")
+        yield from (Cause(Span(overload.began, overload.at), str(overload)) for overload in run.excusing_overloads())
+        for span in _while(run, lambda period: self._is_cut_off(period, observer, source)):
+            links = run.links_at(span.began)
+            other = min(links.cuts(observer).either_way, default="")
+            yield Cause(span, name_of(links.cause(observer, other)) if other else f"a cut of {source}")
+
+    def _is_cut_off(self, period: Period, observer: str, source: str) -> bool:
+        running = self._survivors(period)
+        if observer not in running:
+            running |= {observer}
+        if source:
+            return observer not in self._reached(period.links, (source,), running)
+        return len(running) > 1 and running - period.links.cuts(observer).either_way == {observer}
+
+    def _find_survivors(self, period: Period) -> frozenset[str]:
+        """The agents that were running at the end of a period."""
+        last = min(period.ended, self._run.end)
+        return frozenset(life.agent for life in self._run.lifetimes if life.began <= last <= life.ended)
