@@ -177,7 +177,7 @@ def _simulate(name: str, seed: int, selection: _Selection) -> list[str]:
     selection.choose_members(scenario.cluster.names)
     simulation = Simulation(scenario, seed)
     simulation.cluster.network.trace = selection.add_message
-    selection.add_records(simulation.play().history.records)
+    selection.add_records(simulation.play(trusted=False).history.records)
     return list(simulation.cluster.addresses)
 
 

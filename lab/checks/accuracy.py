@@ -1,7 +1,7 @@
 """The checker for accuracy, which is the second property of a failure detector: running members are not accused."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from math import inf
 
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from moot.gossip.faults.model import FORGED_NAMES
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
-from moot.lab.checks.excuses import Excuses, by_cause
+from moot.lab.checks.excuses import Excuse, Excuses, by_cause
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated, wrong_view
 from moot.lab.model.amounts import Seconds
@@ -37,15 +37,17 @@ class Accuracy(Checker):
     limits them for each observer and member, and `suspicions` limits false suspicions.
 
     An accusation is excused if, in the last `grace` seconds, the member restarted, was paused or was cut off from the
-    observer. A force-leave, prune or clone excuses its removal. So does any member that a pause or cut has misled, if
-    it has had a path to the observer since. A pause or cut must last `shortest` seconds, by default 1 s times the
-    program's pace. If `healthy-only` is set, members that are slow or have a clock fault may be accused too.
+    observer, or if the observer was paused. A force-leave, prune or clone excuses its removal. Unless `direct-only`
+    is set, a third member is an excuse too, if a pause or cut has misled it and it has had a path to the observer
+    since. A pause or cut must last `shortest` seconds, by default 1 s times the program's pace. If `healthy-only` is
+    set, members that are slow or have a clock fault may be accused too.
     """
 
     most: Count = 0
     per_view: Count | None = None
     suspicions: Count | None = None
     healthy_only: bool = False
+    direct_only: bool = False
     grace: Seconds = 30.0
     shortest: Seconds | None = None
 
@@ -59,8 +61,9 @@ class Accuracy(Checker):
         if self.shortest is not None:
             run = run.with_shortest(self.shortest)
         excuses = Excuses(run, self.grace, unhealthy=self.healthy_only)
-        failures = _sort(run, run.accusations, excuses)
-        suspicions = _sort(run, (seen for spans in run.suspicions.values() for _, seen in spans), excuses)
+        find_excuse = excuses.find_direct if self.direct_only else excuses.find
+        failures = _sort(run, run.accusations, find_excuse)
+        suspicions = _sort(run, (seen for spans in run.suspicions.values() for _, seen in spans), find_excuse)
         phantoms = list(_phantoms(run))
         figures = {
             "false_failures": len(failures.false),
@@ -101,12 +104,12 @@ class Accuracy(Checker):
             yield f"not judged: {count(len(run.outsiders), 'member')} that the cluster did not start"
 
 
-def _sort(run: Timeline, accusations: Iterable[Seen], excuses: Excuses) -> _Accusations:
+def _sort(run: Timeline, accusations: Iterable[Seen], find_excuse: Callable[[Seen], Excuse | None]) -> _Accusations:
     found = _Accusations()
     for seen in accusations:
         if not _is_untrue(run, seen):
             continue
-        excuse = excuses.find(seen)
+        excuse = find_excuse(seen)
         if excuse is None:
             found.false.append(seen)
         elif excuse.is_certain:

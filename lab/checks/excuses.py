@@ -91,11 +91,12 @@ class Excuses:
 
     def find(self, seen: Seen) -> Excuse | None:
         """The excuse for a view that suspects or accuses a member, or None if there is none."""
-        since = seen.at - self._grace
-        for cause in self._direct_causes(seen):
-            if cause.span.overlaps(since, seen.at):
-                return Excuse(cause.text)
-        return self._find_rumour(seen, since)
+        return self.find_direct(seen) or self._find_rumour(seen)
+
+    def find_direct(self, seen: Seen) -> Excuse | None:
+        """Like `find`, but only for what has happened to the observer or to the accused member."""
+        causes = self._direct_causes(seen)
+        return next((Excuse(text) for span, text in causes if span.overlaps(seen.at - self._grace, seen.at)), None)
 
     def _direct_causes(self, seen: Seen) -> Iterator[Cause]:
         """Yield what has happened to the accused member, or between it and the observer, at any time."""
@@ -122,12 +123,12 @@ class Excuses:
         yield from pauses_of(run, seen.observer)
         yield from (Cause(Span(overload.began, overload.at), str(overload)) for overload in run.excusing_overloads())
 
-    def _find_rumour(self, seen: Seen, since: float) -> Excuse | None:
+    def _find_rumour(self, seen: Seen) -> Excuse | None:
         """An excuse by a third member that was misled, and whose accusation can have reached the observer."""
         run = self._run
         uncertain = None
         for life, cause in self._misled(seen.subject):
-            if not cause.span.overlaps(since, seen.at):
+            if not cause.span.overlaps(seen.at - self._grace, seen.at):
                 continue
             if self._informed(life, cause.span.began).get(seen.observer, inf) > seen.at:
                 continue
@@ -144,11 +145,7 @@ class Excuses:
         return any(since <= at <= until for at in self._accused_at.get((agent, member), ()))
 
     def _find_misled(self, member: str) -> list[tuple[Lifetime, Cause]]:
-        """The processes that a pause or cut has misled about a member. A span begins once that has happened.
-
-        A member that still hears the accused one, or is still heard by it, should find out the truth. So a cut in one
-        direction counts only if it separates the accused member from half of the others.
-        """
+        """The processes that a pause or cut has misled about a member. A span begins once that has happened."""
         run = self._run
         misled = [
             (life, Cause(Span(pause.ended, pause.ended), text))
@@ -157,14 +154,12 @@ class Excuses:
             if life.covers(pause.ended) and life.covers(pause.began)
         ]
         for accused in dict.fromkeys(life.agent for life in run.lives_by_member.get(member, ())):
-            separated = {period.began: _separated(run, period, accused) for period in run.periods}
-            for agent in sorted(set().union(*separated.values())):
-                for span in _while(run, lambda period: agent in separated[period.began]):  # noqa: B023
-                    text = name_of(run.links_at(span.began).cause(agent, accused))
-                    for life in run.lives.get(agent, ()):
-                        cut_off = Span(max(span.began, life.began), min(span.ended, life.ended))
-                        if run.is_lasting(cut_off):
-                            misled.append((life, Cause(Span(cut_off.began + run.shortest, cut_off.ended), text)))
+            cut_off = {agent for period in run.periods for agent in period.links.cuts(accused).either_way}
+            for life in (life for life in run.lifetimes if life.agent in cut_off):
+                for span, text in cuts_between(run, accused, life.agent):
+                    apart = Span(max(span.began, life.began), min(span.ended, life.ended))
+                    if run.is_lasting(apart):
+                        misled.append((life, Cause(Span(apart.began + run.shortest, apart.ended), text)))
         return misled
 
     def _find_informed(self, source: Lifetime, since: float) -> Mapping[str, float]:
@@ -181,14 +176,6 @@ class Excuses:
             for agent in run.links_at(at).reached_from(senders, lives.keys()):
                 informed.setdefault(lives[agent], at)
         return {life.agent: at for life, at in reversed(informed.items())}
-
-
-def _separated(run: Timeline, period: Period, accused: str) -> frozenset[str]:
-    cuts = period.links.cuts(accused)
-    if cuts.either_way == cuts.both_ways:
-        return cuts.both_ways
-    others = run.running(period.began) - {accused}
-    return cuts.either_way if 2 * len(others & cuts.either_way) >= len(others) else cuts.both_ways
 
 
 class Deadline(NamedTuple):
@@ -234,6 +221,13 @@ class Deadlines:
             if span.ended > start and span.began < min(start + self._within, reacted_at):
                 start = span.ended
                 hindrance = text
+        if (
+            source
+            and hindrance
+            and reacted_at > start
+            and run.life_at(source, start) is not run.life_at(source, since)
+        ):
+            start = inf  # the news may have ended with its source
         deadline = Deadline(min(start, reacted_at), start + self._within)
         last = min(until, life.leaving_at, life.ended, run.end)
         if min(reacted_at, deadline.at) <= last:
@@ -282,8 +276,9 @@ class Deadlines:
         running = self._survivors(period)
         if observer not in running:
             running |= {observer}
-        if source:
-            return observer not in self._reached(period.links, (source,), running)
+        if source:  # a member that the others cannot hear is declared failed, and then gets no gossip either
+            is_mute = len(running) > 1 and running - period.links.cuts(observer).outgoing == {observer}
+            return observer != source and (is_mute or observer not in self._reached(period.links, (source,), running))
         return len(running) > 1 and running - period.links.cuts(observer).either_way == {observer}
 
     def _find_survivors(self, period: Period) -> frozenset[str]:

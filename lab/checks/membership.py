@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from math import inf
 
 from moot.gossip.text import count
@@ -161,7 +161,7 @@ class LeftStaysLeft(Checker):
                 accepted = run.coverage[observer].unlisted | {Status.LEFT}
                 if run.coverage[observer].program in without_left:
                     accepted = GONE
-                elif course[-1][1].status is Status.FAILED and (cause := self._missed_leave(run, observer, gone)):
+                elif cause := self._missed_leave(run, observer, gone, [seen.status for _, seen in course]):
                     accepted = GONE
                     excused[cause] += 1
                 wrong = [(span, seen) for span, seen in course if seen.status not in accepted]
@@ -179,14 +179,12 @@ class LeftStaysLeft(Checker):
         remarks = [f"`failed` counts as `left`, which {program} never showed" for program in sorted(without_left)]
         return verdict.noting(*remarks, *by_cause(excused, "excused by"))
 
-    def _missed_leave(self, run: Timeline, observer: str, gone: Lifetime) -> str | None:
-        """Why an observer can have missed a leave, if it can."""
-        began = min(gone.leaving_at, gone.ended)
-        if (
-            run.first_seen(observer, gone.member, [Status.LEFT], began, run.absent_until(gone.member, gone.ended))
-            < inf
-        ):
+    def _missed_leave(self, run: Timeline, observer: str, gone: Lifetime, statuses: list[Status]) -> str | None:
+        """Why an observer that showed these statuses after a leave can have taken it for a failure, if it did."""
+        before_left = list(takewhile(lambda status: status is not Status.LEFT, statuses))
+        if Status.FAILED not in before_left or Status.FAILED in statuses[len(before_left) :]:
             return None
+        began = min(gone.leaving_at, gone.ended)
         if run.status(observer, gone.member, began) is Status.FAILED:
             return "a failure before the leave"
         for span, text in (*pauses_of(run, observer), *cuts_between(run, observer, gone.agent)):

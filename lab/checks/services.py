@@ -26,7 +26,9 @@ from moot.lab.model.history.records import (
     Waited,
 )
 from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.selectors import original_of
 from moot.lab.model.symptoms import Claim, Symptom, Truth
+from moot.lab.model.views import Status
 
 
 class Delivery(Checker):
@@ -49,6 +51,9 @@ class Delivery(Checker):
             expected = [sent for sent in sends if run.life_at(agent, sent.at)]
             for sent, delivery in zip(expected, self._matched(expected, deliveries), strict=True):
                 if agent not in pools_before(sent.at).of(sent.agent):
+                    continue
+                if delivery is None and not _has_joined(run, agent, sent):
+                    deadlines.skip(f"the start of {agent}")
                     continue
                 deadline = deadlines.judge(agent, sent.at, delivery.at if delivery else inf, source=sent.agent)
                 missing = f"{agent} did not get {sent.name}"
@@ -77,6 +82,14 @@ class Delivery(Checker):
                     matches[index] = candidates[0]
                     unused.remove(candidates[0])
         return [matches.get(index) for index in range(len(sends))]
+
+
+def _has_joined(run: Timeline, agent: str, sent: EventSent) -> bool:
+    """Whether an agent's process had listed the sender of an event. A join skips the events from before it."""
+    life = run.life_at(agent, sent.at)
+    return (
+        life is not None and run.first_seen(agent, original_of(sent.agent), [Status.ALIVE], life.began, sent.at) < inf
+    )
 
 
 def _events_by_agent(run: Timeline) -> Iterator[tuple[str, list[EventSent], list[EventDelivered]]]:

@@ -16,7 +16,7 @@ from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.views import Status
 
 NAMES = ("a", "b", "c")
-POLLED = Coverage("polled", (Observable.MEMBERS, Observable.VALUES), 0.5)
+POLLED = Coverage("polled", (Observable.MEMBERS, Observable.VALUES), 0.5, is_exact=False)
 
 
 def pool(names: Sequence[str] = NAMES) -> list[Record]:
@@ -35,7 +35,16 @@ def saw(at: float, observer: str, subject: str, status: str, **more: Any) -> See
 
 
 def life(at: float, name: str, what: str) -> Life:
-    return Life(at, name, LifeEvent(what))
+    return started(at, name) if what == "started" else Life(at, name, LifeEvent(what))
+
+
+def started(at: float, name: str, **more: Any) -> Life:
+    given: dict[str, Any] = {"address": f"{name}:1", **more}
+    return Life(at, name, LifeEvent.STARTED, **given)
+
+
+def pause(began: float, ended: float, name: str) -> list[Record]:
+    return [life(began, name, "paused"), life(ended, name, "resumed")]
 
 
 def fault(began: float, ended: float, text: str) -> list[Record]:
@@ -68,6 +77,12 @@ def outcome(run: History, checker: str, **bounds: float | str) -> Outcome:
 
 def verdict(run: History, checker: str, **bounds: float | str) -> Verdict:
     return CHECKERS[checker](**bounds).verdict(Timeline(run))
+
+
+def symptoms(run: History, checker: str, **bounds: float | str) -> list[str]:
+    """Each violation as `observer subject truth-as-claim`."""
+    found = [evidence.symptom for evidence in verdict(run, checker, **bounds).evidence]
+    return [f"{symptom.observer} {symptom.subject} {symptom.name}" for symptom in found if symptom]
 
 
 def covered(run: History, coverage: Coverage, names: Sequence[str] = NAMES) -> History:

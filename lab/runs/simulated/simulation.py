@@ -59,8 +59,11 @@ class Simulation:
         self.interpreter = self._simulator.interpreter
         self._next_sample = 0.0
 
-    def play(self) -> Result:
-        """Start the members, play the scenario, and go on until no checker needs more time."""
+    def play(self, *, trusted: bool = True) -> Result:
+        """Start the members, play the scenario, and go on until no checker needs more time.
+
+        Unless the scenario is `trusted`, its own checkers are not imported.
+        """
         runner = ScenarioRunner(self.scenario, self.seed, self)
         self.boot()
         runner.await_ready()
@@ -68,7 +71,7 @@ class Simulation:
         played_until = self.now
         while True:
             history = replace(self.history_so_far(), records=[*self.history.records, Ended(self.now)])
-            verdicts = judge(self.scenario, history)
+            verdicts = judge(self.scenario, history, trusted=trusted)
             needed = max((verdict.decided_at or 0.0 for _, verdict in verdicts), default=0.0)
             overtime = self.now - played_until
             if needed < self.now or overtime >= self.scenario.timeout:

@@ -53,7 +53,7 @@ after = "4s"
 do = "kill 3"
 [[expect]]
 check = "detection"
-last = "100ms"
+within = "100ms"
 """
 """No member can detect a crash that fast."""
 
@@ -64,7 +64,7 @@ def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     for name, text in {"sound": SOUND, "violated": VIOLATED, "hasty": HASTY, "idle": 'name = "idle"\n'}.items():
         Path(f"{name}.toml").write_text(text)
-    Path("unknown.toml").write_text(SOUND + '[[expect]]\ncheck = "completeness"\n')
+    Path("unknown.toml").write_text(SOUND + '[[expect]]\ncheck = "detection"\n')
     Path("bad.toml").write_text(SOUND.replace('"agreed"', '"happy"'))
 
 
@@ -111,7 +111,7 @@ def test_expected_results_exit_with_0() -> None:
     ("name", "code", "expected"),
     [
         ("violated", 1, "holds (expected: violated)  reached"),
-        ("unknown", 2, "unknown (expected: holds)  completeness: no crash was observed"),
+        ("unknown", 2, "unknown (expected: holds)  detection: no crash was observed"),
         ("idle", 2, "idle (seed 1), simulator: no expectations\n"),
     ],
 )

@@ -184,7 +184,7 @@ def test_an_unsupported_step_is_found_before_any_agent_starts() -> None:
 
 
 def test_a_run_continues_until_its_checkers_are_decided(tmp_path: Path) -> None:
-    steps = '[[step]]\ndo = "kill 2"\n[[expect]]\ncheck = "completeness"\nwithin = "60s"'
+    steps = '[[step]]\ndo = "kill 2"\n[[expect]]\ncheck = "detection"\nwithin = "60s"'
     assert play(f'name = "short"\ncluster = {{ size = 2 }}\n{steps}', tmp_path).of(Seen)[-1].status == "failed"
 
 

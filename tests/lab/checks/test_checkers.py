@@ -16,13 +16,17 @@ from moot.lab.model.history.records import (
     EventSent,
     HttpProbe,
     KeyState,
+    Listing,
+    Overload,
     Record,
     Refuted,
     Sample,
+    Value,
     Waited,
 )
 from moot.lab.model.operations import Join, Leave
-from tests.support.runs import crash, fault, history, life, outcome, prune, saw, verdict
+from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
+from tests.support.runs import crash, fault, history, life, outcome, pause, prune, saw, symptoms, verdict
 
 HOLDS, VIOLATED, UNKNOWN = Outcome.HOLDS, Outcome.VIOLATED, Outcome.UNKNOWN
 
@@ -38,10 +42,9 @@ LEFT = [life(10, "c", "leaving"), life(12, "c", "left"), *all_saw(11, "c", "leav
 @pytest.mark.parametrize(
     ("checker", "records"),
     [
-        *((checker, []) for checker in CHECKERS if checker not in ("accuracy", "flaps", "same-value", "exits")),
-        ("completeness", [crash(75, "c")]),  # the run is too short
-        ("completeness", [crash(10, "c"), life(12, "c", "started")]),
-        ("detection", [crash(10, "c")]),
+        *((checker, []) for checker in CHECKERS if checker not in ("accuracy", "same-value", "exits")),
+        ("detection", [crash(75, "c")]),  # the run is too short
+        ("detection", [crash(10, "c"), life(12, "c", "started")]),
         ("zombie", [prune(20, "c")]),  # the member is running
         ("zombie", [*FAILED, prune(90, "c")]),
         ("resurrection", [crash(10, "c")]),
@@ -57,31 +60,49 @@ def test_a_checker_is_unknown_without_its_events_or_enough_time(checker: str, re
         assert outcome(history(*records), checker) is UNKNOWN
 
 
-# completeness and detection
+# detection
 
 
-def test_completeness_holds_if_all_running_members_see_a_crash_in_time() -> None:
+def test_all_running_members_must_see_a_crash_in_time() -> None:
     run = history(FAILED)
-    assert outcome(run, "completeness", within=5.0) is HOLDS
-    assert outcome(run, "completeness", within=4.9) is VIOLATED
+    assert outcome(run, "detection", within=5.0) is HOLDS
+    assert outcome(run, "detection", within=4.9) is VIOLATED
     missed = [crash(10, "c"), *all_saw(15, "c", "failed", by="a")]
-    found = verdict(history(missed), "completeness", within=30.0)
-    assert found.evidence[0].text == "b sees c as alive 30s after the crash"
-    assert outcome(history(missed, life(11, "b", "paused")), "completeness") is HOLDS
-    cut = history(missed, saw(15, "d", "c", "failed"), fault(9, 90, "cut b"), names="abcd")
-    assert outcome(cut, "completeness") is HOLDS
+    [evidence] = verdict(history(missed), "detection").evidence
+    assert evidence.text == "b sees c as alive 60s after the crash"
+    assert evidence.symptom == Symptom("b", "c", Truth.DEAD, Claim.ALIVE)
+
+
+@pytest.mark.parametrize(
+    ("hindrance", "expected", "remark"),
+    [
+        ([life(11, "b", "paused")], HOLDS, "1 not judged because of pause b"),
+        (fault(9, 200, "cut b")[:1], HOLDS, "1 not judged because of cut b"),
+        ([crash(20, "b"), *all_saw(21, "b", "failed", by="ad")], HOLDS, "1 not judged because of the exit of b"),
+        ([*pause(11, 30, "b"), saw(50, "b", "c", "failed")], HOLDS, "1 got more time because of pause b"),
+        (pause(11, 30, "b"), VIOLATED, ""),
+        (fault(11, 30, "cut b"), VIOLATED, ""),
+        (fault(11, 200, "cut a<>b")[:1], VIOLATED, ""),
+        (pause(30, 80, "b"), UNKNOWN, ""),
+    ],
+)
+def test_an_observer_that_is_held_up_gets_more_time(hindrance: list[Record], expected: Outcome, remark: str) -> None:
+    run = history(crash(10, "c"), all_saw(15, "c", "failed", by="ad"), hindrance, names="abcd")
+    found = verdict(run, "detection", within=30.0)
+    assert (found.outcome, found.summary.partition("; ")[2]) == (expected, remark)
+
+
+def test_a_restart_does_not_make_the_detection_of_another_crash_unknown() -> None:
+    found = verdict(history(FAILED, crash(50, "b"), life(50.1, "b", "started")), "detection")
+    assert (found.outcome, found.summary.partition("; ")[2]) == (HOLDS, "1 not judged because of a restart")
 
 
 def test_detection_measures_the_first_and_the_last_member() -> None:
     run = history(crash(10, "c"), saw(12, "a", "c", "failed"), saw(16, "b", "c", "failed"))
-    found = verdict(run, "detection", last=6.0)
-    assert found.outcome is HOLDS
-    assert found.figures == {"first": 2.0, "median": 4.0, "p99": 6.0, "last": 6.0}
-    assert outcome(run, "detection", last=5.9) is VIOLATED
-    assert outcome(history(crash(10, "c"), end=140.0), "detection", last=10.0) is VIOLATED
+    assert verdict(run, "detection").figures == {"first": 2.0, "median": 4.0, "p99": 6.0, "last": 6.0}
 
 
-# accuracy and flaps
+# accuracy
 
 
 def test_the_failure_of_a_running_member_is_false_and_has_a_source() -> None:
@@ -94,13 +115,11 @@ def test_the_failure_of_a_running_member_is_false_and_has_a_source() -> None:
     found = verdict(run, "accuracy")
     assert found.outcome is VIOLATED
     assert found.evidence[0].text == (
-        "a sees c as failed although c is running, accused by b, confirmed by 2 others, "
+        "a sees c as failed although it is running, accused by b, confirmed by 2 others, "
         "refuted after 1s, alive again after 2s"
     )
     assert outcome(run, "accuracy", most=1) is HOLDS
-    assert outcome(run, "flaps") is VIOLATED
-    assert outcome(run, "flaps", most=1) is HOLDS
-    assert outcome(run, "flaps", most=1, total=0) is VIOLATED
+    assert outcome(run, "accuracy", most=1, per_view=0) is VIOLATED
 
 
 def test_false_suspicions_are_reported_and_count_on_request() -> None:
@@ -109,7 +128,7 @@ def test_false_suspicions_are_reported_and_count_on_request() -> None:
     assert (found.outcome, found.figures["false_suspicions"]) == (HOLDS, 1)
     assert found.summary.endswith(", 1 false suspicion")
     strict = verdict(run, "accuracy", suspicions=0)
-    assert strict.evidence[0].text.startswith("a suspects c although c is running, accused by b")
+    assert strict.evidence[0].text.startswith("a suspects c although it is running, accused by b")
     caused = history(crash(39, "c"), saw(40, "a", "c", "suspect", accuser="b"))
     assert outcome(caused, "accuracy", suspicions=0) is HOLDS
 
@@ -135,7 +154,7 @@ def test_a_suspicion_that_expires_counts_once() -> None:
 )
 def test_a_failure_with_a_cause_is_not_false(cause: list[Record]) -> None:
     run = history(cause, saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive"))
-    assert outcome(run, "accuracy") is outcome(run, "flaps") is HOLDS
+    assert outcome(run, "accuracy") is HOLDS
 
 
 @pytest.mark.parametrize(
@@ -151,7 +170,7 @@ def test_a_failure_with_a_cause_is_not_false(cause: list[Record]) -> None:
 def test_a_fault_of_one_member_is_no_cause_for_failures_of_others(accuser: str, elsewhere: list[Record]) -> None:
     false = [saw(44, "a", "c", "failed", accuser=accuser), saw(46, "a", "c", "alive", incarnation=2)]
     run = history(elsewhere, false, names="abcd")
-    assert outcome(run, "accuracy") is outcome(run, "flaps") is VIOLATED
+    assert outcome(run, "accuracy") is VIOLATED
 
 
 def test_a_slow_member_counts_unless_only_healthy_ones_are_wanted() -> None:
@@ -184,14 +203,9 @@ def test_views_converge_if_they_agree_after_the_fault_and_do_not_diverge_again()
     assert found.figures["slowest"] == pytest.approx(8.0)
     assert outcome(run, "convergence", within=7.9) is VIOLATED
     split = healed(*back(25, "ac bc ca cb"), saw(50, "a", "c", "failed"))
-    assert "alive in 2 views, failed in 1 view" in verdict(split, "convergence", within=10.0).evidence[0].text
-
-
-def test_convergence_ignores_external_members_but_not_forged_ones() -> None:
-    found = verdict(history(*FAILED, *all_saw(5, "api-1", "alive")), "convergence")
-    assert found.outcome is HOLDS
-    assert found.summary.endswith("ignoring api-1, which the cluster did not start")
-    assert outcome(history(*FAILED, *all_saw(5, "ghost-1", "alive")), "convergence") is VIOLATED
+    assert verdict(split, "convergence", within=10.0).evidence[0].text == (
+        "a sees c as failed although it is running, 30s after the last disturbance"
+    )
 
 
 @pytest.mark.parametrize(
@@ -205,7 +219,7 @@ def test_convergence_ignores_external_members_but_not_forged_ones() -> None:
 def test_a_lasting_fault_of_one_member_does_not_hide_that_others_disagree(lasting: list[Record]) -> None:
     assert outcome(history(lasting, names="abcd"), "convergence", within=30.0) is HOLDS
     wrong = history(lasting, saw(15, "a", "c", "failed"), names="abcd")
-    assert "c is alive in " in verdict(wrong, "convergence", within=30.0).evidence[0].text
+    assert symptoms(wrong, "convergence", within=30.0) == ["a c running-as-failed"]
 
 
 @pytest.mark.parametrize(
@@ -214,14 +228,17 @@ def test_a_lasting_fault_of_one_member_does_not_hide_that_others_disagree(lastin
         ["partition a,b"],
         ["cut all>d"],
         ["cut a<>c"],
+        ["cut d<>c"],
         ["loss 100%"],
         ["cut a>c udp", "cut a>c tcp"],
     ],
 )
 def test_faults_that_separate_members_excuse_disagreement(operations: list[str]) -> None:
-    faults = [record for operation in operations for record in fault(10, 200, operation)]
+    faults = [record for operation in operations for record in fault(10, 200, operation)[:1]]
     run = history(faults, saw(15, "a", "c", "failed"), names="abcd")
-    assert outcome(run, "convergence", within=30.0) is UNKNOWN
+    found = verdict(run, "convergence", within=30.0)
+    assert found.outcome is not VIOLATED
+    assert found.summary.endswith("for 90 of 90 s")
 
 
 @pytest.mark.parametrize("operation", ["delay 1ms", "loss 30%", "slow d 1s", "cut d udp", "cut all tcp", "flood d"])
@@ -236,23 +253,21 @@ def test_other_faults_only_restart_the_clock(operation: str) -> None:
 
 def test_a_member_that_is_leaving_does_not_count_as_alive() -> None:
     run = history(fault(5, 6, "loss 5%"), saw(7, "a", "c", "leaving"))
-    assert "leaving in 1 view" in verdict(run, "convergence").evidence[0].text
+    assert symptoms(run, "convergence") == ["a c running-as-leaving"]
 
 
 def test_a_run_must_continue_after_its_last_fault() -> None:
     early = fault(5, 6, "loss 5%")
     found = verdict(healed(*early, end=20.0), "convergence", within=10.0)
     assert found.outcome is UNKNOWN
-    assert "increase `settle`" in found.summary
+    assert found.decided_at == 30.0
     assert outcome(healed(*early, end=25.0), "convergence", within=10.0) is UNKNOWN
     assert outcome(healed(end=25.0), "convergence", within=60.0) is UNKNOWN
     assert outcome(healed(*early, *back(25, "ac bc ca cb"), end=26.0), "convergence", within=10.0) is HOLDS
 
 
-def test_suspicions_and_different_views_of_members_that_are_gone_do_not_count() -> None:
-    run = history(
-        crash(10, "c"), saw(15, "a", "c", "failed"), saw(15, "b", "c", "left"), saw(16, "a", "b", "suspect")
-    )
+def test_different_views_of_members_that_are_gone_count_only_on_request() -> None:
+    run = history(crash(10, "c"), saw(15, "a", "c", "failed"), saw(15, "b", "c", "left"))
     assert outcome(run, "convergence", within=10.0) is HOLDS
     assert outcome(run, "convergence", within=10.0, listed=True) is VIOLATED
 
@@ -265,8 +280,11 @@ def test_a_pruned_member_is_removed_and_does_not_return() -> None:
     removed = [*pruned, saw(21, "b", "c", "none")]
     assert outcome(history(removed), "zombie") is HOLDS
     again = verdict(history(removed, saw(50, "b", "c", "failed")), "zombie")
-    assert again.evidence[0].text == "b lists c again, as failed"
-    assert "b still lists c, as failed" in verdict(history(pruned), "zombie", within=60.0).evidence[0].text
+    assert again.evidence[0].text == "b sees c as failed again after it was pruned"
+    assert (
+        "b sees c as failed 60s after it was pruned"
+        in verdict(history(pruned), "zombie", within=60.0).evidence[0].text
+    )
     late = history(pruned, saw(90, "b", "c", "none"))
     assert outcome(late, "zombie", within=60.0) is VIOLATED
     assert outcome(late, "zombie", within=75.0) is HOLDS
@@ -277,7 +295,7 @@ def test_a_pruned_member_is_removed_and_does_not_return() -> None:
 def test_a_failed_member_must_not_be_seen_alive() -> None:
     assert outcome(history(FAILED), "resurrection") is HOLDS
     found = verdict(history(FAILED, saw(50, "b", "c", "alive")), "resurrection")
-    assert found.evidence[0].text == "b sees c alive, incarnation 1, but it is gone"
+    assert found.evidence[0].text == "b sees c as alive again although it is dead"
 
 
 def test_a_member_that_left_stays_left_or_is_forgotten() -> None:
@@ -285,7 +303,7 @@ def test_a_member_that_left_stays_left_or_is_forgotten() -> None:
     assert outcome(history(LEFT, saw(50, "a", "c", "none")), "left-stays-left") is HOLDS
     assert outcome(history(LEFT, saw(50, "a", "c", "failed")), "left-stays-left") is VIOLATED
     never = history(LEFT[:2], saw(13, "a", "c", "left"))
-    assert "b sees c alive" in verdict(never, "left-stays-left").evidence[0].text
+    assert "b sees c as alive" in verdict(never, "left-stays-left").evidence[0].text
 
 
 # incarnations and Lamport times
@@ -378,9 +396,12 @@ def test_http_answers_commands_and_waits_end_in_time() -> None:
     assert verdict(history(done, failed), "commands").evidence[0].text == "join a b: connection refused"
     assert outcome(history(done, failed), "commands", failed=1) is HOLDS
     assert outcome(history(Waited(10, Agreed(), 5.0, True)), "reached") is HOLDS
-    missed = verdict(history(Waited(10, Agreed(), 60.0, False, obstacles=("still starting: c",))), "reached")
+    obstacle = Obstacle("c has exited, but a sees it as alive", Symptom("a", "c", Truth.DEAD, Claim.ALIVE))
+    missed = verdict(history(Waited(70, Agreed(), 60.0, False, obstacles=(obstacle,))), "reached")
     assert (missed.outcome, missed.summary) == (VIOLATED, "1 goal not reached in time")
-    assert [piece.text for piece in missed.evidence] == ["agreed: not within 60s", "still starting: c"]
+    assert [(piece.text, piece.symptom) for piece in missed.evidence] == [
+        ("c has exited, but a sees it as alive, after 60s of waiting for `agreed`", obstacle.symptom)
+    ]
 
 
 # all checkers
@@ -401,6 +422,9 @@ def records() -> st.SearchStrategy[Record]:
         st.builds(Sample, at, member, small, small, small, small),
         st.builds(HttpProbe, at, member, st.none() | st.floats(0, 2)),
         st.builds(KeyState, at, member, st.tuples(member)),
+        st.builds(Overload, at, st.floats(0, 5), st.just("machine")),
+        st.builds(Listing, at, member, st.booleans()),
+        st.builds(Value, at, member, st.just("leader"), st.none() | member),
         st.builds(Waited, at, st.just(Agreed()), at, st.booleans()),
     )
 
@@ -412,7 +436,7 @@ def test_every_checker_has_a_verdict_on_any_history(found: list[Record], at: flo
         result = verdict(run, name)
         assert result.summary
         assert (result.outcome is VIOLATED) == bool(result.evidence)
-        assert all(piece.record is not None for piece in result.evidence)
+        assert all(piece.record is not None and piece.symptom is not None for piece in result.evidence)
         assert len(result.evidence) <= EVIDENCE_MAX
     assert {outcome(History([]), name) for name in CHECKERS} == {UNKNOWN}
 

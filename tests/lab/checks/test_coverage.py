@@ -1,20 +1,19 @@
-"""Checkers on programs that reveal less than moot does, and the checkers for values and traffic."""
+"""Checkers on programs that reveal less than moot does, and the checker for traffic."""
 
 import pytest
 from msgspec.structs import replace
 
 from moot.lab.checks.registry import CHECKERS
-from moot.lab.checks.verdicts import Outcome
+from moot.lab.checks.verdicts import Outcome, Verdict
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Life, LifeEvent, Record, Sample, Value
+from moot.lab.model.history.records import Life, LifeEvent, Record, Sample
 from moot.lab.model.scenario import Expect, Scenario
-from moot.lab.model.views import Status
 from moot.lab.runs.results import Result, judge
 from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, life, outcome, prune, saw, verdict
 
 HIDDEN = Coverage("hidden", ())
-LIVE_ONLY = replace(POLLED, statuses=(Status.ALIVE, Status.NONE))
+LIVE_ONLY = replace(POLLED, has_left=False)
 
 
 def detected(after: float, end: float = 100.0) -> History:
@@ -39,7 +38,7 @@ def test_a_run_needs_one_checker_that_is_applicable(checks: list[str], exit_code
     assert Result(scenario, run, judge(scenario, run)).exit_code == exit_code
 
 
-@pytest.mark.parametrize("checker", ["completeness", "convergence"])
+@pytest.mark.parametrize("checker", ["detection", "convergence"])
 def test_members_without_a_view_and_clients_are_not_observers(checker: str) -> None:
     client = Life(0.0, "client", LifeEvent.STARTED, is_client=True)
     run = history(client, crash(10, "c"), saw(11, "a", "c", "failed"))
@@ -47,9 +46,7 @@ def test_members_without_a_view_and_clients_are_not_observers(checker: str) -> N
     assert outcome(covered(run, HIDDEN, ["b"]), checker) is Outcome.HOLDS
 
 
-@pytest.mark.parametrize(
-    ("checker", "bound"), [("completeness", "within"), ("detection", "last"), ("convergence", "within")]
-)
+@pytest.mark.parametrize(("checker", "bound"), [("detection", "within"), ("convergence", "within")])
 @pytest.mark.parametrize(("after", "expected"), [(4.9, "holds"), (5.3, "unknown"), (5.6, "violated")])
 def test_a_bound_within_the_polling_interval_is_undecided(
     checker: str, bound: str, after: float, expected: str
@@ -57,7 +54,7 @@ def test_a_bound_within_the_polling_interval_is_undecided(
     assert outcome(covered(detected(after), POLLED), checker, **{bound: 5.0}) == expected
 
 
-@pytest.mark.parametrize("checker", ["completeness", "convergence"])
+@pytest.mark.parametrize("checker", ["detection", "convergence"])
 def test_a_run_that_ends_too_early_learns_how_long_to_continue(checker: str) -> None:
     def decided_at(end: float) -> float | None:
         run = history(crash(10, "c"), saw(11, "a", "c", "failed"), end=end)
@@ -69,37 +66,28 @@ def test_a_run_that_ends_too_early_learns_how_long_to_continue(checker: str) -> 
 def test_a_program_that_lists_only_live_peers_declares_a_failure_by_dropping_one() -> None:
     dropped = [saw(50, "a", "c", "none"), saw(55, "a", "c", "alive")]
     assert outcome(covered(history(dropped), LIVE_ONLY), "accuracy") is Outcome.VIOLATED
-    assert outcome(covered(history(dropped), LIVE_ONLY), "flaps") is Outcome.VIOLATED
     assert outcome(covered(history(crash(45, "c"), dropped), LIVE_ONLY), "resurrection") is Outcome.VIOLATED
     assert outcome(covered(history(prune(49, "c"), dropped), LIVE_ONLY), "accuracy") is Outcome.HOLDS
     assert outcome(covered(history(fault(45, 54, "cut c"), dropped), LIVE_ONLY), "accuracy") is Outcome.HOLDS
 
 
-def test_a_list_that_shows_every_missing_member_as_failed_cannot_show_a_leave() -> None:
-    run = history(life(9, "c", "leaving"), life(10, "c", "left"), saw(11, "a", "c", "failed"))
-    coverage = replace(POLLED, statuses=(Status.ALIVE, Status.FAILED))
-    assert outcome(covered(run, coverage), "left-stays-left") is Outcome.NOT_APPLICABLE
+def test_failed_counts_as_left_unless_the_program_has_that_status() -> None:
+    def judged(coverage: Coverage, status: str) -> Verdict:
+        leave = [life(9, "c", "leaving"), life(10, "c", "left")]
+        run = history(leave, saw(11, "a", "c", "failed"), saw(11, "b", "c", status))
+        return verdict(covered(run, coverage), "left-stays-left")
+
+    assert judged(LIVE_ONLY, "failed").summary.endswith("`failed` counts as `left`, which polled never showed")
+    assert judged(LIVE_ONLY, "failed").outcome is Outcome.HOLDS
+    assert judged(LIVE_ONLY, "alive").outcome is Outcome.VIOLATED
+    assert judged(LIVE_ONLY, "left").outcome is Outcome.VIOLATED
+    assert judged(POLLED, "failed").outcome is Outcome.VIOLATED
 
 
-def leader(at: float, value: str | None, agents: str = "abc") -> list[Record]:
-    return [Value(at, agent, "leader", value) for agent in agents]
-
-
-@pytest.mark.parametrize(
-    ("records", "expected"),
-    [
-        ([crash(10, "c"), *leader(12, "a", "ab")], "holds"),
-        ([crash(10, "c"), *leader(12, "a", "a")], "violated"),
-        ([crash(10, "c"), *leader(12, None, "ab")], "violated"),
-        ([*fault(10, 50, "partition c"), *leader(12, "a", "ab"), *leader(52, "a", "c")], "holds"),
-        ([*fault(10, 50, "partition c"), *leader(12, "a", "ab")], "violated"),
-        ([crash(98, "c"), *leader(99, "a", "a")], "unknown"),
-    ],
-)
-def test_connected_members_must_report_the_same_value(records: list[Record], expected: str) -> None:
-    run = covered(history(leader(1, "c"), records), POLLED)
-    assert outcome(run, "same-value", within=5.0) == expected
-    assert "the values are: leader" in verdict(run, "same-value", name="laeder").summary
+def test_a_program_may_forget_a_dead_member_at_any_time() -> None:
+    run = history(crash(10, "c"), saw(11, "a", "c", "failed"), saw(11, "b", "c", "none"), saw(80, "a", "c", "none"))
+    assert outcome(run, "convergence", listed=True) is Outcome.VIOLATED
+    assert outcome(covered(run, POLLED), "convergence", listed=True) is Outcome.HOLDS
 
 
 @pytest.mark.parametrize(

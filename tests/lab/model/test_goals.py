@@ -1,15 +1,23 @@
 """Goals, and the definitions of agreement and groups that they use."""
 
+import dataclasses
+
 import pytest
 from hypothesis import given
-from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.lab.model.backend import ProcessState
-from moot.lab.model.goals import Goal, format_goal, is_reached, parse_goal
+from moot.lab.model.coverage import MOOT, Coverage, Observable
+from moot.lab.model.goals import Agreed, Goal, Groups, format_goal, parse_goal
+from moot.lab.model.history.observer import CurrentViews
+from moot.lab.model.history.records import Record
+from moot.lab.model.operations import Partition
+from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import Status, View, Views, groups
 from moot.lab.model.waiting import ClusterState
 from tests.lab.model.strategies import goals
+from tests.support.runs import crash, history, saw, started
 
 
 def view(alive: str, **others: str) -> View:
@@ -43,7 +51,7 @@ def test_an_invalid_goal_is_refused(text: str) -> None:
 )
 def test_a_goal_is_reached_if_it_holds_in_all_views(views: Views, reached: list[str]) -> None:
     candidates = ["agreed", "groups 1", "groups 2", "c alive", "c failed", "c gone"]
-    assert [text for text in candidates if is_reached(parse_goal(text), views, "abc")] == reached
+    assert [text for text in candidates if state_of(views).is_reached(parse_goal(text))] == reached
 
 
 def test_observers_are_grouped_by_the_members_that_they_see_as_alive() -> None:
@@ -54,7 +62,7 @@ def test_observers_are_grouped_by_the_members_that_they_see_as_alive() -> None:
 def state_of(views: Views, **processes: ProcessState) -> ClusterState:
     """The members are a, b and c. Those without a view have exited, unless `processes` says otherwise."""
     states = {name: ProcessState.RUNNING if name in views else ProcessState.ENDED for name in "abc"} | processes
-    return ClusterState(views=views, members="abc", processes=states, external={"x", "ghost-1"})
+    return ClusterState(views=views, members="abc", processes=states, strangers={"x", "z", "ghost-1"}, external={"x"})
 
 
 @pytest.mark.parametrize(
@@ -74,32 +82,100 @@ def state_of(views: Views, **processes: ProcessState) -> ClusterState:
         (
             "agreed",
             {"a": view("abc"), "b": view("bc")},
-            ["a is running, but b does not list it", "c has exited, but a, b see it as alive"],
+            ["c has exited, but a, b see it as alive", "a is running, but b does not list it"],
         ),
         ("agreed", {"a": view("a", **{"ghost-1": "alive"})}, ["ghost-1 is a forged member, but a sees it as alive"]),
+        (
+            "agreed",
+            {"a": view("az"), "b": view("bz")},
+            [
+                "b is running, but a does not list it",
+                "z never existed, but a, b see it as alive",
+                "a is running, but b does not list it",
+            ],
+        ),
         ("c left", {"a": view("a", c="failed"), "b": view("b", c="left")}, ["c has exited, and a sees it as failed"]),
         (
             "groups 2",
             {"a": view("ab"), "b": view("ab")},
-            ["the agents form 1 group, not 2", "a, b see a, b as alive"],
+            ["the agents form 1 group, not 2: a, b"],
         ),
     ],
 )
 def test_the_obstacles_to_a_goal_are_named(goal: str, views: Views, obstacles: list[str]) -> None:
-    assert state_of(views).obstacles(parse_goal(goal)) == obstacles
+    assert [obstacle.text for obstacle in state_of(views).obstacles(parse_goal(goal))] == obstacles
 
 
 def test_an_agent_that_is_starting_is_an_obstacle() -> None:
-    assert state_of({"a": view("a")}, c=ProcessState.NEW).obstacles(parse_goal("agreed")) == ["still starting: c"]
+    [obstacle] = state_of({"a": view("a")}, c=ProcessState.NEW).obstacles(parse_goal("agreed"))
+    assert obstacle.text == "still starting: c"
 
 
-@given(
-    st.sampled_from(["agreed", "groups 1", "groups 2", "a alive", "c,x failed", "x gone", "y gone"]),
-    st.dictionaries(
-        st.sampled_from("abc"),
-        st.dictionaries(st.sampled_from([*"abcx", "ghost-1"]), st.sampled_from([Status.ALIVE, Status.FAILED])),
-    ),
+def test_an_obstacle_has_a_symptom() -> None:
+    [obstacle] = state_of({"a": view("a", b="leaving"), "b": view("ab")}).obstacles(Agreed())
+    assert obstacle.symptom == Symptom("a", "b", Truth.RUNNING, Claim.LEAVING)
+
+
+INEXACT = Coverage("service", (Observable.MEMBERS,), is_exact=False)
+
+
+@pytest.mark.parametrize(
+    ("coverage", "has_left", "shown", "reached"),
+    [
+        (MOOT, True, "failed", ["failed"]),
+        (MOOT, True, "none", ["gone"]),
+        (INEXACT, False, "none", ["failed", "left", "gone"]),
+        (INEXACT, False, "left", ["failed", "left"]),
+        (INEXACT, True, "failed", ["failed"]),
+        (INEXACT, True, "leaving", []),
+        (replace(INEXACT, has_left=False), True, "failed", ["failed", "left"]),
+        (replace(INEXACT, has_left=False), False, "failed", ["failed"]),  # a force-leave that has changed nothing
+        (replace(INEXACT, has_left=False, missing=Status.FAILED), False, "failed", ["failed", "left", "gone"]),
+    ],
 )
-def test_a_goal_that_is_not_reached_has_an_obstacle(goal: str, views: Views) -> None:
-    state = state_of(views)
-    assert state.is_reached(parse_goal(goal)) != bool(state.obstacles(parse_goal(goal)))
+def test_a_goal_accepts_the_kinds_of_gone_that_a_program_has(
+    coverage: Coverage, has_left: bool, shown: str, reached: list[str]
+) -> None:
+    state = dataclasses.replace(
+        state_of({"a": view("a", c=shown)}), coverage={"a": coverage}, left={"c"} if has_left else set()
+    )
+    assert [word for word in ("failed", "left", "gone") if state.is_reached(parse_goal(f"c {word}"))] == reached
+
+
+def test_a_group_cannot_span_a_partition() -> None:
+    state = state_of({"a": view("ab"), "b": view("ab"), "c": view("c")})
+    assert dataclasses.replace(state, faults=(Partition((("c",),)),)).is_reached(Groups(2))
+    assert not dataclasses.replace(state, faults=(Partition((("a",),)),)).is_reached(Groups(2))
+
+
+def test_a_list_that_cannot_be_read_reaches_no_goal() -> None:
+    assert not dataclasses.replace(state_of({"a": view("a")}), unreadable={"a"}).is_reached(Agreed())
+
+
+MOVED = [
+    crash(10, "b"),
+    started(11, "b", address="new:1"),
+    saw(12, "b", "a", "alive"),
+    saw(12, "b", "b", "alive", address="new:1"),
+]
+
+
+@pytest.mark.parametrize(
+    ("records", "obstacles"),
+    [
+        (MOVED, ["b is running, but a lists it at an old address"]),
+        ([*MOVED, saw(13, "a", "b", "alive", address="new:1")], []),
+        ([*MOVED, saw(13, "a", "b", "alive", address="")], []),
+        ([saw(70, "a", "b", "suspect")], ["b is running, but a suspects it"]),
+        ([saw(71, "a", "b", "suspect")], []),
+        ([saw(10, "a", "b", "suspect"), saw(80, "a", "b", "alive"), saw(81, "a", "b", "suspect")], []),
+    ],
+)
+def test_an_outdated_entry_does_not_count_as_alive(records: list[Record], obstacles: list[str]) -> None:
+    current = CurrentViews()
+    for record in history(records, names="ab").records:
+        current.apply(record)
+    state = state_of({name: current.view(name) for name in "ab"})
+    state = dataclasses.replace(state, outdated=current.outdated(100.0))
+    assert [obstacle.text for obstacle in state.obstacles(Agreed())] == obstacles
+    assert state.is_reached(parse_goal("b alive")) == (not obstacles)

@@ -34,7 +34,7 @@ def violated() -> Result:
     return ran(
         run,
         Expect(check="zombie", bounds={}, verdict="violated"),
-        Expect(check="completeness", bounds={"within": 30.0}),
+        Expect(check="detection", bounds={"within": 30.0}),
         Expect(check="delivery", bounds={"within": 1000.0}),
     )
 
@@ -43,7 +43,7 @@ def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> No
     text = write_report([violated()], tmp_path).read_text()
     verdicts = text.partition('<section id="verdicts"')[2].partition("</section>")[0]
     assert re.findall(r"(\w+): (\w+)</b>", verdicts) == [
-        ("completeness", "violated"),
+        ("detection", "violated"),
         ("delivery", "unknown"),
         ("zombie", "violated"),
     ]
@@ -53,7 +53,7 @@ def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> No
 
 def test_names_are_escaped(tmp_path: Path) -> None:
     run = history(crash(10, HOSTILE), saw(11, "a", HOSTILE, "failed"), names=("a", "b", HOSTILE))
-    text = write_report([ran(run, Expect(check="completeness", bounds={}), name=HOSTILE)], tmp_path).read_text()
+    text = write_report([ran(run, Expect(check="detection", bounds={}), name=HOSTILE)], tmp_path).read_text()
     assert "<img" not in text
     assert "\\x1b[31m" in text
     Xml.parse(tmp_path / "junit.xml")
@@ -78,7 +78,7 @@ def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Pa
     cases = {case.get("name"): [child.tag for child in case] for case in root[0]}
     assert cases == {
         "zombie": ["system-out"],
-        "completeness within=30.0": ["failure"],
+        "detection within=30.0": ["failure"],
         "delivery within=1000.0": ["error"],
     }
     failure = next(root.iter("failure")).text or ""
@@ -95,7 +95,7 @@ def test_the_history_in_a_report_is_judged_the_same(tmp_path: Path) -> None:
         cli, ["lab", "judge", str(tmp_path / "by-hand-processes-1.jsonl")], standalone_mode=False
     )
     assert done.return_value == 1
-    assert "completeness: " in done.output
+    assert "detection: " in done.output
 
 
 def test_an_aborted_run_has_a_page_that_says_so(tmp_path: Path) -> None:

@@ -3,127 +3,15 @@
 Without a bug none of them is violated: `test_library` plays the same scenarios with the same seeds.
 """
 
-from collections.abc import Callable, Sequence
-
 import pytest
 from msgspec.structs import replace
 
-from moot.gossip.messages.member import Member, Status
-from moot.gossip.messages.serf import JoinIntent, LeaveIntent, UserEvent
-from moot.gossip.serf.events import UserEventReceived
-from moot.gossip.serf.lamport import RecentMessages
-from moot.gossip.serf.members import MemberStatus
-from moot.gossip.serf.membership import Membership, PrunedMembers
-from moot.gossip.serf.user_events import UserEvents
-from moot.gossip.swim import member_state
-from moot.gossip.swim.address_changes import AddressChanges
-from moot.gossip.swim.member_state import Decision, MemberStates, Suspicion
-from moot.gossip.swim.probe import Prober
-from moot.gossip.swim.push_pull import PushPullSync
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.runs import library
 from moot.lab.runs.simulated.simulation import run
 from tests.support.digests import SEEDS
+from tests.support.engine_bugs import ENGINE_BUGS, push_pull_ignores_the_dead
 from tests.support.simulated import do, scenario_of
-
-Plant = Callable[[pytest.MonkeyPatch], None]
-
-
-def replaces(owner: object, name: str) -> Callable[[Callable[..., object]], Plant]:
-    """Turn a function into a bug that replaces `owner.name`. Its first argument is the original function."""
-    original = getattr(owner, name)
-    return lambda bug: lambda patch: patch.setattr(owner, name, lambda *args: bug(original, *args))
-
-
-def skip(owner: type, method: str, result: object = None) -> Plant:
-    """Return a bug in which a method does nothing."""
-    return lambda patch: patch.setattr(owner, method, lambda *_, **__: result)
-
-
-def no_probes(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Prober, "on_tick", lambda self, now: self._schedule(now, self._state.config.probe_interval))
-
-
-def failed_probes_ignored(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Prober, "on_deadline", lambda self, now: self._end())
-
-
-@replaces(member_state, "decide_alive")
-def any_alive_message_accepted(
-    decide: Callable[..., Decision], known: Member | None, received: Member, me: str, reclaimable: bool
-) -> Decision:
-    if known is not None and known.name != me and known.status is Status.DEAD:
-        return Decision.APPLY
-    return decide(known, received, me, reclaimable)
-
-
-@replaces(PushPullSync, "_merge_members")
-def push_pull_ignores_the_dead(
-    merge: Callable[..., None], self: PushPullSync, now: float, members: Sequence[Member]
-) -> None:
-    merge(self, now, [member for member in members if member.status is Status.ALIVE])
-
-
-@replaces(Membership, "apply_leave_intent")
-def older_leave_intent_accepted(
-    apply: Callable[..., bool], self: Membership, now: float, intent: LeaveIntent
-) -> bool:
-    known = self._table.get(intent.node)
-    if known is None or intent.ltime >= known.ltime:
-        return apply(self, now, intent)
-    apply(self, now, replace(intent, ltime=known.ltime + 1))
-    return False  # otherwise the intent would be gossiped forever
-
-
-@replaces(Membership, "apply_leave_intent")
-def equal_leave_intent_accepted(
-    apply: Callable[..., bool], self: Membership, now: float, intent: LeaveIntent
-) -> bool:
-    known = self._table.get(intent.node)
-    if known is not None and intent.ltime == known.ltime:
-        self._table.put(replace(known, ltime=known.ltime - 1))
-    return apply(self, now, intent)
-
-
-@replaces(Membership, "apply_join_intent")
-def older_join_intent_accepted(apply: Callable[..., bool], self: Membership, now: float, intent: JoinIntent) -> bool:
-    known = self._table.get(intent.node)
-    if known is not None and known.status is MemberStatus.LEAVING:
-        self._table.put(replace(known, ltime=-1))
-    return apply(self, now, intent)
-
-
-@replaces(UserEvents, "_receive")
-def event_delivered_twice(receive: Callable[..., bool], self: UserEvents, event: UserEvent) -> bool:
-    is_new = receive(self, event)
-    if is_new:
-        self._context.effects.notify(UserEventReceived(event))
-    return is_new
-
-
-def event_lost(patch: pytest.MonkeyPatch) -> None:
-    add = RecentMessages.add
-    patch.setattr(RecentMessages, "add", lambda self, *event: add(self, *event) and False)
-
-
-ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
-    "no probes": (no_probes, "dark-host", ("completeness", "detection")),
-    "failed probes ignored": (failed_probes_ignored, "dark-host", ("completeness", "detection")),
-    "suspicion never ends": (skip(MemberStates, "on_suspicion_timer"), "dark-host", ("completeness", "detection")),
-    "suspicion never confirmed": (skip(Suspicion, "confirm"), "dark-host", ("detection",)),
-    "no indirect pings": (skip(Prober, "send_indirect_pings", 0), "broken-link", ("accuracy",)),
-    "no refutation": (skip(MemberStates, "refute"), "half-deaf", ("accuracy",)),
-    "any alive message accepted": (any_alive_message_accepted, "old-claims", ("resurrection",)),
-    "no push/pull": (skip(PushPullSync, "on_tick"), "udp-cut", ("delivery",)),
-    "no reconnects": (skip(Membership, "choose_failed"), "partition-heals", ("convergence",)),
-    "prunes forgotten": (skip(PrunedMembers, "add"), "zombie-after-prune", ("zombie",)),
-    "older leave intent accepted": (older_leave_intent_accepted, "late-intents", ("convergence",)),
-    "equal leave intent accepted": (equal_leave_intent_accepted, "restart-without-udp", ("convergence",)),
-    "older join intent accepted": (older_join_intent_accepted, "late-join-intent", ("convergence",)),
-    "event delivered twice": (event_delivered_twice, "udp-cut", ("delivery",)),
-    "event lost": (event_lost, "tcp-cut", ("delivery",)),
-    "new address never accepted": (skip(AddressChanges, "on_claim"), "replaced-pod", ("reached",)),
-}
 
 
 @pytest.mark.parametrize("bug", ENGINE_BUGS)

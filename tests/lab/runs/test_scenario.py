@@ -116,7 +116,7 @@ def test_only_the_effects_of_an_operation_are_undone(steps: list[Step], expected
 def test_the_program_that_most_members_run_has_expectations_of_its_own() -> None:
     expects = (
         Expect(check="accuracy"),
-        Expect(check="flaps", programs={"serf": "violated"}),
+        Expect(check="accuracy", programs={"serf": "violated"}),
         Expect(check="detection", verdict="any", programs={"moot": "holds"}),
     )
     for serf, expected in (

@@ -142,7 +142,11 @@ def test_valid_steps_are_accepted(step: str) -> None:
         ('["kill", "cut"]', '["dance"]', "31: step.3.random: 'dance' is not a random fault"),
         ('members = "2-4"', 'members = "2-7"', "34: step.3.members: there is no member 2-7"),
         ('check = "accuracy"', 'check = "beauty"', "37: expect.1.check: there is no checker 'beauty'"),
-        ("most = 2", "least = 2", "38: expect.1.least: unknown; choose most, suspicions, healthy-only or grace"),
+        (
+            "most = 2",
+            "least = 2",
+            "38: expect.1.least: unknown; choose most, per-view, suspicions, healthy-only, direct-only, grace or shortest",
+        ),
         ("most = 2", "healthy-only = 1", "38: expect.1.healthy-only: Expected `bool`"),
         ('on = "processes"', 'on = "mars"', "40: expect.1.on: invalid value 'mars'; choose simulator or processes"),
     ],

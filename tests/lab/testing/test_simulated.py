@@ -13,9 +13,9 @@ from moot.testing import (
     Accuracy,
     CheckFailed,
     ClusterError,
-    Completeness,
     ConfigError,
     Convergence,
+    Detection,
     KeyCoverage,
     NotReached,
     SameValue,
@@ -155,12 +155,12 @@ def test_a_check_continues_until_it_is_decided(cluster: SimulatedCluster) -> Non
 def test_a_violation_shows_its_evidence(cluster: SimulatedCluster) -> None:
     cluster.do("cut 3")
     cluster.do("kill 3")
-    with pytest.raises(CheckFailed, match=r"completeness: violated: 2 views .*\n  at [\d.]+ s: moot-1 sees moot-3"):
-        cluster.check(Completeness(within=0.5))
+    with pytest.raises(CheckFailed, match=r"detection: violated: 2 views .*\n  at [\d.]+ s: moot-1 sees moot-3"):
+        cluster.check(Detection(within=0.5))
 
 
 def test_only_a_verdict_that_holds_passes(cluster: SimulatedCluster) -> None:
-    for check, outcome in [(Completeness(), "unknown"), (SameValue(), "not applicable")]:
+    for check, outcome in [(Detection(), "unknown"), (SameValue(), "not applicable")]:
         with pytest.raises(CheckFailed) as error:
             cluster.check(check)
         assert error.value.verdict.outcome == outcome

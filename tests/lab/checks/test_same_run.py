@@ -1,0 +1,104 @@
+"""The verdicts of a simulated run survive if the run is seen less well, or if a negligible fault is added to it."""
+
+from collections.abc import Iterator
+from math import floor, inf
+from random import Random
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab.checks.accuracy import Accuracy
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.registry import CHECKERS, checker_for
+from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.verdicts import Evidence, Outcome
+from moot.lab.model.coverage import Coverage, Observable
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Life, Record, Refuted, Seen
+from moot.lab.model.symptoms import Claim
+from moot.lab.model.views import Status
+from moot.lab.runs import library
+from moot.lab.runs.simulated.simulation import run as simulate
+from tests.support.engine_bugs import ENGINE_BUGS
+from tests.support.runs import fault, pause
+
+INTERVAL = 0.2
+SEVERAL_POLLS = 3 * INTERVAL
+COVERAGE = Coverage("polled", (Observable.MEMBERS,), INTERVAL, is_exact=False)
+BLIP = 0.05
+ON_VIEWS = ["accuracy", "convergence", "detection", "left-stays-left", "resurrection", "zombie"]
+CASES = [(name, None) for name in library.names()] + [(name, bug) for bug, (_, name, _) in ENGINE_BUGS.items()]
+
+
+def polled(history: History) -> History:
+    """What polling would show: each change up to one interval late, and no suspicions, incarnations or accusers."""
+    run = Timeline(history)
+    records: list[Record] = [
+        replace(record, coverage=COVERAGE) if isinstance(record, Life) else record
+        for record in history.records
+        if not isinstance(record, Seen | Refuted)
+    ]
+    for (observer, subject), changes in run.views.items():
+        shown = {}
+        for at in sorted({next_poll(run, observer, seen.at) for seen in changes}):
+            if at < run.end and (life := run.life_at(observer, at)):
+                seen = run.view(observer, subject, at)
+                entry = seen.status, "" if seen.status is Status.NONE else seen.address
+                if shown.get(life, (Status.NONE, "")) != entry:
+                    shown[life] = entry
+                    records.append(Seen(at, observer, subject, seen.status, address=seen.address))
+    return replace(history, records=sorted(records, key=lambda record: record.at))
+
+
+def next_poll(run: Timeline, observer: str, at: float) -> float:
+    at = next((span.ended for span in run.pauses[observer] if span.covers(at)), at)
+    return (floor(at / INTERVAL) + 1) * INTERVAL if at < inf else inf
+
+
+def lasts_several_polls(run: Timeline, evidence: Evidence) -> bool:
+    seen = evidence.record
+    if not isinstance(seen, Seen) or evidence.symptom is None or evidence.symptom.claim is Claim.SUSPECT:
+        return False
+    course = run.course(seen.observer, seen.subject, evidence.at, evidence.at + SEVERAL_POLLS)
+    return evidence.at + SEVERAL_POLLS < run.end and all(later.status is seen.status for _, later in course)
+
+
+def with_blips(history: History, moments: list[float]) -> Iterator[History]:
+    """Yield copies with a brief pause or cut of a running member, around these moments and at random ones."""
+    run = Timeline(history)
+    rng = Random(history.digest())
+    for at in [*moments, rng.uniform(0, run.end), rng.uniform(0, run.end)]:
+        awake = [name for name in sorted(run.awake(at)) if run.runs(name, at, at + BLIP)]
+        for name in rng.sample(awake, min(len(awake), 3)):
+            for blip in (pause(at, at + BLIP, name), fault(at, at + BLIP, f"cut {name}")):
+                yield replace(history, records=sorted([*history.records, *blip], key=lambda record: record.at))
+
+
+def check_same_run(history: History, checkers: list[Checker]) -> None:
+    full = Timeline(history)
+    reduced = Timeline(polled(history))
+    for checker in checkers:
+        verdict = checker.verdict(full)
+        less = checker.verdict(reduced)
+        if verdict.outcome is Outcome.HOLDS:
+            assert less.outcome is not Outcome.VIOLATED, (checker, less)
+        if verdict.outcome is not Outcome.VIOLATED:
+            continue
+        tolerated = checker.most if isinstance(checker, Accuracy) else 0
+        if sum(lasts_several_polls(full, evidence) for evidence in verdict.evidence) > tolerated:
+            assert less.outcome is not Outcome.HOLDS or less.figures.get("accuser_unknown"), (checker, verdict, less)
+        first = verdict.evidence[0].at
+        for seen_as, before in ((history, verdict), (reduced.history, less)):
+            for changed in with_blips(seen_as, [first - 1, first - BLIP / 2]) if before.evidence else ():
+                assert checker.verdict(Timeline(changed)).outcome is not Outcome.HOLDS, (checker, before)
+
+
+@pytest.mark.parametrize(("name", "bug"), CASES)
+def test_neither_polling_nor_a_blip_turns_a_verdict_around(
+    name: str, bug: str | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if bug is not None:
+        ENGINE_BUGS[bug][0](monkeypatch)
+    scenario = library.scenario(name)
+    checkers = [checker_for(expect) for expect in scenario.expects] + [CHECKERS[check]() for check in ON_VIEWS]
+    check_same_run(simulate(scenario, 1).history, checkers)

@@ -1,0 +1,293 @@
+"""Checkers judge against the truth, excuse only with a cause, and never blame a program for the lab's failures."""
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab import Run, Verdict, checker
+from moot.lab.model.coverage import MOOT
+from moot.lab.model.goals import Agreed
+from moot.lab.model.history import History
+from moot.lab.model.history.records import (
+    Command,
+    EventDelivered,
+    EventSent,
+    HttpProbe,
+    Listing,
+    Overload,
+    Record,
+    Sample,
+    Seen,
+    Sockets,
+    Waited,
+)
+from moot.lab.model.operations import ForceLeave, Join, Joined
+from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
+from tests.support.runs import (
+    POLLED,
+    covered,
+    crash,
+    fault,
+    history,
+    life,
+    outcome,
+    pause,
+    prune,
+    saw,
+    started,
+    symptoms,
+    verdict,
+)
+
+FALSE_FAILURE = saw(44, "a", "c", "failed")
+
+
+def polled(*records: Record, pace: float = 1.0) -> History:
+    return covered(history(records, names="abcd"), replace(POLLED, pace=pace), "abcd")
+
+
+def lasting(began: float, operation: str) -> Record:
+    return fault(began, 100, operation)[0]
+
+
+# accusations
+
+
+@pytest.mark.parametrize(
+    ("records", "remark"),
+    [
+        (fault(20, 50, "partition a,b"), "1 excused by partition a,b"),
+        (pause(30, 40, "c"), "1 excused by pause c"),
+        (pause(30, 40, "a"), "1 excused by pause a"),
+        ([crash(30, "c"), started(31, "c")], "1 excused by the restart of c"),
+        ([Sockets(1, "c", ("packet",)), lasting(30, "cut c udp")], "1 excused by cut c udp"),
+        # d was misled, and can reach a
+        (pause(30, 40, "d"), "1 excused, accuser unknown"),
+        (fault(20, 40, "cut d"), "1 excused, accuser unknown"),
+        ([lasting(20, "cut d<>c"), lasting(20, "cut d<>a")], "1 excused, accuser unknown"),
+        ([lasting(20, "cut d<>c"), lasting(20, "cut d<>a"), crash(30, "d")], "1 excused, accuser unknown"),
+        ([lasting(20, "cut all>d")], "1 excused, accuser unknown"),
+        # d was not misled, or cannot reach a
+        ([lasting(20, "cut d")], None),
+        ([*fault(20, 40, "cut d"), crash(20.01, "d")], None),
+        ([*fault(20, 40, "cut d"), crash(30, "d"), started(41, "d")], None),
+        ([life(30, "d", "paused")], None),
+        ([lasting(20, "partition a,c b,d")], None),
+        # too short, or too long ago
+        (pause(43, 43.05, "c"), None),
+        (pause(43, 43.05, "d"), None),
+        (fault(43, 43.05, "cut c"), None),
+        (pause(5, 10, "c"), None),
+        ([lasting(30, "cut c udp")], None),
+    ],
+)
+def test_an_excuse_needs_a_cause_and_is_named(records: list[Record], remark: str | None) -> None:
+    found = verdict(polled(*records, FALSE_FAILURE), "accuracy")
+    if remark is None:
+        assert (found.outcome, found.summary) == ("violated", "1 false failure in 12 views")
+    else:
+        assert (found.outcome, found.summary) == ("holds", f"0 false failures in 12 views; {remark}")
+
+
+def test_a_third_member_is_an_excuse_only_if_it_can_be_the_accuser() -> None:
+    deaf = lasting(20, "cut all>d")
+    accused = [saw(40, "d", "c", "suspect", accuser="d"), saw(44, "a", "c", "failed", accuser="d")]
+    assert verdict(history(deaf, accused, names="abcd"), "accuracy").summary.endswith("1 excused by cut all>d")
+    assert outcome(history(deaf, accused, names="abcd"), "accuracy", direct_only=True) == "violated"
+    assert outcome(history(deaf, saw(44, "a", "c", "failed", accuser="b"), names="abcd"), "accuracy") == "violated"
+
+
+def test_the_shortest_excuse_follows_the_pace_unless_it_is_set() -> None:
+    records = [*pause(40, 42, "c"), FALSE_FAILURE]
+    assert outcome(polled(*records), "accuracy") == "holds"
+    assert outcome(polled(*records, pace=5), "accuracy") == "violated"
+    assert outcome(polled(*records, pace=5), "accuracy", shortest=2.0) == "holds"
+
+
+@pytest.mark.parametrize(("status", "claim"), [("none", "unlisted"), ("left", "left"), ("leaving", "leaving")])
+def test_a_removal_is_an_accusation_unless_an_operation_explains_it(status: str, claim: str) -> None:
+    removal = saw(44, "a", "c", status)
+    assert symptoms(polled(removal), "accuracy") == [f"a c running-as-{claim}"]
+    assert outcome(polled(prune(5, "c"), removal), "accuracy") == "violated"
+    assert outcome(polled(prune(43, "d"), removal), "accuracy") == "violated"
+    clone = started(40, "c~2", member="c", address="clone:1")
+    for cause in (life(43, "c", "leaving"), Command(43, ForceLeave(("c",), by=("a",))), prune(43, "c"), clone):
+        assert outcome(polled(cause, removal), "accuracy") == "holds"
+    assert outcome(polled(prune(43, "c"), FALSE_FAILURE), "accuracy") == "violated"
+
+
+def test_only_a_change_from_alive_is_an_accusation() -> None:
+    added = [started(40, "e"), saw(41, "a", "e", "failed"), saw(42, "a", "e", "alive")]
+    assert outcome(polled(*added), "accuracy") == "holds"
+
+
+@pytest.mark.parametrize("check", ["accuracy", "convergence"])
+def test_a_member_that_never_existed_is_a_violation(check: str) -> None:
+    def listing(name: str, *more: Record) -> History:
+        return history(fault(5, 10, "delay 1ms"), saw(6, "a", name, "alive"), saw(80, "a", name, "none"), more)
+
+    assert symptoms(listing("phantom"), check) == ["a phantom nonexistent-as-alive"]
+    assert outcome(listing("ghost-1"), check) == "violated"
+    assert outcome(listing("ghost-1", *fault(5, 30, "flood a")), check) == "holds"
+    on_loopback = verdict(covered(listing("api-1"), replace(MOOT, admits_outsiders=True)), check)
+    assert on_loopback.outcome == "holds"
+    assert on_loopback.summary.endswith("not judged: 1 member that the cluster did not start")
+
+
+# convergence
+
+
+def test_an_entry_at_an_old_address_has_not_converged() -> None:
+    def moved(address: str) -> History:
+        own = [saw(12, "c", name, "alive", address="") for name in "abc"]
+        others = [saw(13, "a", "c", "alive", address=address), saw(13, "b", "c", "alive", address="new:1")]
+        return history(crash(10, "c"), started(11, "c", address="new:1"), own, others)
+
+    assert symptoms(moved("c:1"), "convergence") == ["a c running-as-old-address"]
+    assert outcome(moved("new:1"), "convergence") == "holds"
+
+
+@pytest.mark.parametrize(
+    ("records", "pace", "expected", "decided_at"),
+    [
+        ([saw(20, "a", "c", "suspect")], 1, "violated", None),
+        ([saw(20, "a", "c", "suspect"), saw(49, "a", "c", "alive")], 1, "holds", None),
+        ([saw(20, "a", "c", "suspect"), saw(51, "a", "c", "alive")], 1, "violated", None),
+        ([saw(20, "a", "c", "suspect")], 5, "unknown", 170),
+        ([saw(90, "a", "c", "suspect")], 1, "unknown", 120),
+        ([saw(40, "a", "c", "suspect"), saw(41, "a", "c", "alive"), saw(99, "a", "c", "suspect")], 1, "holds", None),
+    ],
+)
+def test_a_suspect_counts_as_alive_for_30_seconds(
+    records: list[Record], pace: float, expected: str, decided_at: float | None
+) -> None:
+    found = verdict(polled(lasting(10, "delay 1ms"), *records, pace=pace), "convergence", within=10.0)
+    assert (found.outcome, found.decided_at) == (expected, decided_at)
+
+
+@pytest.mark.parametrize("operation", ["partition a,c b,d", "cut b<>d", "cut b>d"])
+def test_members_that_a_cut_does_not_concern_are_still_judged(operation: str) -> None:
+    run = polled(lasting(10, operation), FALSE_FAILURE)
+    assert symptoms(run, "convergence", within=30.0) == ["a c running-as-failed"]
+
+
+def test_a_brief_fault_does_not_restart_the_clock() -> None:
+    wrong = [lasting(10, "delay 1ms"), saw(11, "a", "c", "failed"), saw(50, "a", "c", "alive")]
+    assert outcome(polled(*wrong, *pause(30, 31, "d")), "convergence", within=30.0) == "holds"
+    assert outcome(polled(*wrong, *pause(30, 30.05, "d")), "convergence", within=30.0) == "violated"
+    assert outcome(polled(*wrong, *fault(30, 30.05, "cut d")), "convergence", within=30.0) == "violated"
+
+
+def apart(*records: Record) -> History:
+    """A run in which a and b form one pool, and c and d another."""
+    run = history(records, names="abcd")
+    crossing = [
+        each for each in run.records if isinstance(each, Seen) and (each.observer < "c") != (each.subject < "c")
+    ]
+    return replace(run, records=[record for record in run.records if record not in crossing])
+
+
+def test_each_pool_is_judged_by_itself() -> None:
+    assert outcome(apart(crash(10, "d"), saw(12, "c", "d", "failed")), "convergence") == "holds"
+    assert symptoms(apart(crash(10, "d")), "convergence") == ["c d dead-as-alive"]
+    event = [EventSent(10, "a", "deploy"), EventDelivered(11, "a", "deploy"), EventDelivered(11, "b", "deploy")]
+    assert outcome(apart(*event), "delivery") == "holds"
+
+
+def test_members_that_were_told_to_join_are_one_pool() -> None:
+    join = Command(10, Join(("a",), ("c",)), reply=Joined(1, 1))
+    assert outcome(apart(join), "convergence") == "violated"
+    assert outcome(apart(replace(join, error="wrong label", reply=None)), "convergence") == "holds"
+    added = [lasting(5, "delay 1ms"), saw(11, "e", "e", "alive")]
+    assert outcome(apart(*added, started(10, "e")), "convergence") == "holds"
+    assert outcome(apart(*added, started(10, "e", peers=("a",))), "convergence") == "violated"
+
+
+# old news
+
+
+def test_true_news_of_a_start_may_arrive_after_the_next_crash() -> None:
+    records = [crash(10, "c"), saw(12, "a", "c", "failed"), started(25, "c"), crash(25.5, "c")]
+    late = [saw(25.6, "a", "c", "alive"), saw(28, "a", "c", "failed")]
+    assert verdict(history(records, late), "resurrection").summary.endswith("1 excused by the restart of c")
+    assert outcome(history(records, late, saw(30, "a", "c", "alive")), "resurrection") == "violated"
+    assert outcome(history(records, saw(80, "a", "c", "alive")), "resurrection") == "violated"
+
+
+def test_a_sample_at_the_moment_of_a_restart_belongs_to_the_old_process() -> None:
+    run = history(Sample(10, "c", ltime=7), crash(10, "c"), started(10, "c"), Sample(11, "c", ltime=1))
+    assert outcome(run, "never-falls") != "violated"
+
+
+def test_an_observer_that_missed_a_leave_may_see_a_failure_but_not_a_running_member() -> None:
+    leave = [life(10, "c", "leaving"), life(12, "c", "left"), saw(12, "b", "c", "left")]
+    failed = saw(15, "a", "c", "failed")
+    assert verdict(history(leave, fault(9, 14, "cut a"), failed), "left-stays-left").summary.endswith("by cut a")
+    assert outcome(history(leave, fault(9, 14, "cut a")), "left-stays-left") == "violated"
+    assert outcome(history(leave, fault(20, 30, "cut a"), failed), "left-stays-left") == "violated"
+
+
+def test_a_prune_is_due_once_its_news_can_arrive() -> None:
+    pruned = [crash(5, "d"), prune(20, "d"), saw(21, "a", "d", "none")]
+    assert outcome(history(pruned, lasting(10, "partition a"), names="abcd"), "zombie") == "holds"
+    assert outcome(history(pruned, fault(10, 30, "partition a"), names="abcd"), "zombie") == "violated"
+
+
+# the lab's own failures
+
+STALL = Overload(43, 25, "machine")
+MISSED = Obstacle("c has exited, but a sees it as alive", Symptom("a", "c", Truth.DEAD, Claim.ALIVE))
+SLOW_DETECTION = [crash(17, "c"), saw(44, "a", "c", "failed"), saw(44, "b", "c", "failed")]
+
+
+@pytest.mark.parametrize(
+    ("check", "bounds", "records"),
+    [
+        ("accuracy", {}, [FALSE_FAILURE]),
+        ("detection", {"within": 20.0}, SLOW_DETECTION),
+        ("convergence", {"within": 20.0}, SLOW_DETECTION),
+        ("delivery", {"within": 20.0}, [EventSent(17, "a", "e"), *(EventDelivered(44, name, "e") for name in "abc")]),
+        ("answered", {}, [HttpProbe(10, "a", 0.1), HttpProbe(17.9, "a", 25.2)]),
+        ("commands", {}, [Command(43.1, Join(("a",), ("b",)), 25.2, error="timeout")]),
+        ("reached", {}, [Waited(43.1, Agreed(), 30, False, obstacles=(MISSED,))]),
+        ("exits", {}, [life(44, "c", "ended")]),
+    ],
+)
+def test_a_violation_that_a_stall_explains_is_unknown(
+    check: str, bounds: dict[str, float], records: list[Record]
+) -> None:
+    assert outcome(history(records), check, **bounds) == "violated"
+    found = verdict(history(records, STALL), check, **bounds)
+    assert found.outcome == "unknown"
+    assert found.summary.startswith("the machine stood still for 25.0s at 18.0s, which may explain this: ")
+    assert outcome(history(records, replace(STALL, at=99, seconds=2)), check, **bounds) == "violated"
+
+
+@pytest.mark.parametrize("check", ["detection", "convergence"])
+def test_a_stall_does_not_explain_a_crash_that_is_never_detected(check: str) -> None:
+    assert outcome(history(crash(17, "c"), STALL), check, within=20.0) == "violated"
+    assert verdict(history(crash(17, "c"), STALL, end=50), check, within=20.0).decided_at == 63
+
+
+def test_dropped_packets_explain_a_false_failure_but_a_brief_stall_does_not() -> None:
+    dropped = Overload(43, 1, "switch", dropped=900)
+    assert "dropped 900 packets" in verdict(history(dropped, FALSE_FAILURE), "accuracy").summary
+    assert outcome(history(dropped, FALSE_FAILURE), "accuracy") == "unknown"
+    assert outcome(history(Overload(43, 0.3, "machine"), FALSE_FAILURE), "accuracy") == "violated"
+
+
+def test_a_users_checker_allows_for_stalls_too() -> None:
+    @checker
+    def never_failed(run: Run) -> Verdict:
+        return run.never(lambda state: "failed" if "failed" in state.views["a"].values() else None)
+
+    assert never_failed(history(FALSE_FAILURE)).outcome == "violated"
+    assert never_failed(history(FALSE_FAILURE, STALL)).outcome == "unknown"
+
+
+@pytest.mark.parametrize("check", ["detection", "convergence"])
+def test_a_list_that_hangs_is_named_and_its_old_content_is_not_judged(check: str) -> None:
+    records = [Listing(9, "a", is_readable=False), crash(10, "d"), saw(12, "b", "d", "failed")]
+    found = verdict(polled(*records, saw(12, "c", "d", "failed")), check)
+    assert found.outcome == "unknown"
+    assert found.summary.startswith("the member list of a could not be read")
+    assert symptoms(polled(*records), check) == ["c d dead-as-alive"]

@@ -1,0 +1,93 @@
+"""The checker `same-value`."""
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Life, Record, Value
+from tests.support.runs import POLLED, covered, crash, fault, history, life, outcome, started, symptoms, verdict
+
+
+def leader(at: float, value: str | None, agents: str = "abc") -> list[Record]:
+    return [Value(at, agent, "leader", value) for agent in agents]
+
+
+def led_by_c(*records: Record) -> History:
+    return covered(history(leader(1, "c"), records), POLLED)
+
+
+def lasting(operation: str) -> Record:
+    return fault(10, 100, operation)[0]
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        ([crash(10, "c"), *leader(12, "a", "ab")], []),
+        ([crash(10, "c"), *leader(12, "a", "a")], ["b c dead-as-named"]),
+        ([crash(10, "c")], ["a c dead-as-named", "b c dead-as-named"]),
+        ([crash(10, "c"), *leader(12, "a", "a"), *leader(12, "b", "b")], ["b leader connected-as-different"]),
+        ([life(10, "c", "paused")], ["a c paused-as-named", "b c paused-as-named"]),
+        ([lasting("partition c")], ["a c unreachable-as-named", "b c unreachable-as-named"]),
+        ([*fault(10, 50, "partition c"), *leader(12, "a", "ab"), *leader(52, "a", "c")], []),
+        ([*fault(10, 50, "partition c"), *leader(12, "a", "ab")], ["c leader connected-as-different"]),
+        # one majority is enough, but there must be one
+        ([lasting("cut b<>c"), *leader(12, "", "b")], []),
+        ([lasting("cut a<>c"), *leader(12, "", "a")], []),
+        ([lasting("cut b<>c"), *leader(12, "")], ["a leader connected-as-empty", "b leader connected-as-empty"]),
+        ([lasting("cut all>b"), *leader(12, "", "ab")], ["a leader connected-as-empty"]),
+        ([lasting("cut b tcp"), *leader(12, "", "b")], []),
+        ([lasting("cut c udp")], []),
+    ],
+)
+def test_a_connected_majority_must_name_one_running_member(records: list[Record], expected: list[str]) -> None:
+    run = led_by_c(*records)
+    assert symptoms(run, "same-value", within=5.0) == expected
+    assert outcome(run, "same-value", within=5.0) == ("violated" if expected else "holds")
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        ([crash(98, "c"), *leader(99, "a", "a")], "unknown"),
+        ([crash(10, "b"), crash(10, "c"), *leader(12, "", "a")], "unknown"),  # there is no majority
+        ([lasting("delay 1ms"), *leader(50, None, "a"), *leader(52, "c", "a")], "holds"),
+        ([lasting("delay 1ms"), *leader(50, None, "a"), *leader(60, "c", "a")], "unknown"),
+        ([crash(10, "c"), *leader(12, None, "ab")], "unknown"),
+    ],
+)
+def test_a_gap_or_a_lost_majority_is_no_violation(records: list[Record], expected: str) -> None:
+    assert outcome(led_by_c(*records), "same-value", within=5.0) == expected
+
+
+@pytest.mark.parametrize("value", ["c", "c.global", "rabbit@c", "10.0.0.3", "10.0.0.3:8300", "http://10.0.0.3:80/"])
+def test_a_value_can_name_a_member_in_many_ways(value: str) -> None:
+    run = history(crash(5, "c"), started(6, "c", address="10.0.0.3:1"), leader(7, value), crash(10, "c"))
+    assert symptoms(covered(run, POLLED), "same-value") == ["a c dead-as-named", "b c dead-as-named"]
+
+
+def test_a_value_must_not_be_an_address_that_the_member_has_left() -> None:
+    run = history(
+        crash(5, "c"), started(6, "c", address="old:1"), crash(10, "c"), started(11, "c"), leader(12, "old")
+    )
+    assert symptoms(covered(run, POLLED), "same-value")[0] == "a c running-as-old-address"
+
+
+def test_only_members_of_one_program_and_location_are_compared() -> None:
+    run = led_by_c(lasting("delay 1ms"), *leader(2, "a", "ab"))
+    assert outcome(run, "same-value") == "violated"
+    assert outcome(covered(run, replace(POLLED, program="other"), ["c"]), "same-value") == "holds"
+    records = [
+        replace(each, location="west") if isinstance(each, Life) and each.agent == "c" else each
+        for each in run.records
+    ]
+    assert outcome(replace(run, records=records), "same-value") == "holds"
+    without = covered(history(leader(1, "a", "ab"), lasting("delay 1ms")), POLLED)
+    assert outcome(covered(without, replace(POLLED, program="other"), ["c"]), "same-value") == "holds"
+
+
+def test_the_verdict_shows_the_value_and_can_require_one() -> None:
+    run = covered(history(leader(1, "fail"), lasting("delay 1ms")), POLLED)
+    assert verdict(run, "same-value").summary.endswith("the last one was 'fail'")
+    assert "a has the leader 'fail', not 'ok'" in verdict(run, "same-value", equals="ok").evidence[0].text
+    assert "the values are: leader" in verdict(run, "same-value", name="laeder").summary
