@@ -4,7 +4,7 @@
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache
 from itertools import groupby, pairwise
 from math import inf
@@ -217,7 +217,7 @@ class Deadlines:
         assert life is not None
         start = since
         hindrance = ""
-        for span, text in sorted(self._hindrances(observer, source)):
+        for span, text in sorted(self._hindrances(observer, source, since)):
             if span.ended > start and span.began < min(start + self._within, reacted_at):
                 start = span.ended
                 hindrance = text
@@ -261,8 +261,11 @@ class Deadlines:
             *by_cause(self._extended, "got more time because of"), *by_cause(self._skipped, "not judged because of")
         )
 
-    def _hindrances(self, observer: str, source: str) -> Iterable[Cause]:
+    def _hindrances(self, observer: str, source: str, since: float) -> Iterator[Cause]:
         run = self._run
+        if sender := run.life_at(source, since):  # it needs a moment to pass its news on
+            interruptions = [*pauses_of(run, source), Cause(Span(sender.ended, inf), f"the exit of {source}")]
+            yield from (cause for cause in interruptions if cause.span.overlaps(since, since + run.shortest))
         yield from pauses_of(run, observer)
         for gap in self._gaps.get(observer, ()):
             yield Cause(Span(gap.began, inf if gap.ended == run.end else gap.ended), "an unreadable list")

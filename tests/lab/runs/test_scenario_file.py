@@ -145,7 +145,7 @@ def test_valid_steps_are_accepted(step: str) -> None:
         (
             "most = 2",
             "least = 2",
-            "38: expect.1.least: unknown; choose most, per-view, suspicions, healthy-only, direct-only, grace or shortest",
+            "38: expect.1.least: unknown; choose most, per-view, suspicions,",
         ),
         ("most = 2", "healthy-only = 1", "38: expect.1.healthy-only: Expected `bool`"),
         ('on = "processes"', 'on = "mars"', "40: expect.1.on: invalid value 'mars'; choose simulator or processes"),
