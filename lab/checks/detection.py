@@ -49,11 +49,11 @@ class Detection(Checker):
             deadline = deadlines.judge(observer, crash.ended, seen_at, until=until)
             if deadline is None:
                 continue
-            if seen_at > deadline.at:
-                seen = run.view(observer, crash.member, deadline.at)
-                when = f"{took(deadline.at - crash.ended)} after the crash"
-                deadlines.evidence.append(wrong_view(deadline.at, seen, Truth.DEAD, when))
-            yield seen_at - deadline.start
+            if seen_at > deadline:
+                seen = run.view(observer, crash.member, deadline)
+                when = f"{took(deadline - crash.ended)} after the crash"
+                deadlines.evidence.append(wrong_view(deadline, seen, Truth.DEAD, when))
+            yield seen_at - crash.ended
 
 
 def _statistics(ordered: Sequence[float]) -> dict[str, float]:

@@ -178,13 +178,6 @@ class Excuses:
         return {life.agent: at for life, at in reversed(informed.items())}
 
 
-class Deadline(NamedTuple):
-    """An observer's time for a reaction runs from `start` to `at`."""
-
-    start: float
-    at: float
-
-
 class Deadlines:
     """Judges whether observers react in time, and builds the verdict.
 
@@ -206,7 +199,7 @@ class Deadlines:
 
     def judge(
         self, observer: str, since: float, reacted_at: float, *, until: float = inf, source: str = ""
-    ) -> Deadline | None:
+    ) -> float | None:
         """The deadline of an observer that was running at `since`, or None if its reaction cannot be judged.
 
         The caller compares it with `reacted_at`. After `until`, there is nothing left to react to. If the observer
@@ -221,26 +214,20 @@ class Deadlines:
             if span.ended > start and span.began < min(start + self._within, reacted_at):
                 start = span.ended
                 hindrance = text
-        if (
-            source
-            and hindrance
-            and reacted_at > start
-            and run.life_at(source, start) is not run.life_at(source, since)
-        ):
-            start = inf  # the news may have ended with its source
-        deadline = Deadline(min(start, reacted_at), start + self._within)
+        has_lost_source = run.life_at(source, start) is not run.life_at(source, since)
+        deadline = inf if has_lost_source and reacted_at > start else start + self._within
         last = min(until, life.leaving_at, life.ended, run.end)
-        if min(reacted_at, deadline.at) <= last:
+        if min(reacted_at, deadline) <= last:
             self.judged += 1
-            if since + self._within < reacted_at <= deadline.at:
+            if since + self._within < reacted_at <= deadline:
                 self._extended[hindrance] += 1
             return deadline
         if last < run.end:
             self.skip("a restart" if last == until else f"the exit of {observer}")
-        elif start == inf:
+        elif deadline == inf:
             self.skip(hindrance)
         else:
-            self._decided_at = max(deadline.at, self._decided_at or 0.0)
+            self._decided_at = max(deadline, self._decided_at or 0.0)
         return None
 
     def skip(self, cause: str) -> None:

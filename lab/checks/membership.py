@@ -45,10 +45,10 @@ class Zombie(Checker):
                 if back_at < inf:
                     seen = run.view(observer, member, back_at)
                     deadlines.evidence.append(wrong_view(back_at, seen, Truth.PRUNED, "again after it was pruned"))
-                elif deadline is not None and removed_at > deadline.at:
-                    seen = run.view(observer, member, deadline.at)
-                    when = f"{took(deadline.at - at)} after it was pruned"
-                    deadlines.evidence.append(wrong_view(deadline.at, seen, Truth.PRUNED, when))
+                elif deadline is not None and removed_at > deadline:
+                    seen = run.view(observer, member, deadline)
+                    when = f"{took(deadline - at)} after it was pruned"
+                    deadlines.evidence.append(wrong_view(deadline, seen, Truth.PRUNED, when))
         success = holds(
             f"{count(deadlines.judged, 'view')} removed a pruned member for good", judged=deadlines.judged
         )
@@ -167,9 +167,9 @@ class LeftStaysLeft(Checker):
                 wrong = [(span, seen) for span, seen in course if seen.status not in accepted]
                 right_at = wrong[-1][0].ended if wrong else gone.ended
                 deadline = deadlines.judge(observer, gone.ended, right_at, until=until)
-                if deadline is not None and right_at > deadline.at:
-                    span, seen = next(entry for entry in wrong if entry[0].ended > deadline.at)
-                    at = max(span.began, deadline.at)
+                if deadline is not None and right_at > deadline:
+                    span, seen = next(entry for entry in wrong if entry[0].ended > deadline)
+                    at = max(span.began, deadline)
                     deadlines.evidence.append(
                         wrong_view(at, seen, Truth.LEFT, f"{took(at - gone.ended)} after it left")
                     )

@@ -59,9 +59,9 @@ class Delivery(Checker):
                 missing = f"{agent} did not get {sent.name}"
                 if deadline is not None and delivery is None:
                     symptom = Symptom(agent, sent.name, Truth.SENT, Claim.MISSING)
-                    text = f"{missing} within {took(deadline.at - sent.at)}"
-                    deadlines.evidence.append(Evidence(deadline.at, text, sent, symptom))
-                elif deadline is not None and delivery is not None and delivery.at > deadline.at:
+                    text = f"{missing} within {took(deadline - sent.at)}"
+                    deadlines.evidence.append(Evidence(deadline, text, sent, symptom))
+                elif deadline is not None and delivery is not None and delivery.at > deadline:
                     symptom = Symptom(agent, sent.name, Truth.SENT, Claim.LATE)
                     text = f"{missing} until {took(delivery.at - sent.at)} after it was sent"
                     deadlines.evidence.append(Evidence(delivery.at, text, delivery, symptom))
