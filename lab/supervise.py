@@ -132,7 +132,7 @@ async def supervise(
                 supervisor = create_supervisor(request, path, fork_server, switch, scheduler, token)
             except GossipError as error:
                 directory.release(path)
-                _respond(Response(failure=Failure("failed", str(error))))
+                _respond(Response(failure=Failure.of(error)))
                 return
             shutdown = Shutdown(supervisor, request, token)
             server = ControlServer(supervisor, shutdown, LivePage(supervisor, scheduler).open)

@@ -1,6 +1,5 @@
 """Writes docs/findings.md. Every statement about a program is computed from the runs."""
 
-import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
@@ -10,6 +9,7 @@ from bench.findings.runner import summary_of
 from bench.findings.symptoms import SYMPTOMS, Symptom
 from moot.lab.checks.verdicts import Outcome, Verdict
 from moot.lab.runs import library
+from moot.lab.runs.headlines import known_problems
 from moot.lab.runs.results import Result
 
 INTRODUCTION: Final = """\
@@ -85,9 +85,8 @@ def load_cell(jobs: Sequence[Job]) -> Cell:
     """Load the finished runs of one scenario on one program, and judge them with the current checkers."""
     first = jobs[0]
     summary = summary_of(first)
-    if summary is not None and summary.unsupported:
-        without_path = re.sub(rf"/.*/{first.program.name}\.toml", "its recipe", summary.error)
-        return Cell(first, [], without_path)
+    if summary is not None and summary.is_skipped:
+        return Cell(first, [], summary.reason)
     return Cell(first, [library.judge_file(next(job.folder.glob("*.jsonl"))) for job in jobs])
 
 
@@ -129,9 +128,10 @@ def _outcomes(cell: Cell) -> str:
 
 def _published_rows(cell: Cell) -> list[list[str]]:
     return [
-        [symptom.text, f"[{cell.program}]({cell.anchor})", cell.share(count), _report_link(symptom.report)]
+        [symptom.text, f"[{cell.program}]({cell.anchor})", cell.share(count), _report_link(problem.link)]
         for symptom, count in cell.symptoms().items()
-        if cell.job.program.name in symptom.reported_for
+        for problem in known_problems(cell.job.program.name)
+        if (problem.scenario, problem.check) == (symptom.scenario, symptom.check)
     ]
 
 

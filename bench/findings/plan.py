@@ -101,8 +101,7 @@ def plan(scenario: Scenario, program: Program, version: str, runs: int, results:
 
 def _without_remarks(scenario: Scenario) -> Scenario:
     """A copy without the parts that cannot change a verdict."""
-    expects = tuple(replace(expect, verdict="holds", programs={}) for expect in scenario.expects)
-    return replace(scenario, story="", source=(), expects=expects)
+    return replace(scenario, story="", source=())
 
 
 def _definition(program: Program) -> list[str]:

@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from bench.findings.plan import Job
+from moot.lab.runs.results import Conclusion
 
 MOOT: Final = (sys.executable, "-P", "-m", "moot")
 START_INTERVAL: Final = 3.0
@@ -22,11 +23,15 @@ LOG: Final = "progress.log"
 
 
 class Summary(Struct):
-    """A run as `moot lab run --json` prints it. `outcome` is empty if the run did not finish."""
+    """A run as `moot lab run --json` prints it. `error` is set if the run did not finish."""
 
-    outcome: str = ""
+    result: Conclusion
+    reason: str = ""
     error: str = ""
-    unsupported: bool = False
+
+    @property
+    def is_skipped(self) -> bool:
+        return self.result is Conclusion.SKIPPED
 
 
 class _Output(Struct):
@@ -40,7 +45,7 @@ def summary_of(job: Job) -> Summary | None:
     except (FileNotFoundError, msgspec.DecodeError):
         return None
     has_history = any(job.folder.glob("*.jsonl"))
-    return summary if summary.unsupported or (summary.outcome and has_history) else None
+    return summary if summary.is_skipped or (has_history and not summary.error) else None
 
 
 def next_job(waiting: Sequence[Job], running: Sequence[Job], cores: float) -> Job | None:
@@ -91,4 +96,4 @@ def _outcome(job: Job) -> str:
     summary = summary_of(job)
     if summary is None:
         return f"did not finish; see {job.folder}"
-    return "not supported" if summary.unsupported else summary.outcome
+    return summary.result

@@ -16,17 +16,12 @@ PRUNED: Final = "moot-8"
 
 
 class Symptom(NamedTuple):
-    """A way in which a scenario violates a checker. `matches` tells it from other violations of that checker.
-
-    `report` is the URL of a published report that describes this symptom in the `reported_for` programs.
-    """
+    """A way in which a scenario violates a checker. `matches` tells it from other violations of that checker."""
 
     scenario: str
     check: str
     text: str
     matches: Callable[[Run], bool]
-    report: str = ""
-    reported_for: tuple[str, ...] = ()
 
     def is_shown_by(self, result: Result) -> bool:
         violated = {expect.name for expect, verdict in result.verdicts if verdict.outcome is Outcome.VIOLATED}
@@ -75,16 +70,12 @@ SYMPTOMS: Final = (
         "convergence",
         "After a partition, a healthy member stays `leaving` in some views",
         _ends_with_running_member_leaving,
-        "https://github.com/hashicorp/consul/issues/13379",
-        ("consul",),
     ),
     Symptom(
         "snapshot-in-outage",
         "convergence",
         "Members that restart during an outage stay alone afterwards",
         _ends_with_all_alone,
-        "https://github.com/hashicorp/serf/issues/333",
-        ("serf", "consul", "nomad"),
     ),
     Symptom(
         "replaced-pod",
@@ -103,16 +94,12 @@ SYMPTOMS: Final = (
         "reached",
         "Two clusters merge when one of them reuses an address of the other",
         _ends_as_one_pool,
-        "https://github.com/prometheus/alertmanager/issues/1835",
-        ("alertmanager",),
     ),
     Symptom(
         "leave-twice",
         "quiet",
         "Gossip does not die down after a leave and a force-leave of the same member",
         lambda run: True,  # the checker tests exactly this
-        "https://github.com/hashicorp/serf/pull/606",
-        ("serf", "consul"),
     ),
     Symptom(
         "prune-live-ghost",

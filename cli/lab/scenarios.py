@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import click
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from moot.cli.console import echo, exit_on_signal, json_option, print_json, print_table, usage_errors
 from moot.cli.lab.options import network_option, program_option
@@ -30,21 +30,30 @@ from moot.cli.lab.sweep import sweep
 from moot.cli.lab.trace import trace
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
-from moot.lab.checks.verdicts import Outcome, Verdict
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.model.history import Source
-from moot.lab.model.scenario import Scenario
+from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.model.spec import PROCESSES_MAX, SIZE_MAX, NetworkKind
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
+from moot.lab.runs.applicability import skip_reasons
+from moot.lab.runs.headlines import format_tally, headline_of, tally
 from moot.lab.runs.processes import RunOptions, run_on_agents
 from moot.lab.runs.remote import run_on_workers
 from moot.lab.runs.resize import resized
-from moot.lab.runs.results import Result, Trial, skipped
+from moot.lab.runs.results import Conclusion, Result, Trial, exit_code, not_started
 from moot.lab.runs.search import workers
 from moot.lab.runs.simulated.simulation import run_trial
 
 EVIDENCE_MAX = 5
 COLOURS = {Outcome.HOLDS: "green", Outcome.VIOLATED: "red", Outcome.UNKNOWN: "yellow", Outcome.ERROR: "red"}
+CONCLUSION_COLOURS = {
+    Conclusion.PASSED: "green",
+    Conclusion.SKIPPED: None,
+    Conclusion.VIOLATED_AS_EXPECTED: "yellow",
+    Conclusion.INCONCLUSIVE: "yellow",
+    Conclusion.FAILED: "red",
+}
 report_option = click.option(
     "--report", type=click.Path(file_okay=False, path_type=Path), metavar="DIR", help="Write a report to this folder."
 )
@@ -56,7 +65,7 @@ def lab() -> None:
 
     `moot lab list` shows the built-in scenarios, and `moot lab new` writes one to start from.
 
-    Exit codes: 0 if every run met its scenario's expectations, 1 if any did not, 2 if the outcome is unknown.
+    Exit codes: 1 if a run failed, 2 if a run is inconclusive or all were skipped, and otherwise 0.
     """
 
 
@@ -172,7 +181,7 @@ def _follow(
                         _print_result(result)
             return _conclude(finished, folder, as_json=as_json)
         except KeyboardInterrupt:
-            finished += [skipped(trial, source) for trial in trials[len(finished) :]]
+            finished += [not_started(trial, source) for trial in trials[len(finished) :]]
             _conclude(finished, folder, as_json=as_json)
             raise
 
@@ -202,85 +211,100 @@ def _adapt(
 
 
 def _print_result(result: Result) -> None:
-    """Print a line for each verdict, and the evidence for unexpected verdicts."""
-    if result.crash:
-        _print_line("crash", Outcome.VIOLATED, f"{result}: {result.crash}")
-        return
-    if result.error:
-        label = "not finished" if result.is_aborted else "could not be run"
-        _print_line(label, Outcome.UNKNOWN, f"{result}: {result.error.splitlines()[0]}")
-        return
-    if not result.verdicts:
-        headline = "no expectations"
-    elif result.as_expected:
-        headline = "as expected"
-    elif result.outcome is Outcome.NOT_APPLICABLE:
-        headline = "inconclusive, because no checker is applicable"
-    else:
-        headline = f"not as expected ({result.outcome})"
-    echo(f"{result}, {result.history.source}: {headline}")
+    """Print a run's headline, and a line for each verdict."""
+    headline = headline_of(result)
+    styled = click.style(text.printable(str(headline)), fg=CONCLUSION_COLOURS.get(headline.conclusion))
+    click.echo(f"{text.printable(str(result))}, {result.history.source}: {styled}")
+    if headline.link:
+        _print_line("known", None, f"reported in {headline.link}")
+    if result.error and result.verdicts and headline.conclusion is Conclusion.FAILED:
+        _print_line("ended", "yellow", result.error.splitlines()[0])
+    for operation in result.omitted:
+        _print_line("omitted", None, operation)
     for expect, verdict in result.verdicts:
-        _print_verdict(expect.name, verdict, result.expected(expect))
-    if digest := result.digest:
+        _print_verdict(expect, verdict)
+    if not result.error and (digest := result.digest):
         click.echo(f"     digest  {digest}")
 
 
-def _print_verdict(check: str, verdict: Verdict, expected: Outcome | None) -> None:
-    if verdict.outcome in (Outcome.NOT_APPLICABLE, Outcome.ERROR):
-        note = ""
-    elif expected is None:
-        note = "" if verdict.outcome is Outcome.HOLDS else " (nothing is expected)"
-    elif verdict.outcome is expected:
-        note = "" if verdict.outcome is Outcome.HOLDS else " (as expected)"
-    else:
-        note = f" (expected: {expected})"
-    _print_line(f"{verdict.outcome}{note}", verdict.outcome, f"{check}: {verdict.summary}")
-    if verdict.outcome is not expected:
+def _print_verdict(expect: Expect, verdict: Verdict) -> None:
+    label, colour = verdict.outcome.value, COLOURS.get(verdict.outcome)
+    if expect.verdict == "violated" and verdict.outcome is Outcome.VIOLATED:
+        label += " (as expected)"
+    elif expect.verdict == "violated" and verdict.outcome is Outcome.HOLDS:
+        label, colour = f"{label} (expected: violated)", "red"
+    _print_line(label, colour, f"{expect.name}: {verdict.summary}")
+    if verdict.outcome is not Outcome.HOLDS:
         for evidence in verdict.evidence[:EVIDENCE_MAX]:
             echo(f"             at {evidence.at:.1f}s: {evidence.text}")
         if verdict.evidence_count > EVIDENCE_MAX:
             click.echo(f"             and {verdict.evidence_count - EVIDENCE_MAX} more")
 
 
-def _print_line(label: str, outcome: Outcome, detail: str) -> None:
-    click.echo(f"  {click.style(f'{label:>9}', fg=COLOURS.get(outcome))}  {text.printable(detail)}")
+def _print_line(label: str, colour: str | None, detail: str) -> None:
+    click.echo(f"  {click.style(f'{label:>9}', fg=colour)}  {text.printable(detail)}")
 
 
 def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool) -> int:
     """Print the summary, write a report if a folder is given, and return the exit code."""
-    codes = [result.exit_code for result in finished]
+    code = exit_code(finished)
     if as_json:
-        print_json({"as_expected": not any(codes), "runs": [_run_json(result) for result in finished]})
-    elif len(codes) > 1:
-        click.echo(f"{codes.count(0)} of {len(codes)} runs as expected")
+        print_json({"as_expected": code == 0, "counts": tally(finished), "runs": list(map(_run_json, finished))})
+    elif len(finished) > 1:
+        _print_summary(finished)
     if folder is not None:
         echo(f"report: {write_report(finished, folder)}", err=True)
-    return 1 if 1 in codes else max(codes)
+    return code
+
+
+def _print_summary(finished: Sequence[Result]) -> None:
+    """Print a row for each run. Those that need attention come last, where a terminal still shows them."""
+    order = list(CONCLUSION_COLOURS)
+    rows = []
+    for result in sorted(finished, key=lambda result: order.index(result.conclusion)):
+        headline = headline_of(result)
+        rows.append([str(result), headline.conclusion.value, f"{headline.reason} {headline.link}".strip()])
+    click.echo()
+    print_table(["Run", "Result", "Reason"], rows)
+    click.echo(format_tally(finished))
 
 
 def _run_json(result: Result) -> dict[str, Any]:
-    head = {"scenario": result.scenario.name, "seed": result.history.seed, "size": result.scenario.cluster.size}
-    if result.error:
-        return head | {"error": result.error, "unsupported": result.is_unsupported, "aborted": result.is_aborted}
-    return head | {
+    headline = headline_of(result)
+    error = {"error": result.error, "aborted": result.is_aborted} if result.error else {}
+    return {
+        "scenario": result.scenario.name,
+        "seed": result.history.seed,
+        "size": result.scenario.cluster.size,
+        "result": headline.conclusion.value,
+        "reason": headline.reason,
+        "known_problem": headline.link,
+        **error,
         "driver": result.history.source,
         "digest": result.digest,
         "outcome": result.outcome.value,
         "as_expected": result.as_expected,
         "seconds": round(max((record.at for record in result.history.records), default=0.0), 3),
+        "omitted": result.omitted,
         "properties": [
             {
                 "check": expect.name,
                 "bounds": expect.bounds,
-                "expected": result.expected(expect) or "",
+                "expected": expect.verdict,
                 "outcome": verdict.outcome.value,
                 "summary": verdict.summary,
                 "figures": {key: value if isfinite(value) else None for key, value in verdict.figures.items()},
-                "evidence": [{"at": evidence.at, "text": evidence.text} for evidence in verdict.evidence],
+                "evidence": list(map(_evidence_json, verdict.evidence)),
             }
             for expect, verdict in result.verdicts
         ],
     }
+
+
+def _evidence_json(evidence: Evidence) -> dict[str, Any]:
+    symptom = evidence.symptom
+    fields = None if symptom is None else asdict(symptom) | {"name": symptom.name}
+    return {"at": evidence.at, "text": evidence.text, "symptom": fields}
 
 
 @lab.command("judge")
@@ -320,34 +344,37 @@ def new(file: Path) -> None:
 
 
 @lab.command("list")
+@program_option
 @json_option
-def list_(as_json: bool) -> None:
-    """List the built-in scenarios. Some have different outcomes with real serf agents."""
+def list_(program: str | None, as_json: bool) -> None:
+    """List the built-in scenarios.
+
+    With --program, show which of them apply to that program. This may start two of its members for a moment.
+    """
     scenarios = [library.scenario(name) for name in library.names()]
+    reasons = skip_reasons(scenarios, program) if program else [""] * len(scenarios)
+    listed = list(zip(scenarios, reasons, strict=True))
     if as_json:
-        print_json([_list_entry(scenario) for scenario in scenarios])
-        return
-    rows = [
-        [scenario.name, str(scenario.cluster.size), "yes" if _serf_differs(scenario) else "", _headline(scenario)]
-        for scenario in scenarios
-    ]
-    print_table(["Name", "Members", "Serf differs", "Story"], rows)
+        print_json([_list_entry(scenario, reason) for scenario, reason in listed])
+    elif program:
+        rows = [[scenario.name, "no" if reason else "yes", reason] for scenario, reason in listed]
+        print_table(["Name", "Applies", "Reason"], rows)
+    else:
+        rows = [[scenario.name, str(scenario.cluster.size), _first_sentence(scenario)] for scenario in scenarios]
+        print_table(["Name", "Members", "Story"], rows)
 
 
-def _list_entry(scenario: Scenario) -> dict[str, object]:
+def _list_entry(scenario: Scenario, skip_reason: str) -> dict[str, object]:
     return {
         "name": scenario.name,
         "members": scenario.cluster.size,
-        "serf_differs": _serf_differs(scenario),
-        "line": _headline(scenario),
+        "line": _first_sentence(scenario),
+        "applies": not skip_reason,
+        "reason": skip_reason,
     }
 
 
-def _serf_differs(scenario: Scenario) -> bool:
-    return any(expect.verdict_for("serf") != expect.verdict_for("moot") for expect in scenario.expects)
-
-
-def _headline(scenario: Scenario) -> str:
+def _first_sentence(scenario: Scenario) -> str:
     """The first sentence of a scenario's story, on one line."""
     story = " ".join(scenario.story.split())
     return story.partition(". ")[0].rstrip(".")
@@ -368,7 +395,7 @@ def check(files: tuple[str, ...]) -> int:
 
     This runs the Python files of a scenario's own checkers, so check only files that you trust.
     """
-    exit_code = 0
+    code = 0
     for name in files:
         note_hidden_file(name)
         try:
@@ -376,8 +403,8 @@ def check(files: tuple[str, ...]) -> int:
             library.check_value_names(scenario)
         except ConfigError as error:
             echo(f"moot: {error}", err=True)
-            exit_code = 1
+            code = 1
         else:
             expectations = text.count(len(scenario.expects), "expectation")
             echo(f"{library.source(name)}: {scenario.name}, {size_of(scenario)}, {expectations}")
-    return exit_code
+    return code

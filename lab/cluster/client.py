@@ -14,12 +14,13 @@ from moot.lab.cluster import control, directory
 from moot.lab.cluster.control import Response
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.model import ClusterStatus, HistoryLocation, OperationResult, StoppedCluster
-from moot.lab.model.errors import ClusterError, Refused
+from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command
 from moot.lab.model.operations import Fault, Operation
 from moot.lab.model.operations.faults import ActiveFaults
+from moot.lab.model.scenario import Scenario, Step, Wait
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.symptoms import Obstacle
 
@@ -83,8 +84,10 @@ class Cluster:
             raise
         if response.result is None:
             supervisor.communicate()
-            raise ClusterError(
-                response.failure.message if response.failure else "the supervisor exited during startup"
+            raise (
+                response.failure.as_error()
+                if response.failure
+                else ClusterError("the supervisor exited during startup")
             )
         return cls(response.result, supervisor)
 
@@ -121,9 +124,15 @@ class Cluster:
         """
         return self._ask(control.Begin(operation, lenient), list[str])
 
-    def check_steps(self, operations: Sequence[Operation], goals: Sequence[Goal]) -> None:
-        """Raises Refused if the programs or the network do not support an operation or a goal. Changes nothing."""
-        self._send(control.CheckSteps(list(operations), list(goals)), type(None))
+    def check_scenario(self, scenario: Scenario) -> None:
+        """Raises Unsupported if a scenario does not apply to this cluster's programs and network. Changes nothing.
+
+        Random steps must be expanded. The transports that a scenario needs are known only once the pool has formed.
+        """
+        required = [step for step in scenario.steps if isinstance(step, Step) and not step.optional]
+        operations = [operation for step in required for operation in step.do]
+        goals = [step.until for step in scenario.steps if isinstance(step, Wait)]
+        self._send(control.CheckScenario(scenario.cluster, list(scenario.needs), operations, goals), type(None))
 
     def wait(self, goal: Goal, within: float, *, starting: bool = False) -> float | None:
         """Wait until a goal is reached, and return the elapsed seconds.
@@ -217,9 +226,7 @@ class Cluster:
         response: Response[T] = decode_line(line, Response[kind])  # type: ignore[valid-type]  # known at run time
         if response.failure is None:
             return response.result
-        if response.failure.kind == "refused":
-            raise Refused(response.failure.message)
-        raise ClusterError(response.failure.message)
+        raise response.failure.as_error()
 
 
 def _is_stopped(name: str) -> str:

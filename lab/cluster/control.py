@@ -1,12 +1,14 @@
 """The messages on a supervisor's control socket. Each request and each response is a line of JSON."""
 
-from typing import Generic, Literal, TypeAlias, TypeVar
+from typing import Generic, Literal, Self, TypeAlias, TypeVar
 
 from msgspec import Struct
 
 from moot.lab.cluster.model import StoppedCluster
+from moot.lab.model.errors import ClusterError, Refused, Unsupported
 from moot.lab.model.goals import Goal
 from moot.lab.model.operations import Operation
+from moot.lab.model.scenario import Need
 from moot.lab.model.spec import ClusterSpec
 
 T = TypeVar("T")
@@ -56,7 +58,9 @@ class Begin(_Request):
     lenient: bool = False
 
 
-class CheckSteps(_Request):
+class CheckScenario(_Request):
+    spec: ClusterSpec
+    needs: list[Need]
     operations: list[Operation]
     goals: list[Goal]
 
@@ -102,7 +106,7 @@ Request: TypeAlias = (
     | GetHost
     | Do
     | Begin
-    | CheckSteps
+    | CheckScenario
     | WaitFor
     | GetObstacles
     | GetFaults
@@ -128,10 +132,19 @@ class HostLocation(Struct):
 
 
 class Failure(Struct):
-    """`kind` is `refused` if an operation has changed nothing."""
+    """`kind` is `refused` if an operation has changed nothing, and `unsupported` if it could never take effect."""
 
-    kind: Literal["refused", "failed"]
+    kind: Literal["unsupported", "refused", "failed"]
     message: str
+
+    @classmethod
+    def of(cls, error: Exception) -> Self:
+        if isinstance(error, Unsupported):
+            return cls("unsupported", str(error))
+        return cls("refused" if isinstance(error, Refused) else "failed", str(error))
+
+    def as_error(self) -> ClusterError:
+        return {"unsupported": Unsupported, "refused": Refused, "failed": ClusterError}[self.kind](self.message)
 
 
 class Response(Struct, Generic[T]):

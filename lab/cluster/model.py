@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple, Self
 
 from msgspec import Struct
 
+from moot.gossip.record import Transport
 from moot.lab.cluster.directory import HISTORY
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.goals import Agreed, Goal, Groups
@@ -35,7 +36,7 @@ class ClusterAgent(Struct):
     `member` is the agent's name in the pool, with a region suffix in nomad pools. A clone has the same member name
     as its original. `program` is a short name such as `moot` or `nomad`, or `client` for a client-only moot agent.
     `ports` has the numbers of the program's ports by name. `applies_faults` is true if the process applies faults
-    itself, as moot's agents do.
+    itself, as moot's agents do. `transports` are those on its peer port, once the supervisor has found any.
     """
 
     name: str
@@ -48,6 +49,7 @@ class ClusterAgent(Struct):
     applies_faults: bool = False
     pid: int = 0
     state: ProcessState = ProcessState.NEW
+    transports: tuple[Transport, ...] = ()
 
     @property
     def is_running(self) -> bool:
@@ -62,6 +64,11 @@ class ClusterAgent(Struct):
     def gossip_port(self) -> int:
         """0 if the program has no port named `gossip`."""
         return self.ports.get("gossip", 0)
+
+    @property
+    def peer_port(self) -> int:
+        """The port that peers join: `gossip`, or else the first one. 0 if the program has no ports."""
+        return self.gossip_port or next(iter(self.ports.values()), 0)
 
     @property
     def rpc_port(self) -> int:

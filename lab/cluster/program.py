@@ -34,6 +34,10 @@ class Program(Protocol):
     def joins_peers(self) -> bool:
         """Whether a new process joins peers, which then start first. Otherwise all processes start together."""
 
+    @property
+    def speaks_memberlist(self) -> bool:
+        """Whether the program uses memberlist's protocol, and thus both UDP and TCP."""
+
     def member_name(self, agent: AgentSpec) -> str:
         """The name under which the pool lists an agent."""
 
@@ -43,7 +47,8 @@ class Program(Protocol):
     def check(self, operation: Operation) -> None:
         """Raise Unsupported if an operation cannot take effect.
 
-        The operation adds agents of this program, or has one of them as its only member or as its `by`.
+        The operation adds agents of this program, or has one of them as its only member or as its `by`. Raises
+        ConfigError if the program of new agents is not installed.
         """
 
     async def launch(

@@ -25,3 +25,7 @@ class Refused(ClusterError):
 
 class Unsupported(Refused):
     """An operation cannot take effect on this program, network or backend."""
+
+
+class UnsupportedOption(ConfigError, Unsupported):
+    """A program cannot honor an option of the cluster, such as its keys."""

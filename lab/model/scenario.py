@@ -61,12 +61,14 @@ class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
     """Run operations. If `lasts` is set, undo them after that many seconds.
 
-    An operation that fails or is refused fails the run, unless the step is `lenient`.
+    An operation that fails or is refused fails the run, unless the step is `lenient`. If the programs or the
+    network do not support an operation, the scenario is skipped, unless the step is `optional`.
     """
 
     do: tuple[Operation, ...]
     lasts: Seconds | None = field(default=None, name="for")
     lenient: bool = False
+    optional: bool = False
 
 
 class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
@@ -91,21 +93,22 @@ class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
 
 
 AnyStep: TypeAlias = Step | Wait | RandomFaults
-Expected: TypeAlias = Literal["holds", "violated", "any"]
+Expected: TypeAlias = Literal["holds", "violated"]
+Need: TypeAlias = Literal["udp", "tcp", "events"]
+"""The members listen for their peers on this transport, or they reveal the user events that they receive."""
 
 
 class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """An `[[expect]]` table: a checker and its bounds. `on` restricts the check to simulated or real runs.
 
     `check` is the name of a built-in checker, or `FILE.py:FUNCTION` with an absolute path. `verdict` is the expected
-    outcome. An entry of `programs` overrides it if most members run that program.
+    outcome.
     """
 
     check: str
     bounds: Mapping[str, object] = field(default_factory=dict)
     on: Literal["simulator", "processes"] | None = None
     verdict: Expected = "holds"
-    programs: Mapping[str, Expected] = field(default_factory=dict)
 
     @property
     def is_own(self) -> bool:
@@ -117,23 +120,22 @@ class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         """The checker's name without its file."""
         return self.check.rpartition(":")[2]
 
-    def verdict_for(self, program: str) -> Expected:
-        return self.programs.get(program, self.verdict)
 
-
-EXPECT_KEYS: Final = ("check", "on", "verdict", "programs", "serf")
-"""The keys of an `[[expect]]` table that are not bounds. `serf = ...` is short for `programs = { serf = ... }`."""
+EXPECT_KEYS: Final = ("check", "on", "verdict")
+"""The keys of an `[[expect]]` table that are not bounds."""
 
 
 class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The contents of a scenario file. The run continues for `settle` seconds after the last step.
 
-    The members have `start_within` seconds to start and agree. A real run is aborted after `timeout` seconds.
+    The members have `start_within` seconds to start and agree. A real run is aborted after `timeout` seconds. It is
+    skipped if the programs lack one of the `needs`, because the scenario would then test nothing.
     """
 
     name: str
     story: str = ""
     source: tuple[str, ...] = ()
+    needs: tuple[Need, ...] = ()
     settle: Seconds = 0.0
     start_within: Seconds = 120.0
     timeout: Seconds = 600.0

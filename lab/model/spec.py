@@ -14,7 +14,7 @@ from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.pools import PoolKind, pool_label
 from moot.lab.model.amounts import Seconds
-from moot.lab.model.errors import InvalidField
+from moot.lab.model.errors import InvalidField, UnsupportedOption
 from moot.lab.model.goals import Agreed, Goal, Groups
 from moot.lab.model.selectors import Name, Selector, original_of, select
 
@@ -284,7 +284,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
                 "where link faults work only between moot agents"
             )
         if "serf" in self.programs and (self.pool != "serf" or self.label or self.labels):
-            raise ConfigError("real serf agents need a serf pool without labels (--pool serf)")
+            raise UnsupportedOption("real serf agents need a serf pool without labels (--pool serf)")
 
     def for_interactive_use(self) -> "ClusterSpec":
         """A copy whose members agree quickly on one machine, and always find the pool again after a restart."""

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from html import escape
 from pathlib import Path
-from typing import Final, Literal, NamedTuple
+from typing import Final
 from xml.etree import ElementTree as Xml
 
 from moot.gossip.errors import ConfigError
@@ -15,8 +15,9 @@ from moot.lab.checks.verdicts import Outcome, Verdict, took
 from moot.lab.model.scenario import Expect
 from moot.lab.page.bundle import one_file
 from moot.lab.page.recorded import log_lines
+from moot.lab.runs.headlines import format_tally, headline_of, known_problem
 from moot.lab.runs.library import run_names
-from moot.lab.runs.results import INCONCLUSIVE, Result
+from moot.lab.runs.results import INCONCLUSIVE, Conclusion, Result
 from moot.lab.runs.scenario_file import dump
 
 EVIDENCE_MAX: Final = 5
@@ -26,21 +27,28 @@ TABLE: Final = """<!doctype html>
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <meta name="color-scheme" content="light dark">
 <title>Runs · moot</title>
+<style>
+body {{ font-family: system-ui, sans-serif }}
+table {{ border-collapse: collapse }}
+.good {{ background: #2a24 }}
+.bad {{ background: #e226 }}
+.open {{ background: #ea06 }}
+</style>
 <h1>{title}</h1>
 <table border="1" cellpadding="6">
-<tr><th>Run<th>Result<th>Not as expected
+<tr><th>Run<th>Result<th>Reason
 {rows}
 </table>
 """
 NOT_XML: Final = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
-
-
-class Headline(NamedTuple):
-    """The verdict at the top of a run's page. The mark "open" stands for a run that is inconclusive."""
-
-    mark: Literal["good", "bad", "open"]
-    summary: str
-    details: str
+MARKS: Final = {
+    Conclusion.PASSED: "good",
+    Conclusion.VIOLATED_AS_EXPECTED: "bad",
+    Conclusion.FAILED: "bad",
+    Conclusion.INCONCLUSIVE: "open",
+    Conclusion.SKIPPED: "none",
+}
+"""The CSS class that gives a conclusion its colour."""
 
 
 def write_report(runs: Sequence[Result], directory: Path) -> Path:
@@ -72,23 +80,18 @@ def write_report(runs: Sequence[Result], directory: Path) -> Path:
 def _lines(result: Result) -> list[str]:
     """The lines of a run's history. The header also has the headline, so that `moot ui` can show it too."""
     _, *records = result.history.dump()
-    return [json.dumps(result.history.header() | {"headline": _headline(result)._asdict()}), *records]
-
-
-def _headline(result: Result) -> Headline:
-    if result.is_aborted:
-        return Headline("open", "Not finished", printable(result.error.splitlines()[0]))
-    wrong = [pair for pair in result.verdicts if not result.is_expected(*pair)]
-    details = ", ".join(
-        printable(f"{expect.name}: {verdict.outcome.value}") for expect, verdict in wrong or result.verdicts
-    )
-    if result.as_expected:
-        return Headline("good", "As expected", details)
-    return Headline("bad" if result.exit_code == 1 else "open", "Not as expected", details)
+    headline = headline_of(result)
+    shown = {
+        "mark": MARKS[headline.conclusion],
+        "summary": headline.conclusion.capitalize(),
+        "details": printable(headline.reason),
+        "link": headline.link,
+    }
+    return [json.dumps(result.history.header() | {"headline": shown}), *records]
 
 
 def _has_page(result: Result) -> bool:
-    return result.is_aborted or not result.error
+    return result.is_aborted or not (result.error or result.skip_reason)
 
 
 def _write(path: Path, text: str) -> None:
@@ -105,26 +108,28 @@ def _replay(result: Result, scenario: Path) -> str:
 
 def _verdicts(result: Result, replay: str) -> str:
     """The verdicts of a run as HTML. Each piece of evidence links to its moment in the timeline."""
-    judged = sorted(result.verdicts, key=lambda pair: result.is_expected(*pair))
-    headline = "As expected" if result.as_expected else "Not as expected"
+    judged = sorted(result.verdicts, key=lambda pair: (not result.is_failure(*pair), not _is_marked(result, *pair)))
+    headline = headline_of(result)
+    notes = [f"Omitted: {operation}." for operation in result.omitted]
     if result.is_aborted:
-        headline = f"Not finished: {_text(result.error.splitlines()[0])}"
+        notes.append(f"Not finished: {result.error.splitlines()[0]}")
     return f"""<section id="verdicts" aria-labelledby="verdicts-title">
-<h1 id="verdicts-title">{headline}</h1>
-<p>{_text(result.scenario.story)}</p>
+<h1 id="verdicts-title">{_text(str(headline))}</h1>
+<p>{_text(result.scenario.story)}</p>{"".join(f"<p>{_text(note)}</p>" for note in notes)}
 <ul>{"".join(_verdict(result, *pair) for pair in judged)}</ul>
 <p><small>To repeat this run: <code>{_text(replay)}</code></small></p>
 </section>"""
 
 
+def _is_marked(result: Result, expect: Expect, verdict: Verdict) -> bool:
+    return result.is_failure(expect, verdict) or verdict.outcome in (Outcome.VIOLATED, *INCONCLUSIVE)
+
+
 def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     bounds = ", ".join(f"{name} {value}" for name, value in expect.bounds.items())
     summary = _text(verdict.summary)
-    expected = result.expected(expect)
-    note = f" Expected: {expected or 'anything'}."
-    if expected is Outcome.HOLDS or verdict.outcome is Outcome.NOT_APPLICABLE:
-        note = ""
-    mark = "" if result.is_expected(expect, verdict) else ' class="wrong"'
+    note = " The scenario expects a violation." if expect.verdict == "violated" else ""
+    mark = ' class="wrong"' if _is_marked(result, expect, verdict) else ""
     evidence = [
         f'<li><a href="#t={piece.at:.3f}">{took(piece.at)}</a> {_text(piece.text)}</li>'
         for piece in verdict.evidence[:EVIDENCE_MAX]
@@ -144,19 +149,14 @@ def _table(runs: Sequence[Result], names: Sequence[str]) -> str:
     rows = []
     for result, name in zip(runs, names, strict=True):
         link = f'<a href="{name}.html">{_text(str(result))}</a>' if _has_page(result) else _text(str(result))
-        if result.error:
-            summary = "not finished" if result.is_aborted else "could not be run"
-            rows.append(f"<tr><td>{link}<td>{summary}<td>{_text(result.error)}")
-            continue
-        wrong = [
-            f"{_text(expect.name)}: {verdict.outcome.value}"
-            for expect, verdict in result.verdicts
-            if not result.is_expected(expect, verdict)
-        ]
-        summary = "as expected" if result.as_expected else "not as expected"
-        rows.append(f"<tr><td>{link}<td>{summary}<td>{', '.join(wrong)}")
-    good = sum(result.exit_code == 0 for result in runs)
-    return TABLE.format(title=f"{good} of {len(runs)} runs as expected", rows="\n".join(rows))
+        headline = headline_of(result)
+        reason = _text(
+            result.error if headline.conclusion is Conclusion.INCONCLUSIVE and result.error else headline.reason
+        )
+        if headline.link:
+            reason += f' <a href="{_text(headline.link)}">Known problem</a>'
+        rows.append(f'<tr><td>{link}<td class="{MARKS[headline.conclusion]}">{headline.conclusion}<td>{reason}')
+    return TABLE.format(title=format_tally(runs), rows="\n".join(rows))
 
 
 def _text(text: str) -> str:
@@ -182,10 +182,14 @@ def _junit(runs: Sequence[Result], replays: Sequence[str]) -> bytes:
 
 
 def _cases(result: Result, replay: str) -> Iterator[Xml.Element]:
+    if result.skip_reason:
+        yield _case("run", "skipped", result.skip_reason, [])
     if result.error:
-        kind = "failure" if result.crash else "error"
-        yield _case("run", kind, result.error.splitlines()[0], [result.error, replay])
-        return
+        yield _case(
+            "run", "failure" if result.crash else "error", result.error.splitlines()[0], [result.error, replay]
+        )
+    for number, operation in enumerate(result.omitted, 1):
+        yield _case(f"optional operation {number}", "skipped", operation, [])
     names: list[str] = []
     for expect, verdict in result.verdicts:
         name = " ".join([expect.name, *(f"{key}={value}" for key, value in expect.bounds.items())])
@@ -194,14 +198,17 @@ def _cases(result: Result, replay: str) -> Iterator[Xml.Element]:
             name += f" #{names.count(name)}"
         if verdict.outcome is Outcome.NOT_APPLICABLE:
             yield _case(name, "skipped", f"not applicable: {verdict.summary}", [])
-        elif result.is_expected(expect, verdict):
-            yield _case(name, "system-out", "", [verdict.summary, *_evidence(verdict)])
+        elif verdict.outcome in INCONCLUSIVE or result.is_failure(expect, verdict):
+            lines = [f"expected: {expect.verdict}", *_evidence(verdict), f"replay: {replay}"]
+            if problem := known_problem(result, expect, verdict):
+                lines.append(f"known problem: {problem.link}")
+            yield _case(name, "error" if verdict.outcome in INCONCLUSIVE else "failure", verdict.summary, lines)
+        elif verdict.outcome is Outcome.VIOLATED:  # as pytest reports an expected failure
+            yield _case(name, "skipped", f"violated as expected: {verdict.summary}", _evidence(verdict))
         else:
-            kind = "error" if verdict.outcome in INCONCLUSIVE else "failure"
-            lines = [f"expected: {result.expected(expect)}", *_evidence(verdict), f"replay: {replay}"]
-            yield _case(name, kind, verdict.summary, lines)
-    if result.outcome is Outcome.NOT_APPLICABLE:
-        yield _case("run", "error", "no checker is applicable", [replay])
+            yield _case(name, "system-out", "", [verdict.summary, *_evidence(verdict)])
+    if result.outcome is Outcome.NOT_APPLICABLE and not result.skip_reason:
+        yield _case("run", "error", headline_of(result).reason, [replay])
 
 
 def _case(name: str, kind: str, message: str, lines: Sequence[str]) -> Xml.Element:

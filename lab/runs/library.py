@@ -27,7 +27,7 @@ from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import AnyStep, Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.spec import SERF_PROGRAMS
 from moot.lab.programs.recipe.file import load_recipe
-from moot.lab.runs.results import Result, abort_reason, judge
+from moot.lab.runs.results import Result, result_of
 from moot.lab.runs.runner import TIME_DIGITS
 from moot.lab.runs.scenario_file import load
 
@@ -219,10 +219,8 @@ def judge_file(file: Path, by: str | None = None) -> Result:
     """
     recorded = history_of(file)
     judge_by = scenario(by) if by else _scenario_recorded_in(file, recorded)
-    if reason := abort_reason(recorded):
-        return Result(judge_by, recorded, error=reason, logs=logs_beside(file))
     try:
-        return Result(judge_by, recorded, judge(judge_by, recorded, trusted=bool(by)), logs=logs_beside(file))
+        return result_of(judge_by, recorded, logs=logs_beside(file), trusted=bool(by))
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from None
 

@@ -17,16 +17,16 @@ from msgspec.structs import replace
 from moot.gossip.durations import format_duration
 from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.errors import ClusterError, Refused
+from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Ended, Life, Waited
 from moot.lab.model.operations import Operation, Request
 from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.scenario import Scenario, Step, Wait
+from moot.lab.model.scenario import Scenario
 from moot.lab.model.symptoms import Obstacle
 from moot.lab.runs.library import run_names
-from moot.lab.runs.results import Result, Trial, judge, skipped
+from moot.lab.runs.results import Result, Trial, judge, not_started, result_of
 from moot.lab.runs.runner import ScenarioRunner
 from moot.lab.runs.variations import expand_random_steps
 
@@ -73,6 +73,8 @@ class ProcessDriver:
         self._progress: Callable[[str], None] = lambda text: None
         self._has_open_requests = False
         self._announced_until = 0.0
+        self._has_formed = False
+        self.omitted: Sequence[str] = ()
 
     @property
     def now(self) -> float:
@@ -125,14 +127,18 @@ class ProcessDriver:
     def run(self, scenario: Scenario, progress: Callable[[str], None]) -> None:
         """Start the agents, run a scenario, and replace `history` with the complete one. Raises GossipError."""
         self._progress = progress
-        self._check_steps(scenario)
+        expanded = expand_random_steps(scenario, self.history.seed)
+        self._cluster.check_scenario(expanded)
         progress(f"starting {scenario.cluster.size} agents; `moot ui --name {self._cluster.name}` shows them")
         self._start_agents(scenario.start_within)
         runner = ScenarioRunner(scenario, self.history.seed, self, progress)
+        self.omitted = runner.omitted
         has_views = bool(self._cluster.status().views)
         if has_views and not runner.await_ready():
             obstacles = "; ".join(map(str, self.history.of(Waited)[-1].obstacles))
             raise ClusterError(f"the agents of {scenario.name} did not find each other: {obstacles}")
+        self._cluster.check_scenario(expanded)  # the members' transports are known now
+        self._has_formed = True
         runner.play()
         self._announce_failed_requests()
         self.history = self._observe_until_decided(scenario, progress)
@@ -140,7 +146,8 @@ class ProcessDriver:
     def abort(self, reason: str) -> None:
         """After `run` has failed, replace `history` with the records so far, if the cluster still provides them."""
         with suppress(ClusterError):
-            history = self._history_so_far(reason)
+            unobservable = tuple(self._cluster.status().unobservable) if self._has_formed else ()
+            history = self._history_so_far(reason, unobservable)
             if history.of(Life):
                 self.history = history
 
@@ -153,16 +160,13 @@ class ProcessDriver:
                 raise ClusterError(INTERRUPTED)
         started.result()
 
-    def _check_steps(self, scenario: Scenario) -> None:
-        steps = expand_random_steps(scenario, self.history.seed).steps
-        operations = [operation for step in steps if isinstance(step, Step) for operation in step.do]
-        self._cluster.check_steps(operations, [step.until for step in steps if isinstance(step, Wait)])
-
     def _observe_until_decided(self, scenario: Scenario, progress: Callable[[str], None]) -> History:
         """Return the history once no checker needs more time, or shortly before the run would time out."""
         announced: set[str] = set()
         while True:
             history = self._history_so_far()
+            for name, reason in self._cluster.status().unobservable.items():
+                raise ClusterError(f"{name} cannot be observed: {reason}")
             end = history.records[-1].at
             waiting = {
                 expect.name: verdict.decided_at
@@ -176,13 +180,13 @@ class ProcessDriver:
             announced.update(waiting)
             self.pass_time(self.now + JUDGE_INTERVAL)
 
-    def _history_so_far(self, abort_reason: str = "") -> History:
+    def _history_so_far(self, abort_reason: str = "", unobservable: tuple[str, ...] = ()) -> History:
         """The runner's records and those of the agents, as if the run ended now."""
         end = self.now
         time.sleep(DRAIN_TIME)
         observed = self._cluster.history()
         records = [record for record in (*self.history.records, *observed.records) if record.at <= end]
-        records.append(Ended(end, abort_reason))
+        records.append(Ended(end, abort_reason, unobservable))
         records.sort(key=lambda record: record.at)
         return replace(self.history, names=observed.names, began=observed.began, records=records)
 
@@ -218,15 +222,19 @@ def run_trial_on_agents(
             driver = ProcessDriver(cluster, history, options.timeout or scenario.timeout, stop)
             try:
                 driver.run(scenario, lambda line: progress(f"{driver.now:6.1f}s  {line}"))
+            except Unsupported:
+                raise
             except GossipError as error:
                 return _aborted(scenario, cluster, driver, error, logs)
             copied = _copy_logs(cluster, logs) if logs else {}
             if options.keep:
                 cluster.detach()
                 progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")
-        return Result(scenario, driver.history, judge(scenario, driver.history), logs=copied)
+        return result_of(scenario, driver.history, logs=copied, omitted=driver.omitted)
+    except Unsupported as error:
+        return Result(scenario, replace(history, records=[]), skip_reason=str(error))
     except GossipError as error:
-        return Result(scenario, history, error=str(error), is_unsupported=isinstance(error, Refused))
+        return Result(scenario, history, error=str(error))
 
 
 def run_on_agents(
@@ -234,13 +242,13 @@ def run_on_agents(
 ) -> Generator[Result, None, None]:
     """Run trials on real agents, with up to `jobs` running in parallel. `progress` receives a line for each step.
 
-    After Ctrl-C, the remaining results still follow, as aborted or skipped runs. Then KeyboardInterrupt is raised.
+    After Ctrl-C, the remaining results still follow, aborted or not started. Then KeyboardInterrupt is raised.
     """
     stop = threading.Event()
 
     def run(trial: Trial, name: str) -> Result:
         if stop.is_set():
-            return skipped(trial, "processes")
+            return not_started(trial, "processes")
         prefix = f"{trial.scenario.name} (seed {trial.seed}): " if len(trials) > 1 else ""
         return run_trial_on_agents(trial, name, options or RunOptions(), lambda line: progress(prefix + line), stop)
 
@@ -268,4 +276,6 @@ def _aborted(
     copied = {}
     with suppress(ClusterError):
         copied = _copy_logs(cluster, logs) if logs and driver.history.records else {}
-    return Result(scenario, driver.history, error=str(error), is_unsupported=isinstance(error, Refused), logs=copied)
+    if not driver.history.of(Ended):
+        return Result(scenario, driver.history, error=str(error))
+    return result_of(scenario, driver.history, logs=copied, omitted=driver.omitted)

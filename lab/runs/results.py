@@ -1,7 +1,7 @@
 """Checks a run's history against the scenario's expectations."""
 
-from collections import Counter
-from collections.abc import Iterator, Mapping
+import enum
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -34,6 +34,16 @@ class Crash(Struct, frozen=True):
         return f"{self.where}: {self.message}"
 
 
+class Conclusion(enum.StrEnum):
+    """What a run means for the user."""
+
+    PASSED = "passed"
+    VIOLATED_AS_EXPECTED = "violated as expected"
+    FAILED = "failed"
+    INCONCLUSIVE = "inconclusive"
+    SKIPPED = "skipped"
+
+
 class Result(Struct, frozen=True):
     """A run and its verdicts, in the order of the scenario's expectations."""
 
@@ -42,8 +52,10 @@ class Result(Struct, frozen=True):
     verdicts: tuple[tuple[Expect, Verdict], ...] = ()
     error: str = ""
     """Why the run did not finish. The first line is a summary."""
-    is_unsupported: bool = False
-    """Set, along with `error`, if the programs or the network cannot carry out a step."""
+    skip_reason: str = ""
+    """Why the scenario does not apply to its programs or its network."""
+    omitted: tuple[str, ...] = ()
+    """The operations of optional steps that were not supported, each with the reason."""
     crash: Crash | None = None
     """Set, along with `error`, if the engine raised an exception. This counts as a violation."""
     logs: Mapping[str, Path] = field(default_factory=dict)
@@ -54,8 +66,8 @@ class Result(Struct, frozen=True):
 
     @property
     def is_aborted(self) -> bool:
-        """Whether the run ended early. It then has an `error` and no verdicts, but a history up to that moment."""
-        return bool(abort_reason(self.history))
+        """Whether the run ended early. It then has an `error`, and a history up to that moment."""
+        return any(ended.abort_reason for ended in self.history.of(Ended))
 
     @property
     def digest(self) -> str:
@@ -64,57 +76,72 @@ class Result(Struct, frozen=True):
 
     @property
     def outcome(self) -> Outcome:
-        """The worst outcome of all verdicts. Checkers that `judge` has added can fail a run, but cannot pass it."""
+        """The worst outcome of all verdicts. A run that did not finish, or that has no verdicts, never holds.
+
+        If none of the scenario's expectations is applicable, the checkers that `judge` has added cannot pass it.
+        """
         outcomes = {verdict.outcome for _, verdict in self.verdicts}
+        if self.error:
+            outcomes.add(Outcome.VIOLATED if self.crash else Outcome.UNKNOWN)
         stated = {verdict.outcome for expect, verdict in self.verdicts if expect in self.scenario.expects}
         if stated == {Outcome.NOT_APPLICABLE}:
             outcomes.discard(Outcome.HOLDS)
-        return next((outcome for outcome in _WORST_FIRST if outcome in outcomes), Outcome.HOLDS)
+        return next((outcome for outcome in _WORST_FIRST if outcome in outcomes), Outcome.NOT_APPLICABLE)
+
+    @property
+    def conclusion(self) -> Conclusion:
+        if self.skip_reason:
+            return Conclusion.SKIPPED
+        if self.crash or any(self.is_failure(*pair) for pair in self.verdicts):
+            return Conclusion.FAILED
+        is_undecided = any(verdict.outcome in INCONCLUSIVE for _, verdict in self.verdicts)
+        if self.error or is_undecided or self.outcome is Outcome.NOT_APPLICABLE:
+            return Conclusion.INCONCLUSIVE
+        return Conclusion.PASSED if self.outcome is Outcome.HOLDS else Conclusion.VIOLATED_AS_EXPECTED
 
     @property
     def as_expected(self) -> bool:
-        """Whether the run finished, all verdicts are acceptable, and a stated expectation is applicable."""
-        if self.error or self.outcome is Outcome.NOT_APPLICABLE:
-            return False
-        return all(self.is_expected(expect, verdict) for expect, verdict in self.verdicts)
+        return self.conclusion in (Conclusion.PASSED, Conclusion.VIOLATED_AS_EXPECTED)
 
     @property
     def exit_code(self) -> int:
-        """The exit code of `moot lab run`: 0 if the result is as expected, 1 if not, 2 if it is inconclusive."""
-        unexpected = {verdict.outcome for expect, verdict in self.verdicts if not self.is_expected(expect, verdict)}
-        if self.crash or unexpected - INCONCLUSIVE:
-            return 1
-        return 0 if self.verdicts and self.as_expected else 2
+        """The exit code of `moot lab run` for this run alone."""
+        return exit_code([self])
 
-    def is_expected(self, expect: Expect, verdict: Verdict) -> bool:
-        """Whether a verdict is acceptable. `not applicable` always is, and an error never."""
-        if verdict.outcome is Outcome.ERROR:
-            return False
-        return verdict.outcome is Outcome.NOT_APPLICABLE or self.expected(expect) in (None, verdict.outcome)
-
-    def expected(self, expect: Expect) -> Outcome | None:
-        """The expected outcome for the program that most members ran. None if any outcome is acceptable."""
-        outcome = expect.verdict_for(_main_program(self.history))
-        return None if outcome == "any" else Outcome(outcome)
+    def is_failure(self, expect: Expect, verdict: Verdict) -> bool:
+        """Whether a verdict fails the run. An expected violation may be missing because the run ended early."""
+        if expect.verdict == "violated":
+            return verdict.outcome is Outcome.HOLDS and not self.error
+        return verdict.outcome is Outcome.VIOLATED
 
 
-def skipped(trial: Trial, source: Source) -> Result:
+def exit_code(results: Iterable[Result]) -> int:
+    """1 if a run has failed, 2 if one is inconclusive or all were skipped, and otherwise 0."""
+    conclusions = {result.conclusion for result in results} - {Conclusion.SKIPPED}
+    if Conclusion.FAILED in conclusions:
+        return 1
+    return 2 if Conclusion.INCONCLUSIVE in conclusions or not conclusions else 0
+
+
+def not_started(trial: Trial, source: Source) -> Result:
     """The result of a trial that has no history, because the user interrupted the command."""
     history = History(trial.scenario.cluster.names, trial.scenario.name, trial.seed, source)
     return Result(trial.scenario, history, error="the command was interrupted first")
 
 
-def abort_reason(history: History) -> str:
-    """Why a run ended early, or an empty string if it did not."""
-    return next((ended.abort_reason for ended in history.of(Ended)), "")
-
-
-def _main_program(history: History) -> str:
-    """The program that more than half of the members ran, or an empty string."""
-    starts = [life for life in history.of(Life) if life.what is LifeEvent.STARTED and not life.is_client]
-    programs = {life.agent: life.coverage.program for life in starts}
-    counts = Counter(programs.values())
-    return next((program for program, members in counts.items() if 2 * members > len(programs)), "")
+def result_of(
+    scenario: Scenario,
+    history: History,
+    *,
+    logs: Mapping[str, Path],
+    omitted: Sequence[str] = (),
+    trusted: bool = True,
+) -> Result:
+    """Judge a history that may have ended early. `trusted` is as for `judge`."""
+    end = next(iter(history.of(Ended)), Ended(0.0))
+    # a checker could blame the program for the state in which a timeout or Ctrl-C has left it
+    verdicts = judge(scenario, history, trusted=trusted) if end.unobservable or not end.abort_reason else ()
+    return Result(scenario, history, verdicts, error=end.abort_reason, omitted=tuple(omitted), logs=logs)
 
 
 def judge(scenario: Scenario, history: History, *, trusted: bool = True) -> tuple[tuple[Expect, Verdict], ...]:

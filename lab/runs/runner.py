@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from moot.gossip.durations import format_duration
 from moot.gossip.errors import ConfigError, GossipError
-from moot.lab.model.errors import Refused
+from moot.lab.model.errors import Refused, Unsupported
 from moot.lab.model.goals import Goal, HasStatus, format_goal
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, Waited
@@ -74,6 +74,8 @@ class ScenarioRunner:
         self._undo_queue: list[tuple[float, int, Operation, bool]] = []
         """A heap of (due time, sequence number, operation, lenient) for the operations that undo timed faults."""
         self._order = count()
+        self.omitted: list[str] = []
+        """The operations of optional steps that were not supported, each with the reason."""
 
     def await_ready(self) -> bool:
         """Wait until each initial pool has formed. Returns False on timeout."""
@@ -100,7 +102,8 @@ class ScenarioRunner:
     def _run_step(self, step: Step, due: float) -> None:
         for operation in step.do:
             undo = inverse(operation)
-            if self._do(operation, lenient=step.lenient) and step.lasts is not None and undo is not None:
+            has_begun = self._do(operation, lenient=step.lenient, optional=step.optional)
+            if has_begun and step.lasts is not None and undo is not None:
                 # count from `due`, not from now, because a late undo could cancel the next fault of the same kind
                 end = round(due + step.lasts, TIME_DIGITS)
                 heapq.heappush(self._undo_queue, (end, next(self._order), undo, step.lenient))
@@ -120,7 +123,7 @@ class ScenarioRunner:
         self._progress(f"{'' if reached else 'not '}{text} after {format_duration(round(driver.now - began, 1))}")
         return reached
 
-    def _do(self, operation: Operation, *, lenient: bool, is_undo: bool = False) -> bool:
+    def _do(self, operation: Operation, *, lenient: bool, optional: bool = False, is_undo: bool = False) -> bool:
         """Begin an operation, and return whether it may have had an effect.
 
         A refusal is recorded, unless the step is lenient, or there is nothing left to undo.
@@ -132,7 +135,9 @@ class ScenarioRunner:
                 self._progress(f"warning: {warning}")
         except Refused as error:
             self._progress(f"{text}: {error}")
-            if not lenient and not is_undo:
+            if optional and isinstance(error, Unsupported):
+                self.omitted.append(f"{text}: {error}")
+            elif not lenient and not is_undo:
                 self._driver.history.add(Command(self._driver.now, without_key(operation), error=str(error)))
             return False
         except GossipError as error:  # the interpreter has recorded this

@@ -14,7 +14,7 @@ from moot.lab.model.goals import HasStatus, format_goal, parse_goal
 from moot.lab.model.operations import Add, Clone, Operation, map_selectors
 from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import EXPECT_KEYS, AnyStep, Expect, Expected, RandomFaults, Scenario, Step, Wait
+from moot.lab.model.scenario import EXPECT_KEYS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.selectors import format_selector, parse_selector, select
 from moot.lab.model.spec import SIZE_MAX, ClusterSpec
 from moot.lab.model.spec_file import cluster_table, locate_recipe, read_cluster
@@ -107,16 +107,8 @@ def _read_expect(expect: TomlValue, folder: Path) -> Expect:
         bounds = given.typed_table(CHECKERS[check].bound_types())
     else:
         bounds = {key: value.convert(_Scalar | list[_Scalar]) for key, value in given.table().items()}
-    programs = table["programs"].table() if "programs" in table else {}
-    if "serf" in table:
-        programs["serf"] = table["serf"]
-    plain = {key: value.raw for key, value in table.items() if key in ("check", "on", "verdict")}
-    return msgspec.structs.replace(
-        TomlValue(plain, expect.place).struct(Expect),
-        check=check,
-        bounds=bounds,
-        programs={program: verdict.convert(Expected) for program, verdict in programs.items()},
-    )
+    plain = {key: value.raw for key, value in table.items() if key in EXPECT_KEYS}
+    return msgspec.structs.replace(TomlValue(plain, expect.place).struct(Expect), check=check, bounds=bounds)
 
 
 def _locate_checker(text: str, folder: Path) -> str:
@@ -205,7 +197,4 @@ def _step_table(step: AnyStep) -> dict[str, object]:
 def _expect_text(expect: Expect) -> str:
     table = table_of(expect)
     table.pop("bounds", None)
-    table.pop("programs", None)
-    # dotted keys, because tomli-w would give the table a header that is not below `[[expect]]`
-    programs = [f"programs.{tomli_w.dumps({program: verdict})}" for program, verdict in expect.programs.items()]
-    return "".join([tomli_w.dumps({**table, **expect.bounds}), *programs])
+    return tomli_w.dumps({**table, **expect.bounds})

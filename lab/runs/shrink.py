@@ -58,7 +58,7 @@ def findings(scenario: Scenario, seed: int) -> tuple[Finding, ...]:
         return (Finding(NOT_RUN, "the scenario could not be simulated", result.error),)
     found = []
     for expect, verdict in result.verdicts:
-        is_violation = verdict.outcome is Outcome.VIOLATED and result.expected(expect) is Outcome.HOLDS
+        is_violation = verdict.outcome is Outcome.VIOLATED and expect.verdict == "holds"
         if verdict.outcome is Outcome.ERROR:
             summary = "the checker could not judge the run"
             found.append(Finding(expect.name, summary, verdict.summary, expect, cause=(Outcome.ERROR,)))

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.model import LinkFault
+from moot.lab.checks.verdicts import Outcome
 from moot.lab.model.amounts import decode_seconds, parse_share
 from moot.lab.model.history import History
 from moot.lab.model.history.records import SAMPLE_INTERVAL, Sample, Waited
@@ -57,7 +58,7 @@ class Setup(Struct, frozen=True):
 class Measurement(Struct, frozen=True):
     """A run's summary, which is cheaper to send between processes than its history.
 
-    `figures` are measurements such as `detection.last`. `problems` say why the run was not as expected.
+    `figures` are measurements such as `detection.last`. `problems` say why the run did not pass.
     """
 
     as_expected: bool
@@ -185,7 +186,7 @@ def measure(task: tuple[Setup, int]) -> Measurement:
         for name, value in verdict.figures.items()
     }
     problems = tuple(dict.fromkeys(_problems(result)))
-    return Measurement(result.exit_code == 0, figures | _traffic(result.history), problems, result.digest)
+    return Measurement(result.as_expected, figures | _traffic(result.history), problems, result.digest)
 
 
 def _problems(result: Result) -> Iterator[str]:
@@ -194,9 +195,12 @@ def _problems(result: Result) -> Iterator[str]:
     elif not result.verdicts:
         yield "no expectations"
     for expect, verdict in result.verdicts:
-        if not result.is_expected(expect, verdict):
-            reason = f" ({verdict.summary})" if verdict.outcome in INCONCLUSIVE else ""
-            yield f"{expect.name} {verdict.outcome}{reason}"
+        if verdict.outcome in INCONCLUSIVE:
+            yield f"{expect.name} {verdict.outcome} ({verdict.summary})"
+        elif result.is_failure(expect, verdict):
+            yield f"{expect.name} {verdict.outcome}"
+        elif verdict.outcome is Outcome.VIOLATED:
+            yield f"{expect.name} violated as expected"
 
 
 def _traffic(history: History) -> dict[str, float]:

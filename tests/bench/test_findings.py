@@ -24,7 +24,7 @@ SCENARIO = library.scenario("servers-return")
 FAKE_MOOT = """
 import pathlib, sys
 pathlib.Path(sys.argv[-1], "run.jsonl").touch()
-print('{"runs": [{"outcome": "violated"}]}')
+print('{"runs": [{"result": "failed"}]}')
 """
 
 
@@ -41,17 +41,18 @@ def test_only_runs_without_a_result_are_performed(tmp_path: Path, monkeypatch: p
     monkeypatch.setattr(runner, "MOOT", (sys.executable, "-c", FAKE_MOOT))
     monkeypatch.setattr(runner, "START_INTERVAL", 0.0)
     finished, unsupported, interrupted, failed, without_report, _ = jobs = jobs_of("consul", tmp_path, 6)
-    store(finished, '{"runs": [{"outcome": "holds"}]}')
+    store(finished, '{"runs": [{"result": "passed"}]}')
     (finished.folder / "run.jsonl").touch()
-    store(unsupported, '{"runs": [{"error": "no prune", "unsupported": true}]}')
+    store(unsupported, '{"runs": [{"result": "skipped"}]}')
     store(interrupted, "")
-    store(failed, '{"runs": [{"error": "the agents did not start"}]}')
-    store(without_report, '{"runs": [{"outcome": "holds"}]}')
+    store(failed, '{"runs": [{"result": "inconclusive", "error": "the run was interrupted"}]}')
+    (failed.folder / "run.jsonl").touch()
+    store(without_report, '{"runs": [{"result": "passed"}]}')
     lines: list[str] = []
     runner.run_missing(jobs, 1.0, 60.0, lines.append)
     assert lines[0] == "2 of 6 runs have a result already"
-    outcomes = [summary.outcome for summary in map(runner.summary_of, jobs) if summary]
-    assert outcomes == ["holds", "", "violated", "violated", "violated", "violated"]
+    outcomes = [summary.result for summary in map(runner.summary_of, jobs) if summary]
+    assert outcomes == ["passed", "skipped", "failed", "failed", "failed", "failed"]
 
 
 def test_the_time_limit_aborts_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -117,9 +118,9 @@ def test_an_unknown_run_neither_holds_nor_is_a_violation() -> None:
     assert "## Published bugs" not in page
 
 
-def test_an_unsupported_scenario_is_shown_with_the_reason_and_without_a_path(tmp_path: Path) -> None:
+def test_an_unsupported_scenario_is_shown_with_the_reason(tmp_path: Path) -> None:
     (job,) = jobs_of("alertmanager", tmp_path)
-    store(job, json.dumps({"runs": [{"error": f"{job.program.recipe_file} lacks `prune`", "unsupported": True}]}))
+    store(job, json.dumps({"runs": [{"result": "skipped", "reason": "its recipe lacks `prune`"}]}))
     page = render([load_cell([job])])
     assert "| cannot run |" in page
     assert "- servers-return on Alertmanager: its recipe lacks `prune`.\n" in page

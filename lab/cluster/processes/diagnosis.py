@@ -3,16 +3,14 @@
 import re
 import shlex
 import signal
-import socket
-import struct
 from collections.abc import Sequence
-from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
 from moot.gossip.credentials import HIDDEN
 from moot.lab.cluster.processes.logs import read_newest, read_oldest
+from moot.lab.cluster.processes.sockets import listeners
 
 EXCERPT_LINES: Final = 5
 """How many lines to show from each end of a log."""
@@ -23,8 +21,6 @@ COMMAND_MAX: Final = 1000
 SECRET_OPTION: Final = re.compile(r"[\w.-]*(token|secret|password|passwd|key|encrypt|auth)", re.IGNORECASE)
 URL_CREDENTIALS: Final = re.compile(r"(?<=://)[^/\s]*(?=@)")
 ADDRESSES_MAX: Final = 8
-TCP_LISTEN: Final = "0A"
-"""The state of a listening socket in /proc/net/tcp."""
 
 
 def describe_exit(code: int | None) -> str:
@@ -74,25 +70,11 @@ def _lines(data: bytes) -> list[str]:
 def describe_listeners(pid: int) -> list[str]:
     """A line about the listening TCP sockets in the network namespace of a process, unless it has exited."""
     try:
-        addresses = _listeners(Path(f"/proc/{pid}/net/tcp"), socket.AF_INET)
+        found = listeners(pid, "stream")
     except OSError:
         return []
-    with suppress(OSError):  # the kernel may lack IPv6
-        addresses += _listeners(Path(f"/proc/{pid}/net/tcp6"), socket.AF_INET6)
+    addresses = sorted(f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in found)
     if not addresses:
         return ["it listens on no TCP port"]
     more = " and others" if len(addresses) > ADDRESSES_MAX else ""
     return [f"it listens on {', '.join(addresses[:ADDRESSES_MAX])}{more}"]
-
-
-def _listeners(table: Path, family: socket.AddressFamily) -> list[str]:
-    addresses = set()
-    for row in table.read_text().splitlines()[1:]:
-        _, local, _, state, *_ = row.split()
-        if state != TCP_LISTEN:
-            continue
-        digits, port = local.split(":")
-        words = struct.iter_unpack("=I", bytes.fromhex(digits))  # the kernel prints them in the machine's byte order
-        host = socket.inet_ntop(family, b"".join(word.to_bytes(4) for (word,) in words))
-        addresses.add(f"{host}:{int(port, 16)}" if family == socket.AF_INET else f"[{host}]:{int(port, 16)}")
-    return sorted(addresses)

@@ -15,7 +15,7 @@ from moot.lab.cluster.control import Failure, Response
 from moot.lab.cluster.lines import decode_line, encode_line, read_lines
 from moot.lab.cluster.server.shutdown import Shutdown
 from moot.lab.cluster.server.supervisor import Supervisor
-from moot.lab.model.errors import ClusterError, Refused
+from moot.lab.model.errors import ClusterError
 
 
 class ControlServer:
@@ -47,10 +47,8 @@ class ControlServer:
     async def _respond(self, line: bytes) -> bytes:
         try:
             return encode_line(Response(await self._handle(_decode(line))))
-        except Refused as error:
-            failure = Failure("refused", str(error))
         except (GossipError, OSError) as error:
-            failure = Failure("failed", str(error))
+            failure = Failure.of(error)
         except Exception as error:  # a bug in one request must not kill all agents
             traceback.print_exc()
             failure = Failure("failed", f"internal error: {error!r}; see the logs in {self._supervisor.directory}")
@@ -72,8 +70,8 @@ class ControlServer:
             case control.Begin(operation, lenient):
                 await supervisor.interpreter.begin(operation, lenient=lenient)
                 return supervisor.warnings(operation)
-            case control.CheckSteps(operations, goals):
-                supervisor.support.check_steps(operations, goals)
+            case control.CheckScenario():
+                supervisor.check_scenario(request)
             case control.WaitFor(goal, within, starting):
                 return await supervisor.wait(goal, within, starting=starting)
             case control.GetObstacles(goal):

@@ -14,11 +14,13 @@ from typing import Final
 import trio
 from msgspec.structs import replace
 
-from moot.lab.cluster.control import HostLocation
+from moot.gossip.errors import ConfigError
+from moot.lab.cluster.control import CheckScenario, HostLocation
 from moot.lab.cluster.directory import HISTORY
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus, HistoryLocation, OperationResult
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes.fork_server import ProcessChange
+from moot.lab.cluster.processes.sockets import bound_transports
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.server.force_leave import PATIENCE, ForceLeaveWatch
 from moot.lab.cluster.server.launcher import Launcher
@@ -29,8 +31,8 @@ from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import ClusterError, Refused
-from moot.lab.model.goals import Goal
-from moot.lab.model.history.records import Command, Record, Sample
+from moot.lab.model.goals import Goal, HasStatus
+from moot.lab.model.history.records import Command, Record, Sample, Sockets
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
@@ -144,6 +146,12 @@ class Supervisor:
         supervisor = f"/proc/{os.getpid()}"
         return HostLocation(name, f"{supervisor}/ns/user", f"{supervisor}/fd/{namespace}")
 
+    def check_scenario(self, request: CheckScenario) -> None:
+        """Raises Unsupported if a scenario does not apply, and ConfigError if one of its programs cannot run."""
+        support = Support(request.spec, self._programs, self._network)
+        support.check_needs(request.needs, self.members)
+        support.check_steps(request.operations, request.goals)
+
     async def start_cluster(self, within: float) -> None:
         """Start all agents, and wait up to `within` seconds until they are listening. Raises GossipError."""
         with trio.move_on_after(within) as scope:
@@ -208,7 +216,19 @@ class Supervisor:
             if trio.current_time() - began >= within:
                 return None
             await trio.sleep(POLL_INTERVAL)
-        return trio.current_time() - began
+        elapsed = trio.current_time() - began
+        if not isinstance(goal, HasStatus):  # all members take part by now, so they have bound their ports
+            await self._record_sockets()
+        return elapsed
+
+    async def _record_sockets(self) -> None:
+        for agent in self.members:
+            if agent.is_running and not agent.transports and not self._program_of(agent.name).speaks_memberlist:
+                agent.transports = await trio.to_thread.run_sync(
+                    bound_transports, agent.pid, agent.host, agent.peer_port
+                )
+                if agent.transports:
+                    self._record(Sockets(self._scheduler.now, agent.name, agent.transports))
 
     def _started(self) -> list[ClusterAgent]:
         return [agent for name, agent in self.agents.items() if name not in self._not_started]
@@ -290,7 +310,10 @@ class Supervisor:
         return self.support.coverage(self.interpreter.roster.agents[name])
 
     def check(self, operation: Operation) -> None:
-        self.support.check(operation, self.interpreter.roster, self.interpreter.faults)
+        try:
+            self.support.check(operation, self.interpreter.roster, self.interpreter.faults)
+        except ConfigError as error:
+            raise Refused(str(error)) from None
 
     async def attach(self, agent: AgentSpec) -> None:
         endpoint = await self._network.attach(agent.name, self._programs(agent.program).ports)

@@ -2,10 +2,11 @@
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import Final
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.gossip.record import Transport
 from moot.lab.cluster.model import ClusterAgent, Endpoint
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.program import Program
@@ -19,7 +20,10 @@ from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.roster import Roster
+from moot.lab.model.scenario import Need
 from moot.lab.model.spec import PROCESSES_MAX, AgentSpec, ClusterSpec, program_name
+
+_TRANSPORTS: Final[dict[Need, Transport]] = {"udp": "packet", "tcp": "stream"}
 
 
 class Support:
@@ -60,7 +64,9 @@ class Support:
             self._programs(group.program).check_group(group)
 
     def check(self, operation: Operation, roster: Roster, active: ActiveFaults = ()) -> None:
-        """Raises Unsupported if a resolved operation cannot take effect."""
+        """Raises Unsupported if a resolved operation cannot take effect, or ConfigError for a missing program."""
+        if isinstance(operation, op.Flood) and operation.on:
+            self._check_flood(operation, roster)
         if isinstance(operation, op.Fault):
             self._network.check(operation, self._members(roster))
         if isinstance(operation, op.Add):
@@ -74,21 +80,40 @@ class Support:
     def _members(self, roster: Roster) -> list[ClusterAgent]:
         return [self.describe(roster.agents[name]) for name in roster.members]
 
+    def _check_flood(self, flood: op.Flood, roster: Roster) -> None:
+        for name in flood.members:
+            program = self._programs(roster.agents[name].program)
+            if not program.speaks_memberlist:
+                raise Unsupported(
+                    f"a flood is in memberlist's protocol, and the recipe of {program.coverage.program} "
+                    "does not set `speaks_memberlist`"
+                )
+
     def _check_add(self, operation: op.Add, roster: Roster, active: ActiveFaults) -> None:
         if len(roster.members) + operation.count > PROCESSES_MAX:
             raise Unsupported(f"a cluster can have at most {PROCESSES_MAX} members")
-        try:
-            group = roster.group_for(operation)
-            self._programs(group.program).check(operation)
-            self._programs(group.program).check_group(group)
-        except ConfigError as error:
-            raise Unsupported(str(error)) from None
+        group = roster.group_for(operation)
+        self._programs(group.program).check(operation)
+        self._programs(group.program).check_group(group)
         members = [*self._members(roster), *map(self.describe, roster.new_agents(operation))]
         for fault in active:
             try:
                 self._network.check(fault, members)
             except Unsupported as error:
                 raise Unsupported(f"end the active fault first: {error}") from None
+
+    def check_needs(self, needs: Sequence[Need], members: Sequence[ClusterAgent]) -> None:
+        """Raises Unsupported if a need is known to be unmet. `members` are those that have been started."""
+        coverages = [self.coverage(agent) for agent in self._spec.agents()]
+        if "events" in needs and not any(Observable.EVENTS in coverage.observables for coverage in coverages):
+            raise Unsupported(f"the scenario needs user events, which {coverages[0].program} does not reveal")
+        for need, transport in _TRANSPORTS.items():
+            for agent in members:
+                if need in needs and agent.transports and transport not in agent.transports:
+                    raise Unsupported(
+                        f"the scenario needs {need.upper()}, which {agent.program} does not use "
+                        f"on its port {agent.peer_port}"
+                    )
 
     def check_steps(self, operations: Sequence[Operation], goals: Sequence[Goal]) -> None:
         """Go through a scenario's steps with a new roster, before any agent starts.

@@ -257,9 +257,13 @@ class Overload(_Record, frozen=True, tag="overload"):
 
 
 class Ended(_Record, frozen=True, tag="ended"):
-    """The run ended. `abort_reason` is set if that happened early, such as after Ctrl-C or a timeout."""
+    """The run ended. `abort_reason` is set if that happened early, such as after Ctrl-C or a timeout.
+
+    `unobservable` are the members that ended it early, because they stopped answering after the pool had formed.
+    """
 
     abort_reason: str = ""
+    unobservable: tuple[str, ...] = ()
 
 
 Record: TypeAlias = (

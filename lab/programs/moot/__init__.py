@@ -53,6 +53,7 @@ class MootProgram:
     ports: Mapping[str, int] = {"http": 4646, "rpc": 4647, "gossip": 4648}
     applies_faults = True
     joins_peers = True
+    speaks_memberlist = True
 
     def __init__(
         self, spec: ClusterSpec, files: ClusterFiles, network: Network, *, token: str, measure_http: bool

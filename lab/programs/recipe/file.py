@@ -14,6 +14,7 @@ from moot.gossip.errors import ConfigError
 from moot.lab.model.errors import InvalidField
 from moot.lab.model.spec import SERF_PROGRAMS, is_recipe_file
 from moot.lab.model.tables import Mistake, TomlValue, read_file, suggestion
+from moot.lab.programs.problems import KnownProblem
 from moot.lab.programs.recipe.model import (
     STANDARD_OPERATIONS,
     Action,
@@ -44,6 +45,7 @@ _NAMED_TABLES: Final[dict[str, type[Struct]]] = {
     "lists": AgentList,
     "values": ValueSource,
     "operations": OperationAction,
+    "problems": KnownProblem,
 }
 _VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,39}")

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final, Literal, TypeAlias
 from msgspec import Meta, Struct, field
 
 from moot.lab.model.amounts import Seconds
+from moot.lab.programs.problems import KnownProblem
 
 Words: TypeAlias = str | list[str | int | list[str | int]]
 """A command line, as one string or as a list. The words of an inner list are repeated or omitted together."""
@@ -127,6 +128,9 @@ class Recipe(Struct, frozen=True, kw_only=True):
     """The factor by which the times of built-in scenarios are stretched."""
     never_with: list[str] = []
     """Programs that must not run in the same cluster."""
+    speaks_memberlist: bool = False
+    """Whether the program uses memberlist's protocol, which is that of a `flood`."""
+    problems: dict[str, KnownProblem] = {}
 
     @property
     def name(self) -> str:

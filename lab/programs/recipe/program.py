@@ -12,7 +12,6 @@ from typing import Final, Protocol
 
 import trio
 
-from moot.gossip.errors import ConfigError
 from moot.lab.cluster.directory import SHARED_HOST
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import HttpExchange, Network
@@ -22,7 +21,7 @@ from moot.lab.cluster.program import Report
 from moot.lab.model import operations as op
 from moot.lab.model.backend import ProcessState, Scheduler, Startup
 from moot.lab.model.coverage import Coverage, Observable
-from moot.lab.model.errors import ClusterError, Unsupported
+from moot.lab.model.errors import ClusterError, Unsupported, UnsupportedOption
 from moot.lab.model.selectors import original_of
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
 from moot.lab.model.views import Status
@@ -109,6 +108,7 @@ class RecipeProgram:
         self._processes: dict[str, _Process] = {}
         self._interval = poll_interval(recipe, spec.size)
         self.ports: Mapping[str, int] = recipe.ports
+        self.speaks_memberlist = recipe.speaks_memberlist
         used = used_variables(recipe)
         self.joins_peers = any(name in used and items.of == "peers" for name, items in recipe.all_lists.items())
 
@@ -133,7 +133,9 @@ class RecipeProgram:
 
     def check_group(self, group: Group) -> None:
         if not (self._spec.join or self.joins_peers):
-            raise ConfigError(f"{self._recipe.name} cannot start without joining, because its recipe has no $peer")
+            raise UnsupportedOption(
+                f"{self._recipe.name} cannot start without joining, because its recipe has no $peer"
+            )
         check_group(self._recipe, group)
 
     def check(self, operation: op.Operation) -> None:
@@ -151,7 +153,9 @@ class RecipeProgram:
                 if operation.argument and "argument" not in variables_in(recipe.operations[name]):
                     raise Unsupported(f"`call {name}` takes no argument, because it does not use $argument")
             case op.Leave() | op.Join() | op.PoolRequest() if operation.verb not in recipe.operations:
-                raise Unsupported(f"{recipe.name} cannot `{operation.verb}`; [operations] in {recipe.file} lacks it")
+                raise Unsupported(
+                    f"{recipe.name} cannot `{operation.verb}`; [operations] in {recipe.file.name} lacks it"
+                )
             case op.StartOperation(via=(_, *_)) | op.Add(alone=True) if not self.joins_peers:
                 raise Unsupported(f"`via` and `alone` cannot affect {recipe.name}, because its recipe has no $peer")
             case op.Join() | op.PoolRequest() if SHARED_HOST:

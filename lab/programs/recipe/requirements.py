@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model.errors import Unsupported
+from moot.lab.model.errors import Unsupported, UnsupportedOption
 from moot.lab.model.spec import ClusterSpec, Group, program_name
 from moot.lab.programs.recipe.file import used_variables, variables_in
 from moot.lab.programs.recipe.model import Recipe, Words, word_groups
@@ -14,16 +14,16 @@ from moot.lab.programs.recipe.variables import fill, names_in
 
 
 def check_recipe(recipe: Recipe, spec: ClusterSpec) -> None:
-    """Raises ConfigError if a recipe's program is not installed, or cannot honor an option of the cluster."""
-    for option, is_set in (("keys", spec.keys), ("labels", spec.label or spec.labels), ("tags", spec.tags)):
-        if is_set:
-            raise ConfigError(
-                f"{recipe.name} does not get the cluster's {option}; set them in a copy of the recipe instead"
-            )
+    """Raises ConfigError if a recipe's program is not installed, and UnsupportedOption if it ignores an option."""
     executable_of(recipe)
     for key, action in recipe.actions().items():
         if action.run:
             find_executable(recipe, f"{key}.run", action.run)
+    for option, is_set in (("keys", spec.keys), ("labels", spec.label or spec.labels), ("tags", spec.tags)):
+        if is_set:
+            raise UnsupportedOption(
+                f"{recipe.name} does not get the cluster's {option}; set them in a copy of the recipe instead"
+            )
 
 
 def check_group(recipe: Recipe, group: Group) -> None:

@@ -25,12 +25,21 @@ from moot.lab.model.history.records import Record
 from moot.lab.model.selectors import original_of
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
 from moot.lab.programs.files import ClusterFiles
+from moot.lab.programs.problems import KnownProblem
 from moot.lab.programs.serf.rpc import POLL_INTERVAL, observe_events, observe_members, send_request
 from moot.lab.programs.threads import in_thread
 
 RETRY_INTERVAL: Final = "1s"
 READY_POLL_INTERVAL: Final = 0.02
 """Seconds between attempts to connect to an agent that is starting."""
+PROBLEMS: Final = (
+    KnownProblem(
+        scenario="snapshot-in-outage",
+        check="convergence",
+        symptom="running-as-unlisted",
+        link="https://github.com/hashicorp/serf/issues/333",
+    ),
+)
 
 
 class SerfProgram:
@@ -40,6 +49,7 @@ class SerfProgram:
     ports: Mapping[str, int] = {"rpc": 7373, "gossip": 7946}
     applies_faults = False
     joins_peers = True
+    speaks_memberlist = True
 
     def __init__(
         self, spec: ClusterSpec, files: ClusterFiles, network: Network, scheduler: Scheduler, *, token: str
@@ -63,11 +73,8 @@ class SerfProgram:
             raise Unsupported(f"{operation.members[0]} is a real serf agent, which `{operation.verb}` cannot affect")
         op.check_not_custom(operation, "serf")
         if isinstance(operation, op.Add):
-            try:
-                serf_path()
-                replace(self._spec, groups=(), program="serf").check_for_processes()
-            except ConfigError as error:
-                raise Unsupported(str(error)) from None
+            serf_path()
+            replace(self._spec, groups=(), program="serf").check_for_processes()
 
     async def launch(
         self, agent: ClusterAgent, spec: AgentSpec, startup: Startup, peers: Sequence[ClusterAgent]

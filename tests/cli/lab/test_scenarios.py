@@ -17,12 +17,15 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.membership import Membership
 from moot.gossip.swim.core import Swim
+from moot.lab.checks.services import Reached
+from moot.lab.checks.verdicts import Evidence, violated
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.directory import running_clusters
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history.records import FaultBegan, Seen
 from moot.lab.model.scenario import RandomFaults
 from moot.lab.model.spec import PROCESSES_MAX
+from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.runs import library, search
 from moot.lab.runs.library import run_names
 from moot.lab.runs.results import Result, Trial
@@ -82,7 +85,7 @@ def test_the_library_is_listed_and_printed() -> None:
     assert [entry["name"] for entry in json.loads(lab_prints(0, "list", "--json"))] == list(library.names())
     _, *rows = (line.split()[:3] for line in lab_prints(0, "list").splitlines())
     assert [row[0] for row in rows] == library.names()
-    assert ["prune-live-ghost", "5", "yes"] in rows
+    assert ["prune-live-ghost", "5", "An"] in rows
     assert lab_prints(0, "show", "tcp-cut") == library.text("tcp-cut")
 
 
@@ -97,10 +100,10 @@ def test_a_check_reports_mistakes_with_line_and_key() -> None:
 def test_expected_results_exit_with_0() -> None:
     printed = lab_prints(0, "run", "sound.toml", "--sim", "--repeat", "2", "--seed", "3")
     for expected in (
-        "sound (seed 3), simulator: as expected",
+        "sound (seed 3), simulator: passed",
         f"digest  {run(load(SOUND), 3).digest}",
-        "sound (seed 4), simulator: as expected",
-        "2 of 2 runs as expected",
+        "sound (seed 4), simulator: passed",
+        "2 passed, 0 failed, 0 skipped",
     ):
         assert expected in printed
     answer = json.loads(lab_prints(0, "run", "sound.toml", "--sim", "--json"))
@@ -111,8 +114,8 @@ def test_expected_results_exit_with_0() -> None:
     ("name", "code", "expected"),
     [
         ("violated", 1, "holds (expected: violated)  reached"),
-        ("unknown", 2, "unknown (expected: holds)  detection: no crash was observed"),
-        ("idle", 2, "idle (seed 1), simulator: no expectations\n"),
+        ("unknown", 2, "unknown  detection: no crash was observed"),
+        ("idle", 2, "idle (seed 1), simulator: inconclusive: the scenario has no expectations\n"),
     ],
 )
 def test_unexpected_results_exit_with_1_and_missing_ones_with_2(name: str, code: int, expected: str) -> None:
@@ -120,12 +123,26 @@ def test_unexpected_results_exit_with_1_and_missing_ones_with_2(name: str, code:
     assert expected in printed
 
 
+def test_json_has_the_symptom_of_each_piece_of_evidence(monkeypatch: pytest.MonkeyPatch) -> None:
+    evidence = Evidence(1.0, "a sees b as leaving", symptom=Symptom("a", "b", Truth.RUNNING, Claim.LEAVING))
+    monkeypatch.setattr(Reached, "judge", lambda *_: violated("wrong", [evidence]))
+    (result,) = json.loads(lab_prints(1, "run", "sound", "--sim", "--json"))["runs"]
+    assert (result["result"], result["reason"]) == ("failed", "a sees b as leaving (reached)")
+    assert result["properties"][0]["evidence"][0]["symptom"] == {
+        "observer": "a",
+        "subject": "b",
+        "truth": "running",
+        "claim": "leaving",
+        "name": "running-as-leaving",
+    }
+
+
 def test_an_exception_in_the_engine_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(self: Swim, *_: object) -> None:
         raise AssertionError("planted")
 
     monkeypatch.setattr(Swim, "on_packet", broken)
-    assert "(seed 1): AssertionError in broken: planted" in lab_prints(1, "run", "dead-seed", "--sim")
+    assert "failed: AssertionError in broken: planted" in lab_prints(1, "run", "dead-seed", "--sim")
     assert "crash: AssertionError in broken (seed 1)" in lab_prints(1, "explore", "dead-seed", "--jobs", "1")
 
 
@@ -135,7 +152,7 @@ def test_a_run_that_could_not_start_is_in_its_report(tmp_path: Path, monkeypatch
 
     monkeypatch.setattr(Cluster, "start", fails)
     printed = lab_prints(2, "run", "tcp-cut", "--report", str(tmp_path))
-    assert "could not be run  tcp-cut (seed 1): no free addresses" in printed
+    assert "tcp-cut (seed 1), processes: inconclusive: no free addresses" in printed
     for file, expected in (
         ("junit.xml", 'errors="1"'),
         ("junit.xml", "no free"),
@@ -163,12 +180,12 @@ def test_a_built_in_scenario_mentions_the_file_that_it_hides() -> None:
 
 def test_a_resized_run_is_repeated_from_its_report() -> None:
     done = moot("lab", "run", "partition-heals", "--sim", "--size", "8", "--report", "out")
-    assert "partition-heals with 8 members (seed 1), simulator: as expected" in done.stdout
+    assert "partition-heals with 8 members (seed 1), simulator: passed" in done.stdout
     assert "has sides of 4 and 4 members" in done.stderr
     assert lab_prints(0, "run", "out/partition-heals-with-8-members-simulator-1.toml", "--sim") == done.stdout
 
 
-def test_an_interrupted_simulation_reports_finished_and_skipped_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_interrupted_simulation_reports_all_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupted_second(trial: Trial) -> Result:
         if trial.seed == 2:
             signal.raise_signal(signal.SIGTERM)
@@ -176,7 +193,7 @@ def test_an_interrupted_simulation_reports_finished_and_skipped_runs(monkeypatch
 
     monkeypatch.setattr("moot.cli.lab.scenarios.run_trial", interrupted_second)
     printed = lab_prints(143, "run", "sound", "--sim", "--repeat", "3", "--jobs", "1", "--report", "out")
-    assert "1 of 3 runs as expected" in printed
+    assert "1 passed, 0 failed, 2 inconclusive" in printed
     assert Path("out/index.html").read_text().count("interrupted") == 2
     assert 'errors="2"' in Path("out/junit.xml").read_text()
 
@@ -191,7 +208,7 @@ def test_a_history_without_a_scenario_needs_one() -> None:
 def test_a_saved_history_is_judged_again() -> None:
     history = Path("sound.jsonl")
     history.write_text("".join(f"{line}\n" for line in run(load(SOUND), 1).history.dump()))
-    assert "sound (seed 1), simulator: as expected" in lab_prints(0, "judge", str(history))
+    assert "sound (seed 1), simulator: passed" in lab_prints(0, "judge", str(history))
     lab_prints(1, "judge", str(history), "--scenario", "violated.toml")
     Path("sound.toml").unlink()
     assert "--scenario" in moot("lab", "judge", str(history)).stderr
@@ -262,7 +279,7 @@ def test_a_violation_is_found_reproduced_and_shrunk_with_any_number_of_processes
         printed = lab_prints(1, "explore", "hasty.toml", "--from", "4", "--seeds", "3", "--jobs", jobs)
         assert "violated  detection: a crash was detected late (seed 4)" in printed
         reproduce, shrink = (line.split()[3:] for line in printed.splitlines() if "moot lab" in line)
-        assert "violated (expected: holds)  detection" in lab_prints(1, *reproduce)
+        assert "violated  detection" in lab_prints(1, *reproduce)
         printed = lab_prints(0, *shrink, "--jobs", jobs)
         assert "hasty-small.toml: 2 members, 1 step, 1 operation" in printed
         lab_prints(1, *printed.splitlines()[1].split()[3:])
@@ -289,7 +306,8 @@ def test_a_search_that_stops_early_cancels_its_remaining_runs() -> None:
 def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
     printed = lab_prints(0, "explore", "dead-seed", "--seeds", "4", "--jobs", "1")
     assert printed == "dead-seed: 4 runs, no violation\n"
-    lab_prints(0, "explore", "force-left-by-both", "--seeds", "2", "--jobs", "1")
+    Path("expected.toml").write_text(HASTY + 'verdict = "violated"')
+    lab_prints(0, "explore", "expected.toml", "--seeds", "2", "--jobs", "1")
 
 
 def cpu_ticks(pid: int) -> int:

@@ -171,15 +171,14 @@ def test_no_agent_outlives_a_run_and_ctrl_c_leaves_a_report(number: signal.Signa
         assert history_of(history).of(Seen)
         judged = moot("lab", "judge", str(history))
         assert judged.returncode == 2
-        assert "not finished  long (seed 1): the run was interrupted" in judged.stdout
+        assert "long (seed 1), processes: inconclusive: the run was interrupted" in judged.stdout
 
 
 def test_an_unsupported_step_is_found_before_any_agent_starts() -> None:
     scenario = load('name = "late"\n[[step]]\ndo = "add 1"\n[[step]]\nafter = "1h"\ndo = "call write by 6"')
     lines: list[str] = []
     (run,) = lab.run_on_agents([Trial(scenario, 1)], 1, lines.append)
-    assert run.error.startswith("the step `call write by 6` cannot run: ")
-    assert run.is_unsupported
+    assert run.skip_reason.startswith("the step `call write by 6` cannot run: ")
     assert lines == []
 
 

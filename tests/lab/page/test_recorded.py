@@ -76,7 +76,7 @@ async def test_the_verdict_is_the_headline_even_if_the_agents_agree(browser: Chr
     await browser.open(file.as_uri())
     await shows(browser, ".verdict", "All 6 agents agree")
     header = await text(browser, "header")
-    assert "✗ Not as expected convergence: violated At " in header
+    assert header.partition("✗ Failed ")[2].partition(" At ")[0].endswith("(convergence)")
     assert "✓" not in header
 
 

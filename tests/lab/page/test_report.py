@@ -44,8 +44,8 @@ def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> No
     verdicts = text.partition('<section id="verdicts"')[2].partition("</section>")[0]
     assert re.findall(r"(\w+): (\w+)</b>", verdicts) == [
         ("detection", "violated"),
-        ("delivery", "unknown"),
         ("zombie", "violated"),
+        ("delivery", "unknown"),
     ]
     assert '<a href="#t=40.000">40s</a> b sees c as alive 30s after the crash' in verdicts
     assert "and &lt;b&gt;no&lt;/b&gt; more." in verdicts
@@ -77,7 +77,7 @@ def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Pa
     }
     cases = {case.get("name"): [child.tag for child in case] for case in root[0]}
     assert cases == {
-        "zombie": ["system-out"],
+        "zombie": ["skipped"],
         "detection within=30.0": ["failure"],
         "delivery within=1000.0": ["error"],
     }
@@ -85,7 +85,7 @@ def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Pa
     assert "40s: b sees c as alive 30s after the crash" in failure
     assert f"replay: moot lab run {tmp_path}/by-hand-processes-1.toml --seed 1" in failure
     assert page.name == "index.html"
-    assert "0 of 3 runs as expected" in page.read_text()
+    assert "0 passed, 2 failed, 1 inconclusive, 0 skipped" in page.read_text()
     assert "not ready &lt;moot-2&gt;" in page.read_text()
 
 
@@ -108,3 +108,15 @@ def test_an_aborted_run_has_a_page_that_says_so(tmp_path: Path) -> None:
     assert f'<error message="{reason}"' in (tmp_path / "junit.xml").read_text()
     write_report([Result(whole.scenario, replace(history, records=[]), error="no free addresses")], tmp_path)
     assert not page.exists()
+
+
+def test_an_expected_violation_is_not_green_and_a_skipped_run_has_its_reason(tmp_path: Path) -> None:
+    whole = violated()
+    expected = ran(whole.history, whole.scenario.expects[0])
+    skipped = Result(library.scenario("udp-cut"), History(), skip_reason="it needs UDP")
+    index = write_report([expected, skipped], tmp_path).read_text()
+    assert '<td class="bad">violated as expected<td>' in index
+    assert "skipped<td>it needs UDP" in index
+    assert '"mark": "bad"' in (tmp_path / "by-hand-processes-1.jsonl").read_text()
+    root = Xml.parse(tmp_path / "junit.xml").getroot()
+    assert [root.get(key) for key in ("tests", "skipped")] == ["2", "2"]

@@ -1,5 +1,6 @@
 """Clusters of programs that run from recipes."""
 
+import json
 import re
 import shutil
 from pathlib import Path
@@ -8,7 +9,8 @@ from urllib.request import urlopen
 import pytest
 
 from moot.lab.model.errors import ClusterError, Refused
-from moot.lab.model.history.records import Listing, Value
+from moot.lab.model.history.records import Listing, Sockets, Value
+from moot.lab.runs.library import history_of
 from moot.testing import BlockingCluster
 from tests.cli.commands import moot
 from tests.conftest import require_tool
@@ -36,10 +38,14 @@ copy = { run = ["sh", "-c", "cp stored $$SHARED/$argument"] }
 """
 
 
-def cluster_of(folder: Path, recipe: str, size: int = 1, timeout: float = 60.0) -> BlockingCluster:
+def write_service(folder: Path, recipe: str = SERVICE) -> str:
     shutil.copy(Path(__file__).with_name("service.py"), folder)
     (folder / "my.toml").write_text(recipe)
-    return BlockingCluster(size, program=folder / "my.toml", network="loopback", timeout=timeout)
+    return str(folder / "my.toml")
+
+
+def cluster_of(folder: Path, recipe: str, size: int = 1, timeout: float = 60.0) -> BlockingCluster:
+    return BlockingCluster(size, program=write_service(folder, recipe), network="loopback", timeout=timeout)
 
 
 def values(cluster: BlockingCluster, name: str) -> dict[str, str | None]:
@@ -200,3 +206,40 @@ def test_alertmanager_notices_a_crash_and_gossips_silences() -> None:
         cluster.until("3 failed")
         cluster.do("start 3")
         cluster.until("agreed")
+
+
+@pytest.mark.usefixtures("user_namespaces")
+def test_the_list_shows_what_applies_to_a_service_without_udp(tmp_path: Path) -> None:
+    done = moot("lab", "list", "--json", "--program", write_service(tmp_path))
+    reasons = {entry["name"]: entry["reason"] for entry in json.loads(done.stdout)}
+    assert reasons["dark-host"] == ""
+    for name, reason in {
+        "tcp-cut": "needs UDP",
+        "mtu-black-hole": "needs user events",
+        "hostile-peer-plain": "memberlist's protocol",
+        "key-rotation": "the cluster's keys",
+        "force-leave": "cannot `force-leave`",
+    }.items():
+        assert reason in reasons[name]
+
+
+@pytest.mark.usefixtures("user_namespaces")
+def test_scenarios_that_do_not_apply_are_skipped_and_optional_steps_are_omitted(tmp_path: Path) -> None:
+    head = 'cluster = { size = 2 }\nexpect = [{ check = "reached" }]\n'
+    (tmp_path / "a.toml").write_text(f'name = "a"\n{head}step = [{{ do = "event deploy", optional = true }}]')
+    (tmp_path / "b.toml").write_text(f'name = "b"\n{head}needs = ["udp"]')
+    files = [str(tmp_path / name) for name in ("a.toml", "b.toml")]
+    options = ["--jobs", "1", "--report", str(tmp_path), "--program", write_service(tmp_path)]
+    done = moot("lab", "run", *files, "key-rotation", *options)
+    assert done.returncode == 0, done
+    assert "omitted  event deploy" in done.stdout
+    assert "b (seed 1), processes: skipped: the scenario needs UDP" in done.stdout
+    assert done.stdout.endswith("1 passed, 0 failed, 2 skipped\n")
+    sockets = history_of(tmp_path / "a-processes-1.jsonl").of(Sockets)
+    assert [record.transports for record in sockets] == [("stream",), ("stream",)]
+
+
+def test_a_missing_executable_is_an_error_even_if_the_scenario_does_not_apply(tmp_path: Path) -> None:
+    recipe = write_service(tmp_path, SERVICE.replace("$python", "no-such-python"))
+    done = moot("lab", "run", "key-rotation", "--network", "loopback", "--program", recipe)
+    assert re.search("inconclusive: .* is not installed", done.stdout)

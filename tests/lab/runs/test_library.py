@@ -1,4 +1,4 @@
-"""The library of scenarios: each has the expected verdicts in the simulator, over several seeds."""
+"""The library of scenarios: each passes in the simulator, over several seeds."""
 
 import json
 from pathlib import Path
@@ -9,6 +9,7 @@ from moot.gossip.errors import ConfigError
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs import library
+from moot.lab.runs.results import Conclusion
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulated.simulation import run
 from tests.support import digests
@@ -18,14 +19,11 @@ ROOT = Path(__file__).resolve().parents[3]
 
 @pytest.mark.parametrize("seed", digests.SEEDS)
 @pytest.mark.parametrize("name", library.names())
-def test_a_scenario_has_its_verdicts_and_its_digest(name: str, seed: int) -> None:
+def test_a_scenario_passes_and_has_its_digest(name: str, seed: int) -> None:
     """The digest is the same in every process and Python, and whether messages travel as objects or as bytes."""
     result = run(library.scenario(name), seed, wire=seed == 3)
-    unexpected = {
-        expect.check: verdict for expect, verdict in result.verdicts if verdict.outcome is not result.expected(expect)
-    }
-    assert unexpected == {}
-    assert result.verdicts
+    assert {expect.check: verdict for expect, verdict in result.verdicts if not verdict} == {}
+    assert result.conclusion is Conclusion.PASSED
     recorded = json.loads(digests.FILE.read_text())
     assert result.digest == recorded.get(f"{name} {seed}"), digests.__doc__
 

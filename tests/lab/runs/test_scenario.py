@@ -3,15 +3,14 @@
 import pytest
 
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.model.coverage import Coverage
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History, load
-from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life, LifeEvent, Waited
+from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life, Waited
 from moot.lab.model.operations import Operation
 from moot.lab.model.operations.syntax import format_operation, parse_operation
-from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
+from moot.lab.model.scenario import Expect, RandomFaults, Step, Wait
 from moot.lab.runs.nemesis import FAULT_GENERATORS, draw
-from moot.lab.runs.results import Result, judge
+from moot.lab.runs.results import judge
 from moot.lab.runs.runner import ScenarioRunner
 from moot.lab.runs.simulated.simulation import Simulation, run
 from tests.support.simulated import do, scenario_of, wait
@@ -111,23 +110,6 @@ def test_a_pool_that_was_never_ready_is_a_violation(monkeypatch: pytest.MonkeyPa
 def test_only_the_effects_of_an_operation_are_undone(steps: list[Step], expected: dict[str, str]) -> None:
     history = run(scenario_of(*steps, settle=20.0), 1).history
     assert {name: " ".join(lives(history, name)[1:]) for name in expected} == expected
-
-
-def test_the_program_that_most_members_run_has_expectations_of_its_own() -> None:
-    expects = (
-        Expect(check="accuracy"),
-        Expect(check="accuracy", programs={"serf": "violated"}),
-        Expect(check="detection", verdict="any", programs={"moot": "holds"}),
-    )
-    for serf, expected in (
-        (1, ["holds", "holds", "holds"]),
-        (2, ["holds", "holds", None]),
-        (3, ["holds", "violated", None]),
-    ):
-        coverages = [Coverage("serf" if number < serf else "moot", ()) for number in range(4)]
-        starts = [Life(0.0, f"m{number}", LifeEvent.STARTED, coverage=each) for number, each in enumerate(coverages)]
-        result = Result(Scenario(name="mixed", expects=expects), History(source="processes", records=[*starts]))
-        assert [result.expected(expect) for expect in expects] == expected
 
 
 def test_expectations_of_the_other_driver_are_not_checked() -> None:

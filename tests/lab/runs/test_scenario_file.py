@@ -54,7 +54,7 @@ check = "accuracy"
 most = 2
 grace = "10s"
 on = "processes"
-serf = "violated"
+verdict = "violated"
 """
 
 
@@ -78,11 +78,7 @@ def test_a_scenario_is_read_and_written() -> None:
             Wait(until=HasStatus(("3",), Status.FAILED), within=30.0, after=1.0),
             RandomFaults(faults=("kill", "cut"), lasts=60.0, every=7.0, members=("2-4",)),
         ),
-        expects=(
-            Expect(
-                check="accuracy", bounds={"most": 2, "grace": 10.0}, on="processes", programs={"serf": "violated"}
-            ),
-        ),
+        expects=(Expect(check="accuracy", bounds={"most": 2, "grace": 10.0}, on="processes", verdict="violated"),),
     )
     assert load(dump(scenario)) == scenario
     assert dump(scenario).count("[[step]]") == 3

@@ -30,11 +30,12 @@ export function renderPanels(page) {
   else delete main.dataset.enlarged;
 }
 
-// A report's verdict; see `Headline` in report.py.
-function headline({ mark, summary, details }) {
+// A report's verdict; see `_lines` in report.py.
+function headline({ mark, summary, details, link }) {
+  const isWebLink = /^https?:\/\//.test(link); // a history file may come from anywhere
   return html`<p class="headline">
     <i class="mark ${mark}" aria-hidden="true">${MARKS[mark]}</i><b>${summary}</b
-    ><span title=${details}>${details}</span>
+    ><span>${details} ${isWebLink ? html`<a href=${link} rel="noreferrer">Known problem</a>` : nothing}</span>
   </p>`;
 }
 

@@ -1,0 +1,17 @@
+"""Published reports of a program's problems."""
+
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+
+class KnownProblem(Struct, frozen=True, kw_only=True):
+    """`link` describes why a program violates `check` in `scenario`.
+
+    `symptom` is a name such as `running-as-leaving`. It tells the problem from other violations of that checker.
+    """
+
+    scenario: str
+    check: str
+    symptom: str = ""
+    link: Annotated[str, Meta(pattern=r"^https?://")]

@@ -1,0 +1,38 @@
+"""Finds out which scenarios apply to a program, without running them."""
+
+from collections.abc import Sequence
+
+from moot.lab.cluster.client import Cluster
+from moot.lab.model.errors import ClusterError, Unsupported
+from moot.lab.model.scenario import Scenario
+from moot.lab.model.spec import SERF_PROGRAMS, ClusterSpec
+from moot.lab.programs.recipe.file import load_recipe
+from moot.lab.programs.recipe.requirements import check_recipe
+from moot.lab.runs.library import for_program, recipes_of
+from moot.lab.runs.variations import expand_random_steps
+
+
+def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:
+    """For each scenario, why a run on this program would be skipped, or an empty string. Raises GossipError.
+
+    Unless the program speaks memberlist, two members run for a moment, so that their sockets show the transports.
+    """
+    spec = ClusterSpec(size=2, program=program)
+    with Cluster.start(spec, "lab", numbered=True) as cluster:
+        if program not in SERF_PROGRAMS and not load_recipe(program).speaks_memberlist:
+            cluster.start_agents()
+            if cluster.wait(spec.formed, spec.start_timeout * load_recipe(program).pace, starting=True) is None:
+                obstacles = "; ".join(map(str, cluster.obstacles(spec.formed)))
+                raise ClusterError(f"two members did not find each other: {obstacles}")
+        return [_skip_reason(for_program(scenario, program, built_in=True), cluster) for scenario in scenarios]
+
+
+def _skip_reason(scenario: Scenario, cluster: Cluster) -> str:
+    try:
+        scenario.cluster.check_for_processes()
+        for recipe in recipes_of(scenario):
+            check_recipe(load_recipe(recipe), scenario.cluster)
+        cluster.check_scenario(expand_random_steps(scenario, seed=1))
+    except Unsupported as error:
+        return str(error)
+    return ""

@@ -1,0 +1,106 @@
+"""Puts results into words, for the terminal, the report and `--json` alike."""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from moot.gossip.errors import ConfigError
+from moot.lab.checks.verdicts import Outcome, Verdict
+from moot.lab.model.scenario import Expect
+from moot.lab.programs import serf
+from moot.lab.programs.problems import KnownProblem
+from moot.lab.programs.recipe.file import load_recipe
+from moot.lab.runs.results import INCONCLUSIVE, Conclusion, Result
+
+
+class Headline(NamedTuple):
+    """A conclusion and its reason. `link` leads to a published report of the problem."""
+
+    conclusion: Conclusion
+    reason: str = ""
+    link: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.conclusion}: {self.reason}" if self.reason else self.conclusion
+
+
+def headline_of(result: Result) -> Headline:
+    conclusion = result.conclusion
+    match conclusion:
+        case Conclusion.SKIPPED:
+            return Headline(conclusion, result.skip_reason)
+        case Conclusion.PASSED:
+            return Headline(conclusion, _left_out(result))
+        case Conclusion.INCONCLUSIVE:
+            return Headline(conclusion, _doubt(result))
+    if result.crash:
+        return Headline(conclusion, str(result.crash))
+    decisive = [pair for pair in result.verdicts if result.is_failure(*pair)]
+    decisive = decisive or [pair for pair in result.verdicts if pair[1].outcome is Outcome.VIOLATED]
+    # the link must belong to the violation that the headline describes
+    for expect, verdict in decisive:
+        if problem := known_problem(result, expect, verdict):
+            return Headline(conclusion, _violation(expect, verdict, problem.symptom), problem.link)
+    # a missed goal is usually the effect of another violation
+    return Headline(conclusion, _violation(*min(decisive, key=lambda pair: pair[0].check == "reached")))
+
+
+def tally(results: Iterable[Result]) -> dict[Conclusion, int]:
+    """The number of runs with each conclusion. Passed, failed and skipped runs are always included."""
+    counts = Counter(result.conclusion for result in results)
+    usual = (Conclusion.PASSED, Conclusion.FAILED, Conclusion.SKIPPED)
+    return {conclusion: counts[conclusion] for conclusion in Conclusion if counts[conclusion] or conclusion in usual}
+
+
+def format_tally(results: Iterable[Result]) -> str:
+    """A line such as `20 passed, 1 failed, 13 skipped`."""
+    return ", ".join(f"{count} {conclusion}" for conclusion, count in tally(results).items())
+
+
+def known_problems(program: str) -> Sequence[KnownProblem]:
+    """The problems of a program, given by its name or the path of its recipe."""
+    if program == "serf":
+        return serf.PROBLEMS
+    with suppress(ConfigError):  # moot has no recipe, and that of a saved run may be gone
+        return list(load_recipe(program).problems.values())
+    return ()
+
+
+def known_problem(result: Result, expect: Expect, verdict: Verdict) -> KnownProblem | None:
+    """The program's known problem that explains a verdict, if any."""
+    program, *others = result.scenario.cluster.programs
+    if others or verdict.outcome is not Outcome.VIOLATED:  # in a mixed pool, any program may be at fault
+        return None
+    symptoms = {piece.symptom.name for piece in verdict.evidence if piece.symptom}
+    for problem in known_problems(program):
+        is_same_check = (problem.scenario, problem.check) == (result.scenario.name, expect.name)
+        if is_same_check and (not problem.symptom or problem.symptom in symptoms):
+            return problem
+    return None
+
+
+def _violation(expect: Expect, verdict: Verdict, symptom: str = "") -> str:
+    """The words of the earliest evidence that has a symptom, preferably the one with this name."""
+    if verdict.outcome is Outcome.HOLDS:
+        return f"{expect.name} holds, but the scenario expects a violation"
+    if expect.is_own or not verdict.evidence:
+        return f"{verdict.summary} ({expect.name})"
+    with_symptom = [piece for piece in verdict.evidence if piece.symptom]
+    named = [piece for piece in with_symptom if piece.symptom and piece.symptom.name == symptom]
+    return f"{(named or with_symptom or verdict.evidence)[0].text} ({expect.name})"
+
+
+def _doubt(result: Result) -> str:
+    if result.error:
+        return result.error.splitlines()[0]
+    for expect, verdict in result.verdicts:
+        if verdict.outcome in INCONCLUSIVE:
+            return f"{verdict.summary} ({expect.name})"
+    return "no checker is applicable" if result.verdicts else "the scenario has no expectations"
+
+
+def _left_out(result: Result) -> str:
+    checks = [expect.name for expect, verdict in result.verdicts if verdict.outcome is Outcome.NOT_APPLICABLE]
+    parts = [f"{check} is not applicable" for check in dict.fromkeys(checks)]
+    return "; ".join([*parts, *(["an optional step was omitted"] if result.omitted else [])])

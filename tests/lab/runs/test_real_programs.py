@@ -1,0 +1,39 @@
+"""What we expect of real programs in the built-in scenarios. `make findings` performs all of these runs."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from moot.lab.runs import library
+from moot.lab.runs.headlines import headline_of
+from moot.lab.runs.processes import run_on_agents
+from moot.lab.runs.results import Conclusion, Trial
+
+ALWAYS_FAILS = {
+    "serf": {"snapshot-in-outage", "replaced-pod", "prune-live-ghost", "zombie-after-prune"},
+    "nomad": {"prune-live-ghost", "zombie-after-prune"},
+    "consul": {"replaced-pod", "prune-live-ghost", "zombie-after-prune"},
+    "alertmanager": {"reused-address"},
+}
+MAY_FAIL = {
+    "nomad": {"servers-return", "replaced-pod"},
+    "consul": {"servers-return", "leave-twice"},  # versions after 1.7.3 pass leave-twice
+}
+FINDINGS = Path(__file__).parents[3] / "docs" / "findings.md"
+
+
+@pytest.mark.parametrize("program", ["moot", *ALWAYS_FAILS])
+def test_the_findings_are_the_expected_ones(program: str) -> None:
+    """Confirm a new violation in the program's own log before you add it above."""
+    failed = set(re.findall(rf"^### (\S+) on {program}$", FINDINGS.read_text(), re.MULTILINE | re.IGNORECASE))
+    assert failed - MAY_FAIL.get(program, set()) == ALWAYS_FAILS.get(program, set())
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("own_runtime_dir", "user_namespaces", "serf_binary")
+def test_a_bug_in_a_real_program_fails_the_run() -> None:
+    scenario = library.for_program(library.scenario("replaced-pod"), "serf", built_in=True)
+    (result,) = run_on_agents([Trial(library.quick(scenario), 1)], 1, print)
+    assert result.conclusion is Conclusion.FAILED, headline_of(result)
