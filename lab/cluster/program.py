@@ -68,7 +68,8 @@ class Program(Protocol):
     async def observe(self, agent: ClusterAgent, report: Report) -> None:
         """Report what the agent observes, and return once its process has exited.
 
-        Raises ClusterError if the agent can no longer be observed. From then on, waits and the history fail too.
+        Raises ClusterError if the agent can no longer be observed, after it has reported the gap with `Listing` and
+        `Value` records. From then on, waits fail too.
         """
 
     async def call(self, agent: ClusterAgent, request: Request) -> Reply:

@@ -40,8 +40,6 @@ class Listener(Protocol):
     def on_record(self, record: Record) -> None:
         """An agent has observed something; see `Report`."""
 
-    def on_unobservable(self, agent: ClusterAgent, error: ClusterError) -> None: ...
-
 
 @dataclass
 class _Process:
@@ -121,7 +119,6 @@ class Launcher:
             await process.program.observe(process.agent, self._listener.on_record)
         except ClusterError as error:
             process.why_unobservable = str(error)
-            self._listener.on_unobservable(process.agent, error)
         finally:
             process.is_observed = False
             self._scheduler.notify()

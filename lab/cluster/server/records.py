@@ -26,14 +26,9 @@ class HistoryFile:
         self._size = 0
         self._writing = trio.Lock()
         self._error: OSError | None = None
-        self._gap = ""
 
     def add(self, record: Record) -> None:
         self._waiting.append(record)
-
-    def mark_incomplete(self, reason: str) -> None:
-        """Make `flush` fail from now on, because records are missing."""
-        self._gap = self._gap or reason
 
     async def run(self) -> None:
         """Write the new records regularly, until cancelled."""
@@ -48,8 +43,6 @@ class HistoryFile:
             raise ClusterError(
                 f"the history is incomplete, because {self.path} could not be written: {self._error.strerror}"
             )
-        if self._gap:
-            raise ClusterError(f"the history is incomplete, because {self._gap}")
         return self._size
 
     async def _write(self) -> None:

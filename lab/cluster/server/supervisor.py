@@ -275,9 +275,6 @@ class Supervisor:
             case _:
                 return command
 
-    def on_unobservable(self, agent: ClusterAgent, error: ClusterError) -> None:
-        self.history.mark_incomplete(f"{agent.name} could not be observed: {error}")
-
     def on_change(self, change: ProcessChange) -> None:
         if change.state is ProcessState.ENDED:
             self._network.release(self.agents[change.name])

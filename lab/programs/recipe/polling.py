@@ -128,7 +128,7 @@ class Poller:
                 await trio.sleep(interval - now % interval)
         finally:
             self._caller.close()
-            self._on_unreadable(time.monotonic())
+            self._on_stopped(time.monotonic())
 
     async def _poll(self) -> None:
         try:
@@ -170,6 +170,10 @@ class Poller:
     def _on_unreadable(self, now: float) -> None:
         """Report that there is no result."""
 
+    def _on_stopped(self, now: float) -> None:
+        """Report that no more results follow, because the process has exited or one of its pollers has given up."""
+        self._on_unreadable(now)
+
     def _is_stale(self) -> bool:
         """Whether the history shows an old result as if it were current."""
         return False
@@ -197,7 +201,15 @@ class MemberPoller(Poller):
         return bool(self._view) and self.problem is not None and self._agent.is_running
 
     def _on_unreadable(self, now: float) -> None:
-        if self._is_stale() and not self._is_in_gap:
+        if self._is_stale():
+            self._begin_gap(now)
+
+    def _on_stopped(self, now: float) -> None:
+        if not self._agent.has_ended:
+            self._begin_gap(now)
+
+    def _begin_gap(self, now: float) -> None:
+        if not self._is_in_gap:
             self._is_in_gap = True
             self._report(Listing(now, self._agent.name, is_readable=False))
 

@@ -16,12 +16,14 @@ from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history.observer import Observer
-from moot.lab.model.history.records import SAMPLE_INTERVAL, EventDelivered, Sample, Seen
+from moot.lab.model.history.records import SAMPLE_INTERVAL, EventDelivered, Listing, Sample, Seen
 from moot.lab.model.operations.keys import key_of
 from moot.lab.model.views import Status
 
 POLL_INTERVAL: Final = 0.2
 """Seconds between polls of the agent's member list."""
+POLL_TIMEOUT: Final = 2.0
+"""How long the agent may take to answer a poll, in seconds."""
 RPC_TIMEOUT: Final = 30.0
 
 
@@ -62,14 +64,18 @@ def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Repo
     known: dict[str, Seen] = {}
     observer = Observer(agent.name, report)
     sample_at = 0.0
+    is_in_gap = False
     while not agent.has_ended:
         with (
-            contextlib.suppress(OSError, GossipError),  # the agent is starting, is paused, or has exited
-            RpcClient(agent.rpc, token, timeout=RPC_TIMEOUT) as client,
+            contextlib.suppress(OSError, GossipError),  # the agent is starting, is paused, hangs, or has exited
+            RpcClient(agent.rpc, token, timeout=POLL_TIMEOUT) as client,
         ):
             while not agent.has_ended:
                 members = {member.name: member for member in client.members()}
                 now = time.monotonic()
+                if is_in_gap:
+                    is_in_gap = False
+                    report(Listing(now, agent.name, is_readable=True))
                 for name, member in members.items():
                     seen = Seen(now, agent.name, name, Status(member.status), address=str(member.address))
                     before = known.get(name)
@@ -88,6 +94,9 @@ def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Repo
                     if keyring.exists():
                         observer.on_keys(now, load_keys(keyring))
                 time.sleep(POLL_INTERVAL)
+        if known and agent.is_running and not is_in_gap:
+            is_in_gap = True
+            report(Listing(time.monotonic(), agent.name, is_readable=False))
         time.sleep(POLL_INTERVAL)
 
 

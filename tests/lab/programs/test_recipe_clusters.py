@@ -139,16 +139,29 @@ def test_a_list_that_does_not_match_ends_the_start(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_later_mismatch_ends_waits_and_spoils_the_history(tmp_path: Path) -> None:
+def test_a_later_mismatch_ends_waits_and_leaves_a_gap_in_the_history(tmp_path: Path) -> None:
     recipe = 'command = "sleep 600"\n[members]\nrun = "cat $here/list"'
     (tmp_path / "list").write_text('{"moot-1": "up"}')
     with cluster_of(tmp_path, recipe) as cluster:
         (tmp_path / "list").write_text('{"moot-1": "dozing"}')
         with pytest.raises(ClusterError, match="the status 'dozing' is unknown"):
             cluster.until("1 failed")
-        with pytest.raises(ClusterError, match="the history is incomplete"):
-            cluster.history()
+        assert [listing.is_readable for listing in cluster.history().of(Listing)] == [False]
         assert "moot-1 can no longer be observed" in moot("cluster", "views").stdout
+
+
+@pytest.mark.slow
+def test_a_value_that_stops_matching_also_ends_the_member_list(tmp_path: Path) -> None:
+    recipe = 'command = "sleep 600"\n[members]\nrun = "cat $here/list"\n'
+    recipe += '[values.role]\nrun = "cat $here/role"\npath = "is"'
+    (tmp_path / "list").write_text('{"moot-1": "up"}')
+    (tmp_path / "role").write_text('{"is": "leader"}')
+    with cluster_of(tmp_path, recipe) as cluster:
+        (tmp_path / "role").write_text("{}")
+        with pytest.raises(ClusterError, match=r"values\.role"):
+            cluster.until("1 failed")
+        assert values(cluster, "role") == {"moot-1": None}
+        assert [listing.is_readable for listing in cluster.history().of(Listing)] == [False]
 
 
 @pytest.mark.slow
