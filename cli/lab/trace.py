@@ -27,6 +27,7 @@ from moot.lab.model.history.records import (
     Introduced,
     Life,
     LifeEvent,
+    Overload,
     Record,
     Refuted,
     Seen,
@@ -262,6 +263,8 @@ def _events(records: Iterable[Record]) -> Iterator[Event]:
                 yield Event(at, "", f"fault begins: {format_operation(fault)}")
             case FaultEnded(at, fault):
                 yield Event(at, "", f"fault ends: {format_operation(fault)}")
+            case Overload(at):
+                yield Event(at, "", str(record))
             case Waited():
                 goal = "ready" if record.is_startup else format_goal(record.goal)
                 result = "" if record.reached else "timed out after "

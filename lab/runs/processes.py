@@ -20,7 +20,7 @@ from moot.lab.cluster.client import Cluster
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Ended, Life, Waited
+from moot.lab.model.history.records import Ended, Life, Overload, Waited
 from moot.lab.model.operations import Operation, Request
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Scenario
@@ -186,6 +186,9 @@ class ProcessDriver:
         time.sleep(DRAIN_TIME)
         observed = self._cluster.history()
         records = [record for record in (*self.history.records, *observed.records) if record.at <= end]
+        # After a stall, this process may wake up before the supervisor does.
+        ongoing = [overload for overload in observed.of(Overload) if overload.began < end < overload.at]
+        records += [replace(overload, at=end, seconds=end - overload.began) for overload in ongoing]
         records.append(Ended(end, abort_reason, unobservable))
         records.sort(key=lambda record: record.at)
         return replace(self.history, names=observed.names, began=observed.began, records=records)

@@ -10,7 +10,7 @@ from typing import Protocol
 import trio
 
 from moot.lab.cluster.model import ClusterAgent, Endpoint
-from moot.lab.model.history.records import Sample
+from moot.lab.model.history.records import Overload, Sample
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults
 
@@ -33,11 +33,14 @@ class Network(Protocol):
     def counts_traffic(self) -> bool:
         """Whether `run` reports samples."""
 
-    async def run(self, report: Callable[[Sample], None]) -> None:
-        """Report every second what each agent has sent since `admit`. Raises ClusterError if the network breaks.
+    async def run(self, report: Callable[[Sample | Overload], None]) -> None:
+        """Report every second what each agent has sent since `admit`, and the network's own failures.
 
-        Times are on the machine's monotonic clock.
+        Times are on the machine's monotonic clock. Raises ClusterError if the network breaks.
         """
+
+    async def take_overloads(self) -> list[Overload]:
+        """The failures that `run` has not reported yet, and now never will. Raises ClusterError."""
 
     async def stop(self) -> None:
         """Called last, when all agents have exited. Afterwards the capture is complete."""

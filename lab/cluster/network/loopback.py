@@ -21,7 +21,7 @@ from moot.lab.cluster.network.shared_host import PortAllocator
 from moot.lab.model import operations as op
 from moot.lab.model.backend import Scheduler
 from moot.lab.model.errors import Unsupported
-from moot.lab.model.history.records import Sample
+from moot.lab.model.history.records import Overload, Sample
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults, check_without_ip_packets, effects, flooded
 from moot.lab.model.operations.syntax import format_operation
@@ -41,8 +41,11 @@ class Loopback:
         self._victims: list[ClusterAgent] = []
         self._is_flooding = False
 
-    async def run(self, report: Callable[[Sample], None]) -> None:
+    async def run(self, report: Callable[[Sample | Overload], None]) -> None:
         """The kernel carries the packets."""
+
+    async def take_overloads(self) -> list[Overload]:
+        return []
 
     async def stop(self) -> None:
         """There is nothing to complete."""

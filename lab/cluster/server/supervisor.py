@@ -7,6 +7,7 @@ processes, and `Support` knows which operations can take effect.
 import os
 import socket
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -26,13 +27,14 @@ from moot.lab.cluster.server.force_leave import PATIENCE, ForceLeaveWatch
 from moot.lab.cluster.server.launcher import Launcher
 from moot.lab.cluster.server.records import HistoryFile, RecentRecords
 from moot.lab.cluster.server.scheduler import TrioScheduler
+from moot.lab.cluster.server.stalls import StallWatch
 from moot.lab.cluster.server.support import Support
 from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.goals import Goal, HasStatus
-from moot.lab.model.history.records import Command, Record, Sample, Sockets
+from moot.lab.model.history.records import Command, Overload, Record, Sample, Sockets
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
@@ -82,12 +84,14 @@ class Supervisor:
         self.launcher = Launcher(directory, network, fork_server, scheduler, self)
         self.interpreter = Interpreter(spec, self, scheduler, self._record)
         self._processes = self.launcher.processes
+        self._stalls = StallWatch(self.on_record)
 
     async def run(self) -> None:
         """Follow the processes and write the history, until cancelled. Raises ClusterError if that is impossible."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.history.run)
-            nursery.start_soon(self._network.run, self._on_traffic)
+            nursery.start_soon(self._stalls.run)
+            nursery.start_soon(self._network.run, self._on_network_record)
             await self._processes.follow()
 
     async def stop(self) -> None:
@@ -122,6 +126,10 @@ class Supervisor:
 
     async def flush_history(self) -> HistoryLocation:
         """Write all records so far to the history file. Raises ClusterError if any record is lost."""
+        with suppress(ClusterError):  # `run` reports a broken network
+            for overload in await self._network.take_overloads():
+                self._stalls.add(overload)
+        self._stalls.check()
         size = await self.history.flush()
         return HistoryLocation(size, self.interpreter.roster.members, self.recent.began_at)
 
@@ -244,6 +252,12 @@ class Supervisor:
         self.recent.add(record)
         if isinstance(record, Command):
             self.commands.append(record)
+
+    def _on_network_record(self, record: Sample | Overload) -> None:
+        if isinstance(record, Overload):
+            self._stalls.add(record)
+        else:
+            self._on_traffic(record)
 
     def _on_traffic(self, sample: Sample) -> None:
         agent = self.agents.get(sample.agent)

@@ -24,6 +24,8 @@ RESOLUTION = 1e-6
 """History files round times to this many seconds, so `Command.began` can be off by that much."""
 SAMPLE_INTERVAL = 1.0
 """Seconds between samples of an agent's metrics."""
+STALL_MIN = 0.25
+"""The shortest stall of the lab that an Overload records, in seconds."""
 
 
 class _Record(Struct, frozen=True, forbid_unknown_fields=True, tag_field="t"):
@@ -238,12 +240,14 @@ class Overload(_Record, frozen=True, tag="overload"):
     """The lab itself failed during the last `seconds`, so the members are not to blame for the effects.
 
     Either the machine or the switch stood still for that long, or the switch lost `dropped` packets that no fault
-    had selected.
+    had selected. `clock_jump` is how far the wall clock has moved against the clock of the history, which stops while
+    the machine is suspended.
     """
 
     seconds: Time
     part: Literal["machine", "switch"]
     dropped: int = 0
+    clock_jump: Time = 0.0
 
     @property
     def began(self) -> float:
@@ -252,6 +256,8 @@ class Overload(_Record, frozen=True, tag="overload"):
     def __str__(self) -> str:
         if self.dropped:
             return f"the lab's switch dropped {count(self.dropped, 'packet')} at {self.began:.1f}s"
+        if self.clock_jump:
+            return f"the machine was suspended, or its clock was set ({self.clock_jump:+.1f}s), at {self.began:.1f}s"
         part = "the machine" if self.part == "machine" else "the lab's switch"
         return f"{part} stood still for {self.seconds:.1f}s at {self.began:.1f}s"
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Record, Seen
+from moot.lab.model.history.records import Command, Overload, Record, Seen, Sockets
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import Scenario, Step
 from moot.lab.model.spec import ClusterSpec
@@ -148,3 +148,13 @@ async def test_a_direct_request_is_marked_and_a_refutation_is_its_outcome(browse
         news = await text(browser, "#news")
         assert "force-leave c by a a request that came directly to a < c is leaving 2 of 2 know" in news
         assert "c refuted this, and stays alive 2 of 2 know" in news
+
+
+async def test_a_series_of_overloads_is_one_line(browser: Chromium, tmp_path: Path) -> None:
+    drops = [Overload(at, 1, "switch", dropped=20) for at in (11, 12, 13)]
+    run = history(Sockets(1, "a", ("packet",)), [*drops, Overload(30, 4, "machine")])
+    async with recorded(browser, tmp_path, run=run):
+        await shows(browser, "#news", "The machine stood still for 4")
+        news = await text(browser, "#news")
+        assert news.count("The lab's switch was overloaded, and dropped 60 packets") == 1
+        assert "no view" not in news

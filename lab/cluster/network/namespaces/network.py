@@ -20,11 +20,11 @@ from moot.lab.cluster.network.feed import FaultFeed
 from moot.lab.cluster.network.flood import check_flood, flood
 from moot.lab.cluster.network.namespaces.forwarding import ForwardedPorts
 from moot.lab.cluster.network.namespaces.hosts import LINK_MTU, Host, Hosts
-from moot.lab.cluster.network.namespaces.switch import GetTraffic, Plug, ResetTraffic, SetFaults
+from moot.lab.cluster.network.namespaces.switch import GetTraffic, Plug, ResetTraffic, SetFaults, TakeOverloads
 from moot.lab.cluster.network.namespaces.switch_process import SwitchProcess
 from moot.lab.model.backend import Scheduler
 from moot.lab.model.errors import ClusterError, Unsupported
-from moot.lab.model.history.records import SAMPLE_INTERVAL, Sample
+from moot.lab.model.history.records import SAMPLE_INTERVAL, Overload, Sample
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults, effects, flooded
 
@@ -53,15 +53,20 @@ class Namespaces:
         self._is_flooding = False
         self._sampling = trio.CancelScope()
 
-    async def run(self, report: Callable[[Sample], None]) -> None:
+    async def run(self, report: Callable[[Sample | Overload], None]) -> None:
         with self._sampling:
             while True:
                 await trio.sleep(SAMPLE_INTERVAL)
-                traffic = await self._switch.ask(GetTraffic())
+                answer = await self._switch.ask(GetTraffic())
                 now = time.monotonic()
-                for name, sent in traffic.items():
+                for name, sent in answer.traffic.items():
                     if name != ATTACKER:
                         report(Sample(now, name, sent.bytes, sent.packets, datagrams=sent.datagrams))
+                for overload in await self.take_overloads():
+                    report(overload)
+
+    async def take_overloads(self) -> list[Overload]:
+        return (await self._switch.ask(TakeOverloads())).overloads
 
     async def stop(self) -> None:
         self._sampling.cancel()

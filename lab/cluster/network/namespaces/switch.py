@@ -4,6 +4,7 @@ It is a separate process with a plain epoll loop, so that a busy supervisor does
 line of JSON. The switch answers with a line once the request has taken effect.
 """
 
+import errno
 import heapq
 import itertools
 import os
@@ -12,7 +13,6 @@ import socket
 import struct
 import time
 from collections import deque
-from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
 from typing import Final, TypeAlias, assert_never
@@ -23,8 +23,10 @@ from msgspec.structs import replace
 from moot.gossip.faults.model import Faults
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.network.namespaces.hosts import ETHERNET_HEADER
+from moot.lab.cluster.network.namespaces.overloads import Overloads, take_drops, time_in_queue
 from moot.lab.cluster.network.namespaces.packets import Header, HeaderReader, port_unreachable
 from moot.lab.cluster.network.namespaces.pcap import CaptureWriter
+from moot.lab.model.history.records import Overload
 
 FRAME_MAX: Final = 2048
 READ_SIZE: Final = 64 * 1024
@@ -57,7 +59,11 @@ class GetTraffic(Struct, tag=True):
     """The answer has the `Traffic` of each host by name."""
 
 
-Request: TypeAlias = Plug | SetFaults | ResetTraffic | GetTraffic
+class TakeOverloads(Struct, tag=True):
+    """The answer has the switch's own failures since the previous such request."""
+
+
+Request: TypeAlias = Plug | SetFaults | ResetTraffic | GetTraffic | TakeOverloads
 
 
 class Envelope(Struct):
@@ -72,6 +78,11 @@ class Traffic(Struct, array_like=True):
     datagrams: int = 0
 
 
+class Answer(Struct):
+    traffic: dict[str, Traffic] = {}
+    overloads: list[Overload] = []
+
+
 @dataclass
 class _Link:
     """The connection to one host."""
@@ -81,10 +92,6 @@ class _Link:
     ports: dict[str, int]
     wire: socket.socket
     sent: Traffic = field(default_factory=Traffic)
-
-    def deliver(self, packet: bytes) -> None:
-        with suppress(OSError):  # the queue is full, or the host is gone
-            self.wire.send(ETHERNET_HEADER + packet)
 
     def names_of(self, port: int | None) -> list[str]:
         return [name for name, number in self.ports.items() if number == port]
@@ -110,12 +117,14 @@ class Switch:
         self._delayed: list[tuple[float, int, _Link, bytes]] = []
         self._order = itertools.count()
         self._rng = Random()
+        self._overloads = Overloads(time.monotonic())
 
     def run(self) -> None:
         is_open = True
         while is_open:
             timeout = max(0.0, self._delayed[0][0] - time.monotonic()) if self._delayed else None
             ready = [descriptor for descriptor, _ in self._poller.poll(timeout)]
+            woke_at = time.monotonic()
             self._deliver_due()
             for descriptor in ready:
                 if descriptor in self._by_descriptor:
@@ -124,6 +133,7 @@ class Switch:
                 is_open = self._read_requests()
             if self._capture is not None:
                 self._capture.flush()
+            self._overloads.note_delay(woke_at, time.monotonic())
 
     # requests
 
@@ -136,7 +146,7 @@ class Switch:
             self._control.sendall(encode_line(self._handle(decode_line(line, Envelope).request)))
         return bool(data)
 
-    def _handle(self, request: Request) -> dict[str, Traffic]:
+    def _handle(self, request: Request) -> Answer:
         match request:
             case Plug(name, address, ports):
                 wire = socket.socket(fileno=self._new_wires.popleft())
@@ -148,31 +158,40 @@ class Switch:
             case ResetTraffic(name):
                 self._by_name[name].sent = Traffic()
             case GetTraffic():
-                return {name: link.sent for name, link in self._by_name.items()}
+                return Answer(traffic={name: link.sent for name, link in self._by_name.items()})
+            case TakeOverloads():
+                self._overloads.dropped += sum(take_drops(link.wire) for link in self._by_name.values())
+                return Answer(overloads=self._overloads.take(time.monotonic()))
             case _:
                 assert_never(request)
-        return {}
+        return Answer()
 
     def _plug(self, link: _Link) -> None:
         if (old := self._by_name.get(link.name)) is not None:
             del self._by_address[old.address]
             del self._by_descriptor[old.wire.fileno()]
             self._poller.unregister(old.wire)
+            self._overloads.dropped += take_drops(old.wire)
             old.wire.close()
         self._by_name[link.name] = link
         self._by_address[link.address] = link
         self._by_descriptor[link.wire.fileno()] = link
         self._poller.register(link.wire, select.POLLIN)
+        time_in_queue(link.wire)
 
     # packets
 
     def _read_packets(self, source: _Link) -> None:
-        for _ in range(BURST):
+        for number in range(BURST):
             try:
                 packet = os.read(source.wire.fileno(), FRAME_MAX)[len(ETHERNET_HEADER) :]
                 header = self._headers.read(packet)
             except (OSError, struct.error):  # there are no more frames, or this one is not from the kernel
                 return
+            if number == 0:  # it has waited longest
+                waited = time_in_queue(source.wire)
+                now = time.monotonic()
+                self._overloads.note_delay(now - waited, now)
             source.sent.packets += 1
             if header.transport == "packet":
                 source.sent.datagrams += 1
@@ -207,17 +226,26 @@ class Switch:
     def _deliver(self, packet: bytes, to: _Link, delay: float) -> bool:
         """Returns False, and drops the packet, if too many are delayed already."""
         if not delay:
-            to.deliver(packet)
+            self._write(packet, to)
             return True
         if len(self._delayed) >= DELAYED_MAX:
+            self._overloads.dropped += 1
             return False
         heapq.heappush(self._delayed, (time.monotonic() + delay, next(self._order), to, packet))
         return True
 
     def _deliver_due(self) -> None:
-        while self._delayed and self._delayed[0][0] <= time.monotonic():
-            _, _, to, packet = heapq.heappop(self._delayed)
-            to.deliver(packet)
+        while self._delayed and self._delayed[0][0] <= (now := time.monotonic()):
+            due, _, to, packet = heapq.heappop(self._delayed)
+            self._overloads.note_delay(due, now)
+            self._write(packet, to)
+
+    def _write(self, packet: bytes, to: _Link) -> None:
+        try:
+            to.wire.send(ETHERNET_HEADER + packet)
+        except OSError as error:
+            if error.errno in (errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM):  # otherwise the host is gone
+                self._overloads.dropped += 1
 
     def _record(self, packet: bytes, *, is_lost: bool) -> None:
         if self._capture is not None:

@@ -13,7 +13,7 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.system import close_descriptors
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.network.namespaces.pcap import CaptureWriter
-from moot.lab.cluster.network.namespaces.switch import READ_SIZE, Envelope, Request, Switch, Traffic
+from moot.lab.cluster.network.namespaces.switch import READ_SIZE, Answer, Envelope, Request, Switch
 from moot.lab.cluster.processes import linux
 from moot.lab.cluster.processes.orphans import die_with
 from moot.lab.model.errors import ClusterError
@@ -41,14 +41,14 @@ class SwitchProcess:
         self._control = trio.socket.from_stdlib_socket(ours)
         self._asking = trio.Lock()
 
-    async def ask(self, request: Request, wire: socket.socket | None = None) -> dict[str, Traffic]:
+    async def ask(self, request: Request, wire: socket.socket | None = None) -> Answer:
         """Send a request, and wait until it has taken effect. Raises ClusterError."""
         async with self._asking:
             # Shielded, because the next request would get the answer to a cancelled one.
             with trio.CancelScope(relative_deadline=ANSWER_TIMEOUT, shield=True):
                 try:
                     await self._send(encode_line(Envelope(request)), wire)
-                    return decode_line(await self._receive(), dict[str, Traffic])
+                    return decode_line(await self._receive(), Answer)
                 except OSError:
                     raise ClusterError("the process moot-switch, which carries all packets, has exited") from None
             self._control.close()

@@ -36,6 +36,7 @@ export class Model {
     this.lives = this.names.map(() => []); // by agent: process changes
     this.faults = []; // all faults so far, with the times at which they began and ended
     this.commands = [];
+    this.overloads = []; // the failures of the lab itself
     this.viewCounts = [{ at: 0, count: 0 }]; // the number of groups, over time
     this.viewers = new Map(); // by view: how many running agents have it
     this.addresses = []; // by agent
@@ -121,6 +122,7 @@ export class Model {
     else if (record.t === "fault-ended") this.endFault(record);
     else if (record.t === "value") this.values.add(record);
     else if (record.t === "command") this.commands.push(record);
+    else if (record.t === "overload") this.overloads.push(record);
     if (this.records.length % Math.max(COPY_EVERY, (this.names.length ** 2) >> 3) === 0) {
       this.copies.push(this.now.copy());
     }

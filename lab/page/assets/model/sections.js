@@ -6,6 +6,7 @@ import { Triggers } from "moot/model/triggers.js";
 
 const TIME_SHARE = 0.2; // of the page's time, at most
 const MERGE_WINDOW = 60; // seconds; after a longer gap, the same change gets a new row
+const SERIES_GAP = 5; // seconds; after a longer gap, the same overload gets a new section
 
 const computed = new WeakMap(); // by `model.records`: the last result, and when it may be computed again
 
@@ -34,8 +35,28 @@ export function sectionsOf(model) {
     if (!cause && !unexplained.has(period)) unexplained.set(period, { began: change.at, rows: [] });
     addChange(cause ? byCause.get(cause) : unexplained.get(period), change);
   }
-  const sections = [...byCause.values(), ...unexplained.values()];
+  const sections = [...byCause.values(), ...unexplained.values(), ...overloadSections(model)];
   return sections.filter(isWorthShowing).sort((a, b) => a.began - b.began);
+}
+
+// The failures of the lab itself. A series of the same kind is one section, so that it does not bury the others.
+function overloadSections({ overloads }) {
+  const sections = [];
+  const latest = new Map(); // by kind of failure
+  for (const { happened, seconds, part, dropped = 0, clock_jump: jump = 0 } of overloads) {
+    const began = Math.max(0, happened - seconds);
+    const key = `${part} ${dropped > 0} ${jump !== 0}`;
+    if (!latest.has(key) || began > latest.get(key).ended + SERIES_GAP) {
+      latest.set(key, { kind: "overload", part, times: 0, seconds: 0, dropped: 0, jump });
+      sections.push({ began, cause: latest.get(key), rows: [] });
+    }
+    const cause = latest.get(key);
+    cause.ended = happened;
+    cause.times += 1;
+    cause.seconds += seconds;
+    cause.dropped += dropped;
+  }
+  return sections;
 }
 
 // The refutations that do not already show as a member that is alive again.

@@ -40,7 +40,7 @@ function when(page, time) {
 }
 
 function sectionItem(page, { began, cause, rows }) {
-  const hasEffect = rows.length || cause.reply || cause.error;
+  const hasEffect = rows.length || cause.reply || cause.error || cause.kind === "overload";
   const unseen = html`<p class="row"><span></span><small>This has changed no view.</small></p>`;
   return html`<li class=${began > page.now ? "later" : "earlier"}>
     <h3>${when(page, began)}<span>${describeCause(page.model, cause)}</span></h3>
@@ -52,12 +52,20 @@ function describeCause(model, cause) {
   if (!cause) return model.isRemote ? "Changes" : "Other changes";
   const { kind, display, agent, what } = cause;
   if (kind === "forming") return "The pool forms";
+  if (kind === "overload") return describeOverload(cause);
   if (kind === "life" && model.isRemote) {
     return `${model.label(agent)} ${what === "started" ? "is responding" : "has stopped responding"}`;
   }
   if (kind === "life") return `${model.label(agent)} ${CHANGES[what]}`;
   const code = html`<code>${shortText(model, display)}</code>`;
   return kind === "healed" ? html`${code} is over` : html`${code}${directNote(cause)}${outcome(cause)}`;
+}
+
+function describeOverload({ part, times, seconds, dropped, jump }) {
+  if (dropped) return `The lab's switch was overloaded, and dropped ${count(dropped, "packet")}`;
+  if (jump) return "The machine was suspended, or its clock was set";
+  const howLong = times > 1 ? `${times} times, for ${duration(seconds)} in all` : `for ${duration(seconds)}`;
+  return `${part === "machine" ? "The machine" : "The lab's switch"} stood still ${howLong}`;
 }
 
 function directNote({ is_direct: isDirect, operation }) {

@@ -1,0 +1,103 @@
+"""The history records the failures of the lab itself: stalls, and packets that the switch loses or holds up."""
+
+import os
+import signal
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from moot.lab.cluster.network.namespaces.hosts import WIRE_BUFFER
+from moot.lab.cluster.network.namespaces.overloads import Overloads
+from moot.lab.cluster.server.stalls import Clocks, StallWatch
+from moot.lab.model.history.records import Overload
+from tests.support.agents import do, run_cluster
+from tests.support.namespaces import HostSockets
+from tests.support.processes import until
+
+STALL = 0.5
+DATAGRAM = bytes(1400)
+
+
+@pytest.mark.parametrize(
+    ("later", "expected"),
+    [
+        (Clocks(0.25, 0.25, cpu=0), []),
+        (Clocks(3, 3, cpu=0), [Overload(3, 3, "machine")]),
+        (Clocks(3, 3, cpu=2.9), []),
+        (Clocks(0.125, 60.125, cpu=0), [Overload(0.125, 0.125, "machine", clock_jump=60)]),
+    ],
+    ids=["on time", "stopped", "busy", "suspended"],
+)
+def test_a_late_supervisor_reports_a_stall_unless_it_was_busy(later: Clocks, expected: list[Overload]) -> None:
+    reported: list[Overload] = []
+    watch = StallWatch(reported.append, iter([Clocks(0, 0, 0), later, later]).__next__)
+    watch.check()
+    watch.check()
+    assert reported == expected
+
+
+def test_a_switch_that_stood_still_with_the_machine_is_not_reported_again() -> None:
+    reported: list[Overload] = []
+    watch = StallWatch(reported.append, iter([Clocks(0, 0, 0), *[Clocks(3, 3, 0)] * 3]).__next__)
+    others = [Overload(3, 1, "switch", dropped=7), Overload(5, 4, "switch")]
+    for overload in (Overload(3.1, 3, "switch"), *others):
+        watch.add(overload)
+    assert reported == [Overload(3, 3, "machine"), *others]
+
+
+def test_overlapping_delays_of_the_switch_are_one_stall() -> None:
+    overloads = Overloads(0.0)
+    for due, now in [(0, 0.125), (2, 4), (1, 4.5), (6, 7)]:
+        overloads.note_delay(due, now)
+    assert overloads.take(7) == [Overload(4.5, 3.5, "switch"), Overload(7, 1, "switch")]
+    overloads.note_delay(6.5, 7.125)
+    assert overloads.take(8) == []
+
+
+@contextmanager
+def stopped(pid: int) -> Iterator[None]:
+    """Keep a process from running during the block, and for STALL seconds after it."""
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+        time.sleep(STALL)
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+@pytest.mark.live
+@pytest.mark.usefixtures("own_runtime_dir")
+def test_the_history_has_a_stall_as_soon_as_it_is_over() -> None:
+    with run_cluster(size=1) as cluster:
+        status = cluster.status()
+        with stopped(status.pid):
+            pass
+        stalls = [stall for stall in cluster.history().of(Overload) if stall.at > status.age]
+        assert any(stall.part == "machine" and stall.seconds > STALL / 2 for stall in stalls)
+
+
+@pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces", "own_runtime_dir")
+def test_the_switch_reports_only_the_drops_that_are_its_own_fault() -> None:
+    with run_cluster(size=2, network="namespaces") as cluster, HostSockets(cluster, "moot-1") as one:
+        sender = one.udp()
+        status = cluster.status()
+        old_address = (status.agents[1].host, 9)
+        for operation in ("cut 1>2", "heal", "delay 1s", "move 2"):
+            do(cluster, operation)
+            sender.sendto(DATAGRAM, old_address)
+        moved_at = cluster.status().age
+        until(lambda: cluster.status().age > moved_at + 1, "the delayed packet")
+        assert not any(overload.dropped for overload in cluster.history().of(Overload))
+
+        children = Path(f"/proc/{status.pid}/task/{status.pid}/children").read_text().split()
+        (switch,) = [int(pid) for pid in children if Path(f"/proc/{pid}/comm").read_text() == "moot-switch\n"]
+        with stopped(switch):
+            for _ in range(3 * WIRE_BUFFER // len(DATAGRAM)):  # the kernel doubles the size of a buffer
+                sender.sendto(DATAGRAM, old_address)
+        overloads = [overload for overload in cluster.history().of(Overload) if overload.at > moved_at]
+        assert any(overload.dropped for overload in overloads)
+        assert any(overload.seconds > STALL / 2 for overload in overloads if not overload.dropped)
