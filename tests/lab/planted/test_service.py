@@ -1,0 +1,177 @@
+"""The built-in scenarios find each bug that is planted in `service.py`, and pass its correct variants."""
+
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from tempfile import mkdtemp
+from typing import NamedTuple
+
+import msgspec
+import pytest
+
+from moot.lab.checks.verdicts import Outcome
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Listing, Overload
+from moot.lab.runs.library import history_of
+from moot.lab.runs.results import Conclusion
+from tests.lab.planted import service
+from tests.support.processes import MOOT
+
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("user_namespaces", "own_runtime_dir")]
+JOBS = 12
+"""How many clusters run at a time. They mostly wait."""
+ATTEMPTS = 3
+RECIPE = """
+command = ["$python", "-IS", "{service}", "{variant}", "$name", "$host", "$peer"]
+ports.gossip = 7000
+ports.http = 8000
+pace = 0.25
+
+[operations]
+leave.signal = "SIGINT"
+join.http = "POST /join/$target_host"
+force-leave.http = "POST /force-leave/$member"
+prune.http = "POST /prune/$member"
+
+[members]
+http = "GET /members"
+name = "name"
+address = "host"
+{statuses}
+"""
+NO_STATUS = ""
+ANY_STATUS = 'status = "status"'
+WITH_LEFT = 'status = "status"\nstatuses.left = "left"'
+
+
+class Bug(NamedTuple):
+    """A variant of the service, a scenario that it must fail, and the name of the symptom."""
+
+    variant: type[service.Member]
+    scenario: str
+    symptom: str
+
+
+BUGS = [  # the longest runs come first
+    Bug(service.NeverReconnects, "servers-return", "running-as-failed"),
+    Bug(service.FreezesItsList, "new-address", "running-as-failed"),
+    Bug(service.KeepsSuspecting, "new-address", "running-as-suspect"),
+    Bug(service.SplitsAfterRecovery, "new-address", "running-as-failed"),
+    Bug(service.KeepsLeftMember, "leave-twice", "left-as-alive"),
+    Bug(service.HasNoLeft, "leave-twice", "left-as-failed"),
+    Bug(service.KeepsOldAddress, "new-address", "running-as-old-address"),
+    Bug(service.NeverDetects, "dark-host", "dead-as-alive"),
+    Bug(service.OneIsBlind, "dark-host", "dead-as-alive"),
+    Bug(service.DetectsLate, "dark-host", "dead-as-alive"),
+    Bug(service.Resurrects, "dark-host", "dead-as-alive"),
+    Bug(service.FailsHealthyMembers, "dark-host", "running-as-failed"),
+    Bug(service.ShowsHealthyMembersAsLeft, "dark-host", "running-as-left"),
+    Bug(service.DropsHealthyMember, "dark-host", "running-as-unlisted"),
+    Bug(service.EmptiesItsList, "dark-host", "running-as-unlisted"),
+    Bug(service.InventsMember, "dark-host", "nonexistent-as-alive"),
+    Bug(service.Exits, "dark-host", "running-as-exited"),
+]
+
+
+# the parts of `moot lab run --json` that the tests read
+
+
+class Symptom(msgspec.Struct):
+    name: str
+
+
+class Evidence(msgspec.Struct):
+    text: str
+    symptom: Symptom | None
+
+
+class Property(msgspec.Struct):
+    check: str
+    outcome: Outcome
+    summary: str
+    evidence: list[Evidence]
+
+
+class Run(msgspec.Struct):
+    scenario: str
+    result: Conclusion
+    reason: str
+    properties: list[Property]
+
+    @property
+    def symptoms(self) -> set[str]:
+        violated = [verdict for verdict in self.properties if verdict.outcome is Outcome.VIOLATED]
+        return {found.symptom.name for verdict in violated for found in verdict.evidence if found.symptom}
+
+
+class Output(msgspec.Struct):
+    runs: list[Run]
+
+
+class Report(NamedTuple):
+    run: Run
+    folder: Path
+
+    def history(self) -> History:
+        return history_of(self.folder / f"{self.run.scenario}-processes-1.jsonl")
+
+    def is_spoiled(self) -> bool:
+        """Whether the run may be undecided only because the machine was overloaded."""
+        outcomes = {verdict.outcome for verdict in self.run.properties}
+        is_undecided = self.run.result is Conclusion.INCONCLUSIVE or Outcome.UNKNOWN in outcomes
+        return is_undecided and bool(self.history().of(Overload))
+
+
+def run_once(parent: Path, variant: type[service.Member], statuses: str, scenarios: list[str]) -> list[Report]:
+    folder = Path(mkdtemp(prefix=f"{variant.__name__}-", dir=parent))
+    recipe = folder / "service.toml"
+    recipe.write_text(RECIPE.format(service=service.__file__, variant=variant.__name__, statuses=statuses))
+    options = [f"--program={recipe}", f"--report={folder / 'report'}", f"--jobs={JOBS}", "--json"]
+    done = subprocess.run([*MOOT, "lab", "run", *scenarios, *options], capture_output=True, text=True, check=False)
+    assert done.stdout, done.stderr
+    runs = msgspec.json.decode(done.stdout, type=Output).runs
+    results = {run.result for run in runs}
+    assert done.returncode == (1 if Conclusion.FAILED in results else 2 if Conclusion.INCONCLUSIVE in results else 0)
+    return [Report(run, folder / "report") for run in runs]
+
+
+def run(parent: Path, variant: type[service.Member], statuses: str, *scenarios: str) -> list[Report]:
+    """Run scenarios, and repeat those that an overload has spoiled."""
+    reports = {report.run.scenario: report for report in run_once(parent, variant, statuses, list(scenarios))}
+    for _ in range(ATTEMPTS - 1):
+        if spoiled := [name for name, report in reports.items() if report.is_spoiled()]:
+            reports |= {report.run.scenario: report for report in run_once(parent, variant, statuses, spoiled)}
+    return list(reports.values())
+
+
+def test_each_planted_bug_fails_its_scenario(tmp_path: Path) -> None:
+    with ThreadPoolExecutor(JOBS) as threads:
+        reports = threads.map(lambda bug: run(tmp_path, bug.variant, WITH_LEFT, bug.scenario)[0], BUGS)
+    missed = [
+        f"{bug.variant.__name__} lacks {bug.symptom}: {report}"
+        for bug, report in zip(BUGS, reports, strict=True)
+        if report.run.result is not Conclusion.FAILED or bug.symptom not in report.run.symptoms
+    ]
+    assert not missed, "\n".join(missed)
+
+
+def test_correct_variants_pass_all_scenarios_that_apply(tmp_path: Path) -> None:
+    with ThreadPoolExecutor() as threads:
+        variants = [
+            threads.submit(run, tmp_path, service.Quirky, WITH_LEFT, "--all"),
+            threads.submit(run, tmp_path, service.ListsOnlyLive, NO_STATUS, "--all"),
+            threads.submit(run, tmp_path, service.HasNoLeft, ANY_STATUS, "leave-twice", "rolling-restart"),
+        ]
+    reports = [report for variant in variants for report in variant.result()]
+    wrong = [str(report) for report in reports if report.run.result not in (Conclusion.PASSED, Conclusion.SKIPPED)]
+    assert not wrong, "\n".join(wrong)
+    skipped = {report.run.scenario for report in reports if report.run.result is Conclusion.SKIPPED}
+    assert skipped.isdisjoint(bug.scenario for bug in BUGS)
+
+
+def test_a_list_that_hangs_is_reported_with_its_member_and_the_history(tmp_path: Path) -> None:
+    (report,) = run_once(tmp_path, service.Hangs, WITH_LEFT, ["partition-heals"])
+    assert report.run.result in (Conclusion.FAILED, Conclusion.INCONCLUSIVE)
+    assert service.ODD_ONE in report.run.reason
+    assert [gap.is_readable for gap in report.history().of(Listing) if gap.agent == service.ODD_ONE][-1] is False
+    assert (report.folder / "partition-heals-processes-1.html").exists()
