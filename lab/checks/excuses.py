@@ -105,11 +105,14 @@ class Excuses:
         lives = run.lives_by_member.get(member, [])
         for life in lives:
             yield from pauses_of(run, life.agent)
-            yield from cuts_between(run, seen.observer, life.agent)
+            for cut in cuts_between(run, seen.observer, life.agent):
+                if run.is_lasting(Span(cut.span.began, min(cut.span.ended, life.ended))):  # while the member ran
+                    yield cut
         for earlier, later in pairwise(run.lives.get(member, [])):
             yield Cause(Span(earlier.ended, later.began), f"the restart of {member}")
+        coverage = run.coverage[seen.observer]
         is_removal = seen.status is not Status.ALIVE and (
-            seen.status is not Status.FAILED or seen.status in run.coverage[seen.observer].unlisted
+            seen.status is not Status.FAILED or seen.status in coverage.unlisted or not coverage.has_left
         )
         for life in lives:
             if life.agent != member and (is_removal or life.ended <= seen.at):

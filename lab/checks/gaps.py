@@ -42,7 +42,7 @@ def describe_overloads(overloads: Sequence[Overload]) -> str:
     """The worst of the lab's failures in words, or an empty string if there are none."""
     if not overloads:
         return ""
-    worst = max(overloads, key=lambda overload: (overload.seconds, overload.dropped))
+    worst = max(overloads, key=lambda overload: (overload.seconds + abs(overload.clock_jump), overload.dropped))
     return str(worst) if len(overloads) == 1 else f"{worst}, the worst of {len(overloads)} overloads"
 
 

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 from itertools import pairwise, takewhile
 from math import inf
+from typing import NamedTuple
 
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
@@ -14,7 +15,7 @@ from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, vi
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import RESOLUTION, Command, Life, LifeEvent, Sample, Seen
-from moot.lab.model.operations import Delay, Flood, Loss, Prune, Reorder, Slow
+from moot.lab.model.operations import Delay, Flood, ForceLeave, Loss, PoolRequest, Prune, Reorder, Slow
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import GONE, RUNNING, Status
 
@@ -33,7 +34,7 @@ class Zombie(Checker):
 
     def judge(self, run: Timeline) -> Verdict:
         deadlines = Deadlines(run, self.within, list_gaps(run))
-        for prune, member, absent in _prunes_of_dead_members(run):
+        for prune, member, absent in _removals_of_dead_members(run, Prune):
             at, until = absent
             for observer in run.observers:
                 if run.life_at(observer, at) is None:
@@ -59,10 +60,12 @@ class Zombie(Checker):
         return verdict
 
 
-def _prunes_of_dead_members(run: Timeline) -> Iterator[tuple[Prune, str, Span]]:
-    """Yield each prune, its member, and the time from then until the member restarted or the run ended."""
+def _removals_of_dead_members(
+    run: Timeline, kind: type[ForceLeave] | type[Prune]
+) -> Iterator[tuple[PoolRequest, str, Span]]:
+    """Yield each request of one kind, its member, and the time from then until that restarted or the run ended."""
     for command in run.history.of(Command):
-        if isinstance(command.operation, Prune) and not command.error:
+        if isinstance(command.operation, kind) and not command.error:
             at = command.began + RESOLUTION  # so that it follows a kill in the same step
             for member in command.operation.member:
                 until = run.absent_until(member, at)
@@ -99,12 +102,16 @@ class Resurrection(Checker):
                 returns = [
                     seen for before, seen in pairwise(course) if before.status in GONE and seen.status in RUNNING
                 ]
+                # a lab that delays the member's last heartbeats can revive it any number of times
+                returns = [seen for seen in returns if not run.excusing_overloads(seen.at - self.grace, seen.at)]
                 if returns and (cause := self._true_news(run, excuses, gone, returns[0])):
                     excused[cause] += 1
                     del returns[0]
                 if returns:
                     truth = run.truth(gone.member, gone.ended)
-                    evidence.append(wrong_view(returns[0].at, returns[0], truth, f"again although {truth.clause}"))
+                    evidence.append(
+                        wrong_view(returns[0].at, returns[0], truth, f"again although it {truth.predicate}")
+                    )
         if evidence:
             summary = f"{count(len(evidence), 'view')} showed a dead member as running"
             verdict = violated(summary, evidence, views=len(evidence))
@@ -116,6 +123,9 @@ class Resurrection(Checker):
 
     def _true_news(self, run: Timeline, excuses: Excuses, gone: Lifetime, back: Seen) -> str | None:
         """Why a view's return to `alive` can be news that the member sent before its exit, if it can."""
+        left_at = run.first_seen(back.observer, gone.member, [Status.LEFT], gone.leaving_at, back.at)
+        if gone.leaving_at < left_at < inf:  # the view knew of this very exit, so no news can be newer
+            return None
         holdups = [span for span, _ in run.faults] + [pause for pauses in run.pauses.values() for pause in pauses]
         holdups += [Span(overload.began, overload.at) for overload in run.excusing_overloads()]
         since = back.at - self.grace
@@ -134,8 +144,17 @@ class Resurrection(Checker):
         return None
 
 
+class _Departure(NamedTuple):
+    """A member has left at time `at`. Either its own process announced that, or `source` forced it out."""
+
+    member: str
+    at: float
+    process: Lifetime | None = None
+    source: str = ""
+
+
 class LeftStaysLeft(Checker):
-    """A member that leaves is marked as left, or removed, in every view in at most `within` seconds.
+    """A member that leaves, or is forced to while it is down, is left or unlisted everywhere `within` seconds later.
 
     It must stay that way until it restarts, because agents keep trying to reconnect to members that they see as
     failed. But `failed` is accepted from a program that has no status `left`, and from an observer that a pause or
@@ -151,46 +170,56 @@ class LeftStaysLeft(Checker):
         deadlines = Deadlines(run, self.within, list_gaps(run))
         without_left = _programs_without_left(run)
         excused: Counter[str] = Counter()
-        for gone in (life for life in run.lifetimes if life.has_left):
-            until = run.absent_until(gone.member, gone.ended)
+        for member, left_at, process, source in _departures(run):
+            until = run.absent_until(member, left_at)
             for observer in run.observers:
-                life = run.life_at(observer, gone.ended)
-                if life is None or observer == gone.agent:
+                life = run.life_at(observer, left_at)
+                if life is None or life.member == member:
                     continue
-                course = run.course(observer, gone.member, gone.ended, min(until, life.leaving_at, life.ended))
+                course = run.course(observer, member, left_at, min(until, life.leaving_at, life.ended))
                 accepted = run.coverage[observer].unlisted | {Status.LEFT}
                 if run.coverage[observer].program in without_left:
                     accepted = GONE
-                elif cause := self._missed_leave(run, observer, gone, [seen.status for _, seen in course]):
+                elif process and (cause := _missed_leave(run, observer, process, [seen for _, seen in course])):
                     accepted = GONE
                     excused[cause] += 1
                 wrong = [(span, seen) for span, seen in course if seen.status not in accepted]
-                right_at = wrong[-1][0].ended if wrong else gone.ended
-                deadline = deadlines.judge(observer, gone.ended, right_at, until=until)
+                right_at = wrong[-1][0].ended if wrong else left_at
+                deadline = deadlines.judge(observer, left_at, right_at, until=until, source=source)
                 if deadline is not None and right_at > deadline:
                     span, seen = next(entry for entry in wrong if entry[0].ended > deadline)
                     at = max(span.began, deadline)
-                    deadlines.evidence.append(
-                        wrong_view(at, seen, Truth.LEFT, f"{took(at - gone.ended)} after it left")
-                    )
+                    when = f"{took(at - left_at)} after it {'left' if process else 'was forced to leave'}"
+                    deadlines.evidence.append(wrong_view(at, seen, Truth.LEFT, when))
         success = holds(f"{count(deadlines.judged, 'view')} showed that a member left", judged=deadlines.judged)
         failure = f"{count(len(deadlines.evidence), 'view')} did not show that a member left"
         verdict = deadlines.verdict(success, failure=failure, subject="leave")
         remarks = [f"`failed` counts as `left`, which {program} never showed" for program in sorted(without_left)]
         return verdict.noting(*remarks, *by_cause(excused, "excused by"))
 
-    def _missed_leave(self, run: Timeline, observer: str, gone: Lifetime, statuses: list[Status]) -> str | None:
-        """Why an observer that showed these statuses after a leave can have taken it for a failure, if it did."""
-        before_left = list(takewhile(lambda status: status is not Status.LEFT, statuses))
-        if Status.FAILED not in before_left or Status.FAILED in statuses[len(before_left) :]:
-            return None
-        began = min(gone.leaving_at, gone.ended)
-        if run.status(observer, gone.member, began) is Status.FAILED:
-            return "a failure before the leave"
-        for span, text in (*pauses_of(run, observer), *cuts_between(run, observer, gone.agent)):
-            if span.overlaps(began, gone.ended + run.shortest):
-                return text
-        return next((str(overload) for overload in run.excusing_overloads(began, gone.ended + run.shortest)), None)
+
+def _departures(run: Timeline) -> Iterator[_Departure]:
+    for life in run.lifetimes:
+        if life.has_left:
+            yield _Departure(life.member, life.ended, process=life)
+    for request, member, absent in _removals_of_dead_members(run, ForceLeave):
+        if run.truth(member, absent.began) is Truth.DEAD:
+            yield _Departure(member, absent.began, source=request.by[0])
+
+
+def _missed_leave(run: Timeline, observer: str, gone: Lifetime, course: list[Seen]) -> str | None:
+    """Why an observer whose view took this course after a leave can have taken it for a failure, if it did."""
+    statuses = [seen.status for seen in course]
+    before_left = list(takewhile(lambda status: status is not Status.LEFT, statuses))
+    if Status.FAILED not in before_left or Status.FAILED in statuses[len(before_left) :]:
+        return None
+    began = min(gone.leaving_at, gone.ended)
+    if run.status(observer, gone.member, began) is Status.FAILED:
+        return "a failure before the leave"
+    for span, text in (*pauses_of(run, observer), *cuts_between(run, observer, gone.agent)):
+        if span.overlaps(began, gone.ended + run.shortest):
+            return text
+    return next((str(overload) for overload in run.excusing_overloads(began, gone.ended + run.shortest)), None)
 
 
 def _programs_without_left(run: Timeline) -> set[str]:

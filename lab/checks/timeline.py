@@ -228,7 +228,7 @@ class Timeline:
 
     def serious_overloads(self) -> list[Overload]:
         """The failures of the lab that can have misled the members."""
-        return [each for each in self.overloads if each.dropped or each.seconds >= self.shortest]
+        return [each for each in self.overloads if each.dropped or each.clock_jump or each.seconds >= self.shortest]
 
     def blaming_lab(self) -> "Timeline":
         """A copy in which the lab's own failures are excuses too."""

@@ -176,7 +176,7 @@ class _Vote:
             if any(majority - self.working.cuts(agent).either_way for agent in current):
                 return None
             truth = Truth.UNREACHABLE
-        return _Flaw(f"which is {member}, although {truth.clause}", member, truth, Claim.NAMED)
+        return _Flaw(f"although {member} {truth.predicate}", member, truth, Claim.NAMED)
 
 
 def _named_by(value: str, lives: Sequence[Lifetime]) -> list[Lifetime]:

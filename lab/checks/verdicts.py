@@ -112,5 +112,5 @@ def wrong_view(at: float, seen: Seen, truth: Truth, when: str = "", *, claim: Cl
     """Evidence such as `a sees b as failed although it is running`. `when` replaces the part with `although`."""
     if claim is None:
         claim = Claim.SUSPECT if seen.suspected and seen.status is Status.ALIVE else Claim.of(seen.status)
-    text = f"{claim.sentence(seen.observer, seen.subject)} {when or f'although {truth.clause}'}"
+    text = f"{claim.sentence(seen.observer, seen.subject)} {when or f'although it {truth.predicate}'}"
     return Evidence(at, text, seen, Symptom(seen.observer, seen.subject, truth, claim))

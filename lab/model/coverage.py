@@ -61,7 +61,9 @@ class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
         """
         if self.is_exact or status not in GONE:
             return frozenset({status})
-        return GONE if status is Status.FAILED else self.unlisted | {status}
+        if status is Status.FAILED or (status is Status.LEFT and not self.has_left):
+            return GONE
+        return self.unlisted | {status}
 
 
 MOOT: Final = Coverage("moot", tuple(kind for kind in Observable if kind is not Observable.VALUES))

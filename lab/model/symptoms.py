@@ -26,10 +26,10 @@ class Truth(enum.StrEnum):
     IDLE = "idle"
 
     @property
-    def clause(self) -> str:
-        """The truth about a member in words, such as `it has left`."""
-        special = {Truth.LEFT: "it has left", Truth.PRUNED: "it was pruned", Truth.NONEXISTENT: "it never existed"}
-        return special.get(self, f"it is {self}")
+    def predicate(self) -> str:
+        """The truth about a member in words, such as `has left`."""
+        special = {Truth.LEFT: "has left", Truth.PRUNED: "was pruned", Truth.NONEXISTENT: "never existed"}
+        return special.get(self, f"is {self}")
 
 
 class Claim(enum.StrEnum):

@@ -19,7 +19,7 @@ from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import original_of, select_with_external, with_agent_names
 from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
-from moot.lab.model.views import GONE, Status, Views, agreed, alive_in, groups
+from moot.lab.model.views import Status, Views, agreed, alive_in, groups
 
 LINES_MAX: Final = 8
 NAMES_MAX: Final = 4
@@ -154,12 +154,8 @@ class ClusterState:
             yield self._obstacle(name, "and", wrong)
 
     def _shows(self, observer: str, name: str, status: Status) -> bool:
-        coverage = self.coverage.get(observer, MOOT)
-        shown = self.views[observer].get(name, Status.NONE)
-        # without the status `left`, a member that leaves looks failed; but a force-leave must still change something
-        if status is Status.LEFT and name in self.left and not coverage.has_left:
-            return shown in GONE
-        return shown in coverage.equivalents(status) and (observer, name) not in self.outdated
+        equivalents = self.coverage.get(observer, MOOT).equivalents(status)
+        return self.views[observer].get(name, Status.NONE) in equivalents and (observer, name) not in self.outdated
 
     def _obstacle(self, name: str, conjunction: str, observers: Sequence[str]) -> Obstacle:
         text = f"{self._describe(name)}, {conjunction} {self._opinions(name, observers)}"

@@ -102,7 +102,7 @@ def write_scenario(folder: Path, *expects: str) -> str:
 
 
 def test_an_exception_is_that_checkers_error(tmp_path: Path) -> None:
-    all_run = 'check = "checks.py:all_run"\nat-least = 3\ndown_for = "1m"'
+    all_run = 'check = "checks.py:all_run"\nat-least = 3\ndown_for = "1m"\nverdict = "violated"'
     expects = ['check = "checks.py:broken"', 'check = "checks.py:silent"', 'check = "commands"']
     done = moot("lab", "run", "--sim", "--json", write_scenario(tmp_path, *expects, all_run))
     broken, silent, *others = json.loads(done.stdout)["runs"][0]["properties"]

@@ -213,6 +213,21 @@ def test_true_news_of_a_start_may_arrive_after_the_next_crash() -> None:
     assert outcome(history(records, saw(80, "a", "c", "alive")), "resurrection") == "violated"
 
 
+def test_no_news_is_newer_than_a_leave_or_than_a_crash_in_the_dark() -> None:
+    back = saw(30, "a", "c", "alive")
+    leave = [*pause(5, 8, "c"), life(10, "c", "leaving"), saw(11, "a", "c", "left"), life(12, "c", "left")]
+    assert outcome(history(leave, back), "resurrection") == "violated"
+    dark = [lasting(10, "cut c"), crash(10.01, "c"), saw(15, "a", "c", "failed")]
+    assert outcome(history(dark, back), "resurrection") == "violated"
+
+
+def test_a_dead_member_that_is_forced_to_leave_must_not_stay_failed() -> None:
+    forced = [crash(10, "c"), saw(12, "a", "c", "failed"), saw(12, "b", "c", "failed")]
+    forced += [Command(20, ForceLeave(("c",), by=("a",))), saw(21, "a", "c", "left")]
+    assert symptoms(history(forced), "left-stays-left") == ["b c left-as-failed"]
+    assert outcome(history(forced, saw(22, "b", "c", "left")), "left-stays-left") == "holds"
+
+
 def test_a_sample_at_the_moment_of_a_restart_belongs_to_the_old_process() -> None:
     run = history(Sample(10, "c", ltime=7), crash(10, "c"), started(10, "c"), Sample(11, "c", ltime=1))
     assert outcome(run, "never-falls") != "violated"

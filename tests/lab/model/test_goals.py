@@ -120,25 +120,22 @@ INEXACT = Coverage("service", (Observable.MEMBERS,), is_exact=False)
 
 
 @pytest.mark.parametrize(
-    ("coverage", "has_left", "shown", "reached"),
+    ("coverage", "shown", "reached"),
     [
-        (MOOT, True, "failed", ["failed"]),
-        (MOOT, True, "none", ["gone"]),
-        (INEXACT, False, "none", ["failed", "left", "gone"]),
-        (INEXACT, False, "left", ["failed", "left"]),
-        (INEXACT, True, "failed", ["failed"]),
-        (INEXACT, True, "leaving", []),
-        (replace(INEXACT, has_left=False), True, "failed", ["failed", "left"]),
-        (replace(INEXACT, has_left=False), False, "failed", ["failed"]),  # a force-leave that has changed nothing
-        (replace(INEXACT, has_left=False, missing=Status.FAILED), False, "failed", ["failed", "left", "gone"]),
+        (MOOT, "failed", ["failed"]),
+        (MOOT, "none", ["gone"]),
+        (INEXACT, "none", ["failed", "left", "gone"]),
+        (INEXACT, "left", ["failed", "left"]),
+        (INEXACT, "failed", ["failed"]),
+        (INEXACT, "leaving", []),
+        (replace(INEXACT, has_left=False), "failed", ["failed", "left"]),
+        (replace(INEXACT, has_left=False, missing=Status.FAILED), "failed", ["failed", "left", "gone"]),
     ],
 )
 def test_a_goal_accepts_the_kinds_of_gone_that_a_program_has(
-    coverage: Coverage, has_left: bool, shown: str, reached: list[str]
+    coverage: Coverage, shown: str, reached: list[str]
 ) -> None:
-    state = dataclasses.replace(
-        state_of({"a": view("a", c=shown)}), coverage={"a": coverage}, left={"c"} if has_left else set()
-    )
+    state = dataclasses.replace(state_of({"a": view("a", c=shown)}), coverage={"a": coverage})
     assert [word for word in ("failed", "left", "gone") if state.is_reached(parse_goal(f"c {word}"))] == reached
 
 

@@ -160,7 +160,9 @@ def test_correct_variants_pass_all_scenarios_that_apply(tmp_path: Path) -> None:
         variants = [
             threads.submit(run, tmp_path, service.Quirky, WITH_LEFT, "--all"),
             threads.submit(run, tmp_path, service.ListsOnlyLive, NO_STATUS, "--all"),
-            threads.submit(run, tmp_path, service.HasNoLeft, ANY_STATUS, "leave-twice", "rolling-restart"),
+            threads.submit(
+                run, tmp_path, service.HasNoLeft, ANY_STATUS, "leave-twice", "rolling-restart", "force-leave"
+            ),
         ]
     reports = [report for variant in variants for report in variant.result()]
     wrong = [str(report) for report in reports if report.run.result not in (Conclusion.PASSED, Conclusion.SKIPPED)]
