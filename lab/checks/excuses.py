@@ -17,6 +17,7 @@ from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Command, Seen
 from moot.lab.model.operations import Clone, ForceLeave, Operation, Pause, Prune, SetClock, Slow
 from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.selectors import original_of
 from moot.lab.model.views import Status
 
 CAUSES_MAX: Final = 3
@@ -124,6 +125,10 @@ class Excuses:
             if isinstance(fault, Slow | SetClock) and member in fault.members and run.is_lasting(span):
                 yield Cause(span, name_of(fault))
         yield from pauses_of(run, seen.observer)
+        for life in run.lives_by_member.get(original_of(seen.observer), []):
+            # another process with the observer's name may get the messages that were meant for the observer
+            if life.agent != seen.observer and run.life_at(seen.observer, life.began):
+                yield Cause(Span(life.began, life.ended), name_of(Clone((life.member,))))
         yield from (Cause(Span(overload.began, overload.at), str(overload)) for overload in run.excusing_overloads())
 
     def _find_rumour(self, seen: Seen) -> Excuse | None:

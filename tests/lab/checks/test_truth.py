@@ -115,6 +115,13 @@ def test_a_removal_is_an_accusation_unless_an_operation_explains_it(status: str,
     assert outcome(polled(prune(43, "c"), FALSE_FAILURE), "accuracy") == "violated"
 
 
+def test_a_clone_excuses_the_accusations_of_the_member_whose_messages_it_takes() -> None:
+    accusation = [saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive")]
+    for member, expected in (("a", "holds"), ("b", "violated")):
+        clone = started(40, f"{member}~2", member=member, address="clone:1")
+        assert outcome(polled(clone, *accusation), "accuracy") == expected
+
+
 def test_only_a_change_from_alive_is_an_accusation() -> None:
     added = [started(40, "e"), saw(41, "a", "e", "failed"), saw(42, "a", "e", "alive")]
     assert outcome(polled(*added), "accuracy") == "holds"
