@@ -35,7 +35,7 @@ class Crash(Struct, frozen=True):
 
 
 class Conclusion(enum.StrEnum):
-    """What a run means for the user."""
+    """The overall result of a run."""
 
     PASSED = "passed"
     VIOLATED_AS_EXPECTED = "violated as expected"

@@ -114,7 +114,7 @@ def test_expected_results_exit_with_0() -> None:
     ("name", "code", "expected"),
     [
         ("violated", 1, "holds (expected: violated)  reached"),
-        ("unknown", 2, "unknown  detection: no crash was observed"),
+        ("unknown", 2, "unknown  detection: there was no crash to judge"),
         ("idle", 2, "idle (seed 1), simulator: inconclusive: the scenario has no expectations\n"),
     ],
 )
@@ -277,7 +277,7 @@ def test_a_violation_is_found_reproduced_and_shrunk_with_any_number_of_processes
     smallest = []
     for jobs in ("1", "2"):
         printed = lab_prints(1, "explore", "hasty.toml", "--from", "4", "--seeds", "3", "--jobs", jobs)
-        assert "violated  detection: a crash was detected late (seed 4)" in printed
+        assert "violated  detection: 3 views did not show a crash within 100ms (seed 4)" in printed
         reproduce, shrink = (line.split()[3:] for line in printed.splitlines() if "moot lab" in line)
         assert "violated  detection" in lab_prints(1, *reproduce)
         printed = lab_prints(0, *shrink, "--jobs", jobs)

@@ -79,10 +79,12 @@ def test_an_idle_member_sends_a_ping_and_an_ack_per_probe_interval() -> None:
 
 
 def test_a_crash_that_was_not_judged_has_no_detection_time() -> None:
-    Path("crash.toml").write_text(CRASH.replace('until = "3 failed"', 'after = "1s"\ndo = "event end"'))
+    Path("crash.toml").write_text(CRASH.replace('until = "3 failed"', 'after = "1s"\ndo = "start 3"'))
     (point,) = points("profile=wan")
     assert "detection.last" not in point["figures"]
-    assert point["problems"] == {"detection unknown (too little time was left to judge a crash)": 2}
+    assert point["problems"] == {
+        "detection unknown (there was no crash to judge; 3 not judged because of a restart)": 2
+    }
 
 
 @pytest.mark.parametrize(

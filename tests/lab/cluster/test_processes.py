@@ -132,7 +132,7 @@ def test_the_switch_counts_traffic_and_slows_down_a_program_without_capabilities
     with run_wrapper(tmp_path, "namespaces", size=2) as cluster, HostSockets(cluster, "moot-1") as one:
         other = cluster.status().agents[1]
         assert int(field_of(other.pid, "CapEff"), 16) == 0
-        with pytest.raises(Refused, match="the port named gossip"):
+        with pytest.raises(Refused, match="speaks_memberlist"):
             do(cluster, "flood 2")
         do(cluster, "slow 2 1m")
         sender = one.udp()

@@ -275,7 +275,11 @@ async def test_programs_values_and_members_without_a_view(browser: Chromium, tmp
         browser, tmp_path, mixed=mixed, viewless=covered(History(["a"], records=[life(0, "a", "started")]), hidden)
     ):
         assert await text(browser, ".verdict b") == "Both agents agree"
-        for key, facts in (("1", "Program polled leader <b>"), ("2", "leader cannot be read"), ("3", "not reported")):
+        for key, facts in (
+            ("1", "Program polled Address a:1 leader <b>"),
+            ("2", "leader cannot be read"),
+            ("3", "not reported"),
+        ):
             await browser.key(key)
             await until(browser, f"page.selected[0] === {int(key) - 1} && !page.isChanged")
             assert facts in await text(browser, "#member")
