@@ -9,6 +9,7 @@ from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life
 from moot.lab.model.operations import Operation
 from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.scenario import Expect, RandomFaults, Step, Wait
+from moot.lab.model.symptoms import Obstacle
 from moot.lab.runs.nemesis import FAULT_GENERATORS, draw
 from moot.lab.runs.results import judge
 from moot.lab.runs.runner import ScenarioRunner
@@ -153,7 +154,7 @@ class SlowDriver:
     def is_reached(self, goal: Goal) -> bool:
         return True
 
-    def obstacles(self, goal: Goal) -> list[str]:
+    def obstacles(self, goal: Goal) -> list[Obstacle]:
         return []
 
 
