@@ -79,6 +79,8 @@ class Supervisor:
         self._scheduler = scheduler
         self._token = token
         self._not_started = list(not_started)
+        self._sent_signals: dict[str, int] = {}
+        """The last signal that a recipe's operation has sent to each process."""
         self.support = Support(spec, programs, network)
         self.support.check_groups()
         self.launcher = Launcher(directory, network, fork_server, scheduler, self)
@@ -290,9 +292,13 @@ class Supervisor:
                 return command
 
     def on_change(self, change: ProcessChange) -> None:
+        by_signal = change.by_signal
         if change.state is ProcessState.ENDED:
             self._network.release(self.agents[change.name])
-        self.interpreter.on_change(change.name, by_signal=change.by_signal)
+            # Many programs end a graceful exit by raising the signal again, as Python does after SIGINT.
+            sent = self._sent_signals.pop(change.name, None)
+            by_signal = by_signal and (sent is None or change.exit_code != -sent)
+        self.interpreter.on_change(change.name, by_signal=by_signal)
 
     # for programs
 
@@ -303,6 +309,7 @@ class Supervisor:
     async def send_signal(self, agent: ClusterAgent, number: int) -> None:
         """Send a signal that the agent's program handles itself."""
         if not agent.has_ended:  # the name may belong to a newer process
+            self._sent_signals[agent.name] = number
             await self._processes.send(agent, number)
 
     def waiting_for(self, agent: ClusterAgent, reason: str) -> None:

@@ -9,7 +9,7 @@ from urllib.request import urlopen
 import pytest
 
 from moot.lab.model.errors import ClusterError, Refused
-from moot.lab.model.history.records import Listing, Sockets, Value
+from moot.lab.model.history.records import Life, LifeEvent, Listing, Sockets, Value
 from moot.lab.runs.library import history_of
 from moot.testing import BlockingCluster
 from tests.cli.commands import moot
@@ -75,6 +75,7 @@ def test_a_service_is_observed_and_takes_operations(tmp_path: Path) -> None:
         until_value(cluster, "moot-2", "stored", None)
         cluster.do("resume 2")
         cluster.do("leave 2")
+        assert cluster.history().of(Life)[-1].what is LifeEvent.LEFT  # although it died of the signal
         cluster.do("start 2")
         until_value(cluster, "moot-2", "stored", "hello")
         until_value(cluster, "moot-2", "peers", f'["{cluster.agent(1).http}"]')
