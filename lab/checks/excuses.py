@@ -15,14 +15,12 @@ from moot.lab.checks.verdicts import Evidence, Verdict, too_early, unknown, viol
 from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Command, Seen
-from moot.lab.model.operations import Clone, ForceLeave, Operation, Pause, Prune, SetClock, Slow
-from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.operations import Clone, ForceLeave, Pause, Prune, SetClock, Slow
 from moot.lab.model.selectors import original_of
 from moot.lab.model.views import Status
 
 CAUSES_MAX: Final = 3
 """How many causes a summary names."""
-CAUSE_LENGTH_MAX: Final = 80
 
 
 class Cause(NamedTuple):
@@ -39,13 +37,6 @@ class Excuse(NamedTuple):
     is_certain: bool = True
 
 
-@cache
-def name_of(operation: Operation) -> str:
-    """An operation as a summary names it. The text is cut short if it lists many members."""
-    text = format_operation(operation)
-    return text if len(text) <= CAUSE_LENGTH_MAX else f"{text[:CAUSE_LENGTH_MAX]}..."
-
-
 def by_cause(counts: Counter[str], wording: str) -> list[str]:
     """A remark for each of the most common causes, such as `12 excused by cut moot-3` for `excused by`."""
     common = counts.most_common(CAUSES_MAX)
@@ -55,7 +46,7 @@ def by_cause(counts: Counter[str], wording: str) -> list[str]:
 
 
 def pauses_of(run: Timeline, agent: str) -> list[Cause]:
-    return [Cause(pause, name_of(Pause((agent,)))) for pause in run.lasting_pauses(agent)]
+    return [Cause(pause, run.name_of(Pause((agent,)))) for pause in run.lasting_pauses(agent)]
 
 
 def _while(run: Timeline, condition: Callable[[Period], bool]) -> Iterator[Span]:
@@ -69,7 +60,7 @@ def _while(run: Timeline, condition: Callable[[Period], bool]) -> Iterator[Span]
 def cuts_between(run: Timeline, one: str, other: str) -> list[Cause]:
     """The times at which the link between two agents was cut in at least one direction."""
     spans = _while(run, lambda period: other in period.links.cuts(one).either_way)
-    return [Cause(span, name_of(run.links_at(span.began).cause(one, other))) for span in spans]
+    return [Cause(span, run.name_of(run.links_at(span.began).cause(one, other))) for span in spans]
 
 
 class Excuses:
@@ -117,18 +108,18 @@ class Excuses:
         )
         for life in lives:
             if life.agent != member and (is_removal or life.ended <= seen.at):
-                yield Cause(Span(life.began, life.ended), name_of(Clone((member,))))
+                yield Cause(Span(life.began, life.ended), run.name_of(Clone((member,))))
         for command in self._removals if is_removal else ():
             if isinstance(command.operation, ForceLeave | Prune) and member in command.operation.member:
                 yield Cause(Span(command.began, command.at), f"{command.operation.verb} {member}")
         for span, fault in run.faults if self._unhealthy else ():
             if isinstance(fault, Slow | SetClock) and member in fault.members and run.is_lasting(span):
-                yield Cause(span, name_of(fault))
+                yield Cause(span, run.name_of(fault))
         yield from pauses_of(run, seen.observer)
         for life in run.lives_by_member.get(original_of(seen.observer), []):
             # another process with the observer's name may get the messages that were meant for the observer
             if life.agent != seen.observer and run.life_at(seen.observer, life.began):
-                yield Cause(Span(life.began, life.ended), name_of(Clone((life.member,))))
+                yield Cause(Span(life.began, life.ended), run.name_of(Clone((life.member,))))
         yield from (Cause(Span(overload.began, overload.at), str(overload)) for overload in run.excusing_overloads())
 
     def _find_rumour(self, seen: Seen) -> Excuse | None:
@@ -268,7 +259,7 @@ class Deadlines:
         for span in _while(run, lambda period: self._is_cut_off(period, observer, source)):
             links = run.links_at(span.began)
             other = min(links.cuts(observer).either_way, default="")
-            yield Cause(span, name_of(links.cause(observer, other)) if other else f"a cut of {source}")
+            yield Cause(span, run.name_of(links.cause(observer, other)) if other else f"a cut of {source}")
 
     def _is_cut_off(self, period: Period, observer: str, source: str) -> bool:
         running = self._survivors(period)

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.excuses import Deadlines, Excuses, by_cause, cuts_between, name_of, pauses_of
+from moot.lab.checks.excuses import Deadlines, Excuses, by_cause, cuts_between, pauses_of
 from moot.lab.checks.gaps import list_gaps
 from moot.lab.checks.timeline import Lifetime, Span, Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated, wrong_view
@@ -138,7 +138,7 @@ class Resurrection(Checker):
         for span, fault in run.faults:
             is_misleading = isinstance(fault, Loss | Delay | Reorder | Slow | Flood)
             if is_misleading and run.is_lasting(Span(max(span.began, since), min(span.ended, gone.ended))):
-                return name_of(fault)
+                return run.name_of(fault)
         if run.status(back.observer, gone.member, gone.ended) in GONE:
             return "news that was still on its way"
         return None

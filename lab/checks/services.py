@@ -201,7 +201,8 @@ class Answered(Checker):
 class Commands(Checker):
     """Commands succeed in time. `failed` limits the number of failures, and `within` is the time limit in seconds.
 
-    `strict-only` ignores the failures of lenient steps, and of requests whose agent exited meanwhile.
+    `strict-only` ignores the failures of lenient steps, and of requests whose agent exited meanwhile, but not
+    their time.
     """
 
     failed: Count = 0
@@ -212,17 +213,15 @@ class Commands(Checker):
         commands = run.history.of(Command)
         if not commands:
             return unknown("no command was run")
-        excused = sum(command.is_excused for command in commands) if self.strict_only else 0
-        commands = [
-            command
-            for command in commands
-            if not (self.strict_only and command.is_excused) and not run.excusing_overloads(command.began, command.at)
+        commands = [command for command in commands if not run.excusing_overloads(command.began, command.at)]
+        failures = [
+            command for command in commands if command.error and not (self.strict_only and command.is_excused)
         ]
-        failures = [command for command in commands if command.error]
+        excused = sum(bool(command.error) for command in commands) - len(failures)
         evidence = []
         for command in commands:
             text = format_operation(command.operation)
-            if command.error and len(failures) > self.failed:
+            if len(failures) > self.failed and command in failures:
                 symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.FAILED)
                 evidence.append(Evidence(command.at, f"{text}: {command.error}", command, symptom))
             if exceeds(command.seconds, self.within):

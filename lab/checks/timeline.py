@@ -41,8 +41,10 @@ from moot.lab.model.history.records import (
     Sockets,
     Value,
 )
-from moot.lab.model.operations import Fault, Join, Joined
+from moot.lab.model.operations import Fault, Join, Joined, Operation, map_selectors, names_in
+from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.pools import Pools
+from moot.lab.model.selectors import Selector, numbered
 from moot.lab.model.symptoms import Truth
 from moot.lab.model.views import Status
 
@@ -147,6 +149,7 @@ class Timeline:
         """A pause, fault or stall that lasts fewer seconds than this excuses nothing."""
         self.overloads = history.of(Overload)
         self._blames_lab = False
+        self._names: dict[Operation, str] = {}
         self._agents = list(dict.fromkeys([*history.names, *self.lives]))
         self._transports = {sockets.agent: sockets.transports for sockets in history.of(Sockets)}
 
@@ -220,6 +223,23 @@ class Timeline:
 
     def lasting_pauses(self, agent: str) -> list[Span]:
         return [pause for pause in self.pauses.get(agent, ()) if self.is_lasting(pause)]
+
+    def name_of(self, operation: Operation) -> str:
+        """An operation as a verdict names it. Several members are given by number, as in `partition 1-2 3-5`."""
+        if operation not in self._names:
+            numbers = {
+                name: number for number, name in enumerate(self.history.names, 1) if name.endswith(f"-{number}")
+            }
+            names = names_in(operation)
+            is_numbered = len(names) > 1 and all(name in numbers for name in names)
+
+            def by_number(selector: Selector) -> Selector:
+                return numbered(sorted(numbers[name] for name in selector))
+
+            self._names[operation] = format_operation(
+                map_selectors(operation, by_number) if is_numbered else operation
+            )
+        return self._names[operation]
 
     def with_shortest(self, seconds: float) -> "Timeline":
         changed = copy(self)
