@@ -48,6 +48,10 @@ class AgreementChecker(Checker):
         """Follow the observers from one disturbance to the next. The last window ends at `inf`."""
         raise NotImplementedError
 
+    def _hides_outcome(self, run: Timeline, gap: Span, window: Span) -> bool:
+        """Whether a gap reaches the part of a window in which an observer must be right."""
+        return gap.overlaps(min(window.began + self.within, window.ended, run.end), window.ended)
+
     def _judge_agreement(self, run: Timeline, subject: str) -> Verdict:
         """`subject` is what must agree, as a plural noun."""
         disturbances = sorted(set(disturbances_of(run)))

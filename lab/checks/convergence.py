@@ -46,7 +46,8 @@ class Convergence(AgreementChecker):
         listed = run.subjects()
         down = listed.difference(member_of.values(), run.outsiders)
         links = run.links(run.lasting_faults_at(at))
-        unreadable = {agent for agent, gaps in list_gaps(run).items() if any(gap.overlaps(*window) for gap in gaps)}
+        gaps = list_gaps(run)
+        unreadable = {agent for agent in gaps if any(self._hides_outcome(run, gap, window) for gap in gaps[agent])}
         readable = set(run.observers) - unreadable
         awake = run.awake(at)
         found = Examination(is_partial=len(awake) < len(member_of) or bool(unreadable))

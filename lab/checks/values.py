@@ -54,7 +54,7 @@ class SameValue(AgreementChecker):
         faults = run.lasting_faults_at(at)
         links = run.links(faults, any_block=True)
         awake = run.awake(at)
-        unreadable = {agent for agent, gap in value_gaps(run, self.name) if gap.overlaps(*window)}
+        unreadable = {agent for agent, gap in value_gaps(run, self.name) if self._hides_outcome(run, gap, window)}
         found = Examination()
         for lives in self._systems(run, window):
             voters = {life.agent for life in lives if life.covers(at)} & awake

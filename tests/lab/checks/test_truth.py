@@ -313,3 +313,4 @@ def test_a_list_that_hangs_is_named_and_its_old_content_is_not_judged(check: str
     assert found.outcome == "unknown"
     assert found.summary.startswith("the member list of a could not be read")
     assert symptoms(polled(*records), check) == ["c d dead-as-alive"]
+    assert "a d dead-as-alive" in symptoms(polled(*records, Listing(20, "a", is_readable=True)), check)
