@@ -185,7 +185,7 @@ class OneIsBlind(Member):
 class DetectsLate(Member):
     def view(self) -> View:
         view = super().view()
-        return view | {name: "alive" for name in view if self.table[name].age < 3 * FAILED_AFTER}
+        return view | {name: "alive" for name in view if self.table[name].age < 5 * FAILED_AFTER}
 
 
 class Resurrects(Triggered):
