@@ -12,7 +12,7 @@ from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
 from moot.lab.checks.excuses import Excuse, Excuses, by_cause
 from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated, wrong_view
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated, wrong_view
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Seen
@@ -28,6 +28,8 @@ class _Accusations:
     false: list[Seen] = field(default_factory=list)
     excused: Counter[str] = field(default_factory=Counter)
     accuser_unknown: int = 0
+    after_cause: dict[tuple[str, str], list[float]] = field(default_factory=dict)
+    """The times of the excused accusations whose causes had already ended, for each observer and member."""
 
 
 class Accuracy(Checker):
@@ -82,8 +84,22 @@ class Accuracy(Checker):
             parts.append(f"{count(len(phantoms), 'view')} of a member that never existed")
         evidence = [_evidence(run, seen) for seen in self._too_many(failures.false, suspicions.false)] + phantoms
         summary = ", ".join(parts)
-        verdict = violated(summary, evidence, **figures) if evidence else holds(summary, **figures)
+        calm_at = self._calm_at(failures)
+        if evidence:
+            verdict = violated(summary, evidence, **figures)
+        elif calm_at > run.end:
+            verdict = too_early(f"{summary}, but the run ended while a view was still flapping", calm_at, **figures)
+        else:
+            verdict = holds(summary, **figures)
         return verdict.noting(*self._remarks(run, failures, suspicions))
+
+    def _calm_at(self, failures: _Accusations) -> float:
+        """The time at which each view that keeps accusing a member has been quiet for twice its last interval.
+
+        Otherwise a run could end within the grace period of a view that never stops flapping.
+        """
+        repeated = [times for times in failures.after_cause.values() if len(times) > 1]
+        return max((times[-1] + min(self.grace, 2 * (times[-1] - times[-2])) for times in repeated), default=0.0)
 
     def _too_many(self, failures: list[Seen], suspicions: list[Seen]) -> list[Seen]:
         """The false accusations that exceed a bound."""
@@ -112,10 +128,13 @@ def _sort(run: Timeline, accusations: Iterable[Seen], find_excuse: Callable[[See
         excuse = find_excuse(seen)
         if excuse is None:
             found.false.append(seen)
-        elif excuse.is_certain:
-            found.excused[excuse.cause] += 1
+            continue
+        if excuse.is_certain:
+            found.excused[excuse.cause.text] += 1
         else:
             found.accuser_unknown += 1
+        if excuse.cause.span.ended < seen.at:
+            found.after_cause.setdefault((seen.observer, seen.subject), []).append(seen.at)
     return found
 
 

@@ -25,7 +25,7 @@ class Dispute(NamedTuple):
 
 @dataclass
 class Examination:
-    """What the observers showed between two disturbances."""
+    """The findings between two disturbances."""
 
     disputes: list[Dispute] = field(default_factory=list)
     is_empty: bool = True

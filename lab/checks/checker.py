@@ -8,7 +8,15 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from moot.gossip.text import count
-from moot.lab.checks.gaps import describe_overloads, doubted, explained, longest_brief_gap, unreadable_list
+from moot.lab.checks.gaps import (
+    BRIEF_GAP,
+    describe_brief_gaps,
+    describe_overloads,
+    doubted,
+    explained,
+    has_brief_gap,
+    unreadable_list,
+)
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, took
 from moot.lab.model.amounts import Seconds
@@ -50,7 +58,7 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
         if verdict.outcome is Outcome.VIOLATED:
             verdict = self._beyond_doubt(observed, verdict)
         if Observable.MEMBERS in self.needs():
-            verdict = doubted(verdict, unreadable_list(observed))
+            verdict = doubted(verdict, unreadable_list(observed)).noting(describe_brief_gaps(observed))
         if ignored := len(run.observers) - len(observed.observers):
             needs = " and ".join(need.noun for need in self.needs())
             verdict = verdict.noting(f"not judged: {count(ignored, 'member')} whose {needs} the lab cannot observe")
@@ -66,15 +74,18 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
             if excused.outcome is not Outcome.VIOLATED:
                 return explained(violation, describe_overloads(run.overloads), excused.decided_at)
             violation = excused
-        delays = {str(overload): overload.seconds for overload in run.overloads if overload.seconds < run.shortest}
+        delays = {}
+        if stalls := [each for each in run.overloads if each not in run.serious_overloads()]:
+            delays[describe_overloads(stalls)] = sum(stall.seconds for stall in stalls)
         if run.polling and not _POLLED.isdisjoint(self.needs()):
             delays[f"the lab polls only every {took(run.polling)}"] = run.polling
-            delays["a poll timed out"] = longest_brief_gap(run)
+            if all(has_brief_gap(run, evidence) for evidence in violation.evidence):
+                delays["a poll timed out"] = 2 * BRIEF_GAP
         limits = {name: seconds for name, seconds in self.durations().items() if name in _LIMITS}
         if not delays or not limits:
             return violation
         cause = max(delays, key=delays.__getitem__)
-        slack = delays[cause]
+        slack = sum(delays.values())
         lenient = replace(self, **{name: seconds + slack for name, seconds in limits.items()}).judge(run)
         return violation if lenient.outcome is Outcome.VIOLATED else explained(violation, cause, lenient.decided_at)
 

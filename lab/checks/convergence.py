@@ -14,7 +14,7 @@ from moot.lab.checks.verdicts import Verdict, wrong_view
 from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import Observable
 from moot.lab.model.symptoms import Claim, Truth
-from moot.lab.model.views import GONE, SUSPICION_MAX, Status
+from moot.lab.model.views import GONE, IP_ADDRESS, SUSPICION_MAX, Status, host_of
 
 
 class Convergence(AgreementChecker):
@@ -141,11 +141,24 @@ def _missing(run: Timeline, window: Span, observers: Set[str], running: Set[str]
     """Yield the last time at which each view did not have a running member as alive, at its current address."""
     in_order = sorted(observers)
     for member in sorted(running - run.always_alive(observers)):
-        addresses = {life.address for life in run.lives_by_member[member]}
-        old = {address for address in addresses if run.is_old_address(member, address, window.began)}
+        lives = run.lives_by_member[member]
+        old = {life.address for life in lives if run.is_old_address(member, life.address, window.began)}
+        hosts = {host_of(life.address) for life in lives}
         for observer in in_order:
             for span, seen in reversed(run.course(observer, member, *window)):
-                if seen.status is not Status.ALIVE or seen.address in old:
-                    claim = Claim.OLD_ADDRESS if seen.status is Status.ALIVE else None
-                    yield Dispute(span, wrong_view(span.began, seen, Truth.RUNNING, claim=claim))
-                    break
+                if seen.status is not Status.ALIVE:
+                    claim = Claim.of(seen.status)
+                elif seen.address in old:
+                    claim = Claim.OLD_ADDRESS
+                elif observer != member and _is_elsewhere(seen.address, hosts):
+                    claim = Claim.WRONG_ADDRESS
+                else:
+                    continue
+                yield Dispute(span, wrong_view(span.began, seen, Truth.RUNNING, claim=claim))
+                break
+
+
+def _is_elsewhere(address: str, hosts: Set[str]) -> bool:
+    """Whether an address has an IP address that is none of these. Programs may also list host names, or nothing."""
+    match = IP_ADDRESS.search(address)
+    return match is not None and match[0] not in hosts and match[0] != "0.0.0.0"

@@ -6,7 +6,7 @@
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache
-from itertools import groupby, pairwise
+from itertools import combinations, groupby
 from math import inf
 from typing import Final, NamedTuple
 
@@ -14,8 +14,8 @@ from moot.lab.checks.timeline import Lifetime, Period, Span, Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, too_early, unknown, violated
 from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import Observable
-from moot.lab.model.history.records import Command, Seen
-from moot.lab.model.operations import Clone, ForceLeave, Pause, Prune, SetClock, Slow
+from moot.lab.model.history.records import Command, Seen, Waited
+from moot.lab.model.operations import ForceLeave, Pause, Prune, SetClock, Slow
 from moot.lab.model.selectors import original_of
 from moot.lab.model.views import Status
 
@@ -33,7 +33,7 @@ class Cause(NamedTuple):
 class Excuse(NamedTuple):
     """`is_certain` is false if a misled member could have spread the accusation, but the accuser is unknown."""
 
-    cause: str
+    cause: Cause
     is_certain: bool = True
 
 
@@ -47,6 +47,10 @@ def by_cause(counts: Counter[str], wording: str) -> list[str]:
 
 def pauses_of(run: Timeline, agent: str) -> list[Cause]:
     return [Cause(pause, run.name_of(Pause((agent,)))) for pause in run.lasting_pauses(agent)]
+
+
+def overloads_of(run: Timeline) -> list[Cause]:
+    return [Cause(Span(overload.began, overload.at), str(overload)) for overload in run.excusing_overloads()]
 
 
 def _while(run: Timeline, condition: Callable[[Period], bool]) -> Iterator[Span]:
@@ -73,7 +77,8 @@ class Excuses:
         self._run = run
         self._grace = grace
         self._unhealthy = unhealthy
-        self._removals = [each for each in run.history.of(Command) if isinstance(each.operation, ForceLeave | Prune)]
+        self._commands = run.history.of(Command)
+        self._formed_at = next((wait.at for wait in run.history.of(Waited) if wait.is_startup), 0.0)
         self._accused_at: dict[tuple[str, str], list[float]] = {}
         for seen in (*run.accusations, *(seen for spans in run.suspicions.values() for _, seen in spans)):
             for agent in {seen.observer, seen.accuser}:
@@ -87,40 +92,76 @@ class Excuses:
 
     def find_direct(self, seen: Seen) -> Excuse | None:
         """Like `find`, but only for what has happened to the observer or to the accused member."""
-        causes = self._direct_causes(seen)
-        return next((Excuse(text) for span, text in causes if span.overlaps(seen.at - self._grace, seen.at)), None)
+        for cause in self._direct_causes(seen):
+            if cause.span.overlaps(seen.at - self._grace, seen.at):
+                return Excuse(cause)
+        return next((Excuse(start) for start in self._starts(seen.subject) if start.span.covers(seen.at)), None)
 
     def _direct_causes(self, seen: Seen) -> Iterator[Cause]:
-        """Yield what has happened to the accused member, or between it and the observer, at any time."""
+        """Yield what has happened to the accused member or to the observer, at any time."""
         run = self._run
-        member = seen.subject
-        lives = run.lives_by_member.get(member, [])
-        for life in lives:
-            yield from pauses_of(run, life.agent)
-            for cut in cuts_between(run, seen.observer, life.agent):
-                if run.is_lasting(Span(cut.span.began, min(cut.span.ended, life.ended))):  # while the member ran
-                    yield cut
-        for earlier, later in pairwise(run.lives.get(member, [])):
-            yield Cause(Span(earlier.ended, later.began), f"the restart of {member}")
-        coverage = run.coverage[seen.observer]
-        is_removal = seen.status is not Status.ALIVE and (
-            seen.status is not Status.FAILED or seen.status in coverage.unlisted or not coverage.has_left
-        )
-        for life in lives:
-            if life.agent != member and (is_removal or life.ended <= seen.at):
-                yield Cause(Span(life.began, life.ended), run.name_of(Clone((member,))))
-        for command in self._removals if is_removal else ():
-            if isinstance(command.operation, ForceLeave | Prune) and member in command.operation.member:
-                yield Cause(Span(command.began, command.at), f"{command.operation.verb} {member}")
-        for span, fault in run.faults if self._unhealthy else ():
-            if isinstance(fault, Slow | SetClock) and member in fault.members and run.is_lasting(span):
-                yield Cause(span, run.name_of(fault))
+        yield from self._absences(seen.subject)
+        yield from self._cuts(seen.observer, seen.subject)
         yield from pauses_of(run, seen.observer)
-        for life in run.lives_by_member.get(original_of(seen.observer), []):
-            # another process with the observer's name may get the messages that were meant for the observer
-            if life.agent != seen.observer and run.life_at(seen.observer, life.began):
-                yield Cause(Span(life.began, life.ended), run.name_of(Clone((life.member,))))
-        yield from (Cause(Span(overload.began, overload.at), str(overload)) for overload in run.excusing_overloads())
+        # a second process with the observer's name may get the messages that were meant for the observer
+        yield from self._clones(original_of(seen.observer))
+        if self._can_be_removal(seen):
+            yield from self._removals(seen.subject)
+            yield from self._clones(seen.subject)
+        if self._unhealthy:
+            yield from self._ailments(seen.subject)
+        yield from overloads_of(run)
+
+    def _absences(self, member: str) -> Iterator[Cause]:
+        """Yield a member's pauses, and the exits of its processes until the next one started."""
+        lives = self._run.lives_by_member.get(member, [])
+        for life in lives:
+            yield from pauses_of(self._run, life.agent)
+            if life.exit and any(other.ended > life.ended for other in lives):
+                back_at = self._run.absent_until(member, life.ended)
+                text = f"the restart of {member}" if life.agent == member else f"the exit of {life.agent}"
+                yield Cause(Span(life.ended, back_at), text)
+
+    def _starts(self, member: str) -> Iterator[Cause]:
+        """Yield the times in which a member's processes may not have been listening yet."""
+        for life in self._run.lives_by_member.get(member, []):
+            operations = [command.at for command in self._commands if command.began <= life.began <= command.at]
+            ready_at = max([self._formed_at, *operations])
+            yield Cause(Span(life.began, ready_at + self._run.polling), f"the start of {member}")
+
+    def _cuts(self, observer: str, member: str) -> Iterator[Cause]:
+        """Yield the cuts between an observer and a member, if they lasted while the member ran."""
+        for life in self._run.lives_by_member.get(member, []):
+            for cut in cuts_between(self._run, observer, life.agent):
+                if self._run.is_lasting(Span(cut.span.began, min(cut.span.ended, life.ended))):
+                    yield cut
+
+    def _clones(self, member: str) -> Iterator[Cause]:
+        """Yield the times in which two processes had a member's name."""
+        for one, other in combinations(self._run.lives_by_member.get(member, []), 2):
+            both = Span(max(one.began, other.began), min(one.ended, other.ended))
+            if both.seconds > 0:
+                yield Cause(both, f"the clone of {member}")
+
+    def _can_be_removal(self, seen: Seen) -> bool:
+        """Whether a view shows what its program shows after a force-leave or a prune."""
+        if seen.status is Status.FAILED:
+            coverage = self._run.coverage[seen.observer]
+            return coverage.missing is Status.FAILED or not coverage.has_left
+        return seen.status is not Status.ALIVE
+
+    def _removals(self, member: str) -> Iterator[Cause]:
+        """Yield a member's force-leaves and prunes, except those that failed at once."""
+        for command in self._commands:
+            if isinstance(command.operation, ForceLeave | Prune) and member in command.operation.member:
+                span = Span(command.began, command.at)
+                if not command.error or self._run.is_lasting(span):
+                    yield Cause(span, f"{command.operation.verb} {member}")
+
+    def _ailments(self, member: str) -> Iterator[Cause]:
+        for span, fault in self._run.faults:
+            if isinstance(fault, Slow | SetClock) and member in fault.members and self._run.is_lasting(span):
+                yield Cause(span, self._run.name_of(fault))
 
     def _find_rumour(self, seen: Seen) -> Excuse | None:
         """An excuse by a third member that was misled, and whose accusation can have reached the observer."""
@@ -135,8 +176,8 @@ class Excuses:
             if reveals_accusations and not self._has_accused(life.agent, seen.subject, cause.span.began, seen.at):
                 continue
             if reveals_accusations and seen.accuser in run.lives:
-                return Excuse(cause.text)
-            uncertain = uncertain or Excuse(cause.text, is_certain=False)
+                return Excuse(cause)
+            uncertain = uncertain or Excuse(cause, is_certain=False)
         return uncertain
 
     def _has_accused(self, agent: str, member: str, since: float, until: float) -> bool:
@@ -255,7 +296,7 @@ class Deadlines:
         yield from pauses_of(run, observer)
         for gap in self._gaps.get(observer, ()):
             yield Cause(Span(gap.began, inf if gap.ended == run.end else gap.ended), "an unreadable list")
-        yield from (Cause(Span(overload.began, overload.at), str(overload)) for overload in run.excusing_overloads())
+        yield from overloads_of(run)
         for span in _while(run, lambda period: self._is_cut_off(period, observer, source)):
             links = run.links_at(span.began)
             other = min(links.cuts(observer).either_way, default="")

@@ -7,8 +7,9 @@ from collections.abc import Iterator, Sequence
 from math import inf
 from typing import Final, NamedTuple
 
+from moot.gossip.text import count
 from moot.lab.checks.timeline import Lifetime, Span, Timeline
-from moot.lab.checks.verdicts import Outcome, Verdict, too_early, took, unknown
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, too_early, took, unknown
 from moot.lab.model.history.records import Listing, Overload, Value
 
 BRIEF_GAP: Final = 3.0
@@ -39,7 +40,7 @@ def explained(violation: Verdict, cause: str, decided_at: float | None = None) -
 
 
 def describe_overloads(overloads: Sequence[Overload]) -> str:
-    """The worst of the lab's failures in words, or an empty string if there are none."""
+    """A sentence about the worst of the lab's failures, or an empty string if there are none."""
     if not overloads:
         return ""
     worst = max(overloads, key=lambda overload: (overload.seconds + abs(overload.clock_jump), overload.dropped))
@@ -55,11 +56,18 @@ def list_gaps(run: Timeline) -> dict[str, list[Span]]:
     return gaps
 
 
-def longest_brief_gap(run: Timeline) -> float:
-    """For how many seconds a view or value can have been out of date, in a gap that is too brief to report."""
-    gaps = [gap for _, gap in _list_gaps(run)]
-    gaps += [gap for name in run.value_names for _, gap in _value_gaps(run, name)]
-    return max((gap.seconds + run.polling for gap in gaps if gap.seconds <= BRIEF_GAP + run.polling), default=0.0)
+def has_brief_gap(run: Timeline, evidence: Evidence) -> bool:
+    """Whether the list or a value of the observer in a piece of evidence can have been out of date at that time."""
+    gaps = [*_list_gaps(run), *(gap for name in run.value_names for gap in _value_gaps(run, name))]
+    observer = evidence.symptom.observer if evidence.symptom else ""
+    # a gap is recorded only once its first poll has timed out
+    return any(agent == observer and gap.overlaps(evidence.at, evidence.at + BRIEF_GAP) for agent, gap in gaps)
+
+
+def describe_brief_gaps(run: Timeline) -> str:
+    """A remark about the brief gaps in member lists, or an empty string if there are none."""
+    gaps = [gap.seconds for _, gap in _list_gaps(run) if gap.seconds <= BRIEF_GAP + run.polling]
+    return f"a member list was unreadable {count(len(gaps), 'time')}, for {took(sum(gaps))} in all" if gaps else ""
 
 
 def _list_gaps(run: Timeline) -> Iterator[tuple[str, Span]]:

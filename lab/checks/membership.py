@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.excuses import Deadlines, Excuses, by_cause, cuts_between, pauses_of
+from moot.lab.checks.excuses import Deadlines, Excuses, by_cause, cuts_between, overloads_of, pauses_of
 from moot.lab.checks.gaps import list_gaps
 from moot.lab.checks.timeline import Lifetime, Span, Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated, wrong_view
@@ -127,13 +127,12 @@ class Resurrection(Checker):
         if gone.leaving_at < left_at < inf:  # the view knew of this very exit, so no news can be newer
             return None
         holdups = [span for span, _ in run.faults] + [pause for pauses in run.pauses.values() for pause in pauses]
-        holdups += [Span(overload.began, overload.at) for overload in run.excusing_overloads()]
         since = back.at - self.grace
         if gone.ended < since and not any(run.is_lasting(span) and span.overlaps(since, back.at) for span in holdups):
             return None
         at_exit = Seen(gone.ended, back.observer, gone.member, Status.LEFT)
         if excuse := excuses.find(at_exit):
-            return excuse.cause
+            return excuse.cause.text
         since = gone.ended - self.grace
         for span, fault in run.faults:
             is_misleading = isinstance(fault, Loss | Delay | Reorder | Slow | Flood)
@@ -216,10 +215,10 @@ def _missed_leave(run: Timeline, observer: str, gone: Lifetime, course: list[See
     began = min(gone.leaving_at, gone.ended)
     if run.status(observer, gone.member, began) is Status.FAILED:
         return "a failure before the leave"
-    for span, text in (*pauses_of(run, observer), *cuts_between(run, observer, gone.agent)):
+    for span, text in (*pauses_of(run, observer), *cuts_between(run, observer, gone.agent), *overloads_of(run)):
         if span.overlaps(began, gone.ended + run.shortest):
             return text
-    return next((str(overload) for overload in run.excusing_overloads(began, gone.ended + run.shortest)), None)
+    return None
 
 
 def _programs_without_left(run: Timeline) -> set[str]:

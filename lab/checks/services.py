@@ -11,7 +11,7 @@ from moot.lab.checks.checker import Checker, Count, exceeds
 from moot.lab.checks.excuses import Deadlines
 from moot.lab.checks.gaps import AFTERMATH, doubted, list_gaps, unreadable_list
 from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.goals import format_goal
@@ -240,25 +240,30 @@ class Commands(Checker):
 
 
 class Exits(Checker):
-    """At most `most` processes exit although no operation asked them to."""
+    """At most `most` processes exit although no operation asked them to. With `clones`, any clone may exit."""
 
     most: Count = 0
+    clones: bool = False
 
     def judge(self, run: Timeline) -> Verdict:
         if not run.lives:
             return unknown("no member was started")
+        exits = [life for life in run.history.of(Life) if life.what is LifeEvent.ENDED or life.is_unasked]
         evidence = []
-        for life in run.history.of(Life):
+        for life in exits:
             symptom = Symptom("", life.agent, Truth.RUNNING, Claim.EXITED)
-            if life.what is LifeEvent.ENDED and not run.excusing_overloads(life.at - AFTERMATH * run.pace, life.at):
-                evidence.append(Evidence(life.at, f"{life.agent} exited by itself; see its log", life, symptom))
-            elif life.is_unasked:
+            if life.is_unasked:
                 text = f"{life.agent} died of a signal that no operation sent"
                 evidence.append(Evidence(life.at, text, life, symptom))
-        summary = f"{count(len(evidence), 'exit')} that no operation caused"
+            elif self.clones and life.agent != original_of(life.agent):
+                continue
+            elif not run.excusing_overloads(life.at - AFTERMATH * run.pace, life.at):
+                evidence.append(Evidence(life.at, f"{life.agent} exited by itself; see its log", life, symptom))
+        summary = f"{count(len(exits), 'exit')} that no operation caused"
         if len(evidence) > self.most:
-            return violated(summary, evidence, exits=len(evidence))
-        return holds(summary, exits=len(evidence))
+            return violated(summary, evidence, exits=len(exits))
+        allowed = ", ".join(life.agent for life in exits)
+        return holds(summary, exits=len(exits)).noting(allowed and f"allowed: {allowed}")
 
 
 class Reached(Checker):
@@ -269,28 +274,31 @@ class Reached(Checker):
         if not waits:
             return unknown("no step waited for a goal")
         missed = [wait for wait in waits if not wait.reached]
-        gaps = list_gaps(run)
-        evidence = []
-        for wait in missed:
-            if run.excusing_overloads(wait.at - wait.seconds - AFTERMATH * run.pace, wait.at):
-                continue
-            # an unreadable list is no evidence, and neither is its outdated content
-            unreadable = {agent for agent in gaps if any(gap.overlaps(wait.at, wait.at) for gap in gaps[agent])}
-            obstacles = [
-                obstacle
-                for obstacle in wait.obstacles
-                if obstacle.symptom.observer not in unreadable and obstacle.symptom.claim is not Claim.UNREADABLE
-            ]
-            goal = "ready" if wait.is_startup else format_goal(wait.goal)
-            when = f"after {took(round(wait.seconds, 1))} of waiting for `{goal}`"
-            evidence += [Evidence(wait.at, f"{obstacle}, {when}", wait, obstacle.symptom) for obstacle in obstacles]
+        evidence = [piece for wait in missed for piece in _reasons(run, wait)]
         longest = max(wait.seconds for wait in waits)
         summary = f"{count(len(missed), 'goal')} not reached in time"
         if evidence:
             verdict = violated(summary, evidence, waits=len(waits))
         elif missed:
-            verdict = unknown(f"{summary}, but the lab could not tell why")
+            next_poll = missed[-1].at + run.polling
+            verdict = too_early(f"{summary}, but the views may have been out of date", next_poll)
         else:
             summary = f"{count(len(waits), 'goal')} reached within {took(longest)}"
             verdict = holds(summary, waits=len(waits), longest=longest)
         return doubted(verdict, unreadable_list(run))
+
+
+def _reasons(run: Timeline, wait: Waited) -> Iterator[Evidence]:
+    """Yield the obstacles of a missed goal, except those that an unreadable list or the next poll puts in doubt."""
+    next_poll = wait.at + run.polling
+    if next_poll > run.end or run.excusing_overloads(wait.at - wait.seconds - AFTERMATH * run.pace, wait.at):
+        return
+    gaps = list_gaps(run)
+    goal = "ready" if wait.is_startup else format_goal(wait.goal)
+    for obstacle in wait.obstacles:
+        symptom = obstacle.symptom
+        is_unreadable = any(gap.overlaps(wait.at, wait.at) for gap in gaps.get(symptom.observer, ()))
+        has_changed = len(run.course(symptom.observer, symptom.subject, wait.at, next_poll)) > 1
+        if not (is_unreadable or has_changed or symptom.claim is Claim.UNREADABLE):
+            text = f"{obstacle}, after {took(round(wait.seconds, 1))} of waiting for `{goal}`"
+            yield Evidence(wait.at, text, wait, symptom)

@@ -20,6 +20,8 @@ from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from moot.lab.checks.verdicts import NotApplicable
 from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import Coverage, Observable
@@ -80,6 +82,7 @@ class Lifetime:
     member: str
     began: float
     address: str
+    pool_name: str
     location: str
     ended: float = inf
     exit: Life | None = None
@@ -147,7 +150,7 @@ class Timeline:
         self.pace = max((coverage.pace for coverage in self.coverage.values()), default=1.0)
         self.shortest = SHORTEST_EXCUSE * self.pace
         """A pause, fault or stall that lasts fewer seconds than this excuses nothing."""
-        self.overloads = history.of(Overload)
+        self.overloads = _merged(history.of(Overload))
         self._blames_lab = False
         self._names: dict[Operation, str] = {}
         self._agents = list(dict.fromkeys([*history.names, *self.lives]))
@@ -202,7 +205,7 @@ class Timeline:
             for subject in self._subjects_of(record.agent):
                 self._change_view(Seen(record.at, record.agent, subject, Status.NONE))
             member = record.member or record.agent
-            lives.append(Lifetime(record.agent, member, record.at, record.address, record.location))
+            lives.append(Lifetime(record.agent, member, record.at, record.address, record.pool_name, record.location))
             self.coverage[record.agent] = record.coverage
         elif record.what is LifeEvent.PAUSED:
             pauses.append(Span(record.at, inf))
@@ -340,7 +343,7 @@ class Timeline:
         return bool(address and lives) and not any(life.covers(at) for life in lives)
 
     def pools_before(self, until: float) -> Pools:
-        """The pools that the members had been told to join, or had joined, before a time."""
+        """The pools that the members had joined, or had been asked to join, before a time."""
         pools = Pools(())
         for record in self._pool_changes:
             if (record.began if isinstance(record, Command) else record.at) < until:
@@ -438,6 +441,20 @@ class Timeline:
 
     def links_at(self, at: float) -> Connectivity:
         return self.periods[bisect_right(self.periods, at, key=attrgetter("began")) - 1].links
+
+
+def _merged(overloads: Sequence[Overload]) -> list[Overload]:
+    """Join each series of stalls in which the lab stood still for longer than it ran."""
+    merged = [overload for overload in overloads if overload.dropped or overload.clock_jump]
+    stalls: list[Overload] = []
+    for stall in sorted((each for each in overloads if each not in merged), key=attrgetter("began")):
+        if stalls and stall.began - stalls[-1].at < stall.seconds:
+            earlier = stalls.pop()
+            ended = max(earlier.at, stall.at)
+            stalls.append(replace(earlier, at=ended, seconds=ended - earlier.began))
+        else:
+            stalls.append(stall)
+    return sorted([*merged, *stalls], key=attrgetter("at"))
 
 
 def _change_pools(pools: Pools, record: Record, members: Set[str]) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from math import inf
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from moot.lab.checks.agreement import AgreementChecker, Dispute, Examination
 from moot.lab.checks.gaps import doubted, only_default, reporters, unreadable_value, value_gaps
@@ -16,16 +16,14 @@ from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Value
 from moot.lab.model.symptoms import Claim, Symptom, Truth
-
-_HOST: Final = re.compile(r"(?:\w+://)?(?:[^@/\s]+@)?(?P<host>[^:@/\s]+)(?P<port>:\d+)?(?:[/@]\S*)?")
-"""A value that is a name or an address, such as `moot-3.global`, `rabbit@moot-3` or `http://127.77.0.3:80`."""
+from moot.lab.model.views import host_of
 
 
 class SameValue(AgreementChecker):
     """At most `within` seconds after a disturbance, a connected majority reports the same value, and keeps doing so.
 
     `name` is a key of the recipe's `[values]`. The value must not be empty, and must be `equals` if that is set. If
-    it is the name or address of a member, that member must be running and within reach.
+    it has the name or address of one member, that member must be running and within reach.
 
     Members are compared if they run the same program in the same pool, region and datacenter. While any port is
     blocked between some of them, one majority whose members all reach each other must agree.
@@ -46,7 +44,9 @@ class SameValue(AgreementChecker):
             return unknown(f"no member reported a value for `{self.name}`; the values are: {known}")
         verdict = self._judge_agreement(run, f"values of {self.name}")
         if verdict:
-            verdict = verdict.noting(f"the last one was {values[-1].value!r}")
+            last = values[-1].value or ""
+            remark = "" if self.equals or _named_by(last, run.lifetimes) else ", which names no member"
+            verdict = verdict.noting(f"the last one was {last!r}{remark}")
         return doubted(verdict, unreadable_value(run, self.name))
 
     def _examine(self, run: Timeline, window: Span) -> Examination:
@@ -105,7 +105,7 @@ class _Vote:
         self._flaw = cache(self._find_flaw)
 
     def last_disputes(self, window: Span) -> list[Dispute]:
-        """What was wrong just before the voters agreed for good, or at the end of the window if they did not."""
+        """The disputes just before the voters agreed for good, or at the end of the window if they did not."""
         last: list[Dispute] = []
         for span, values in self._states(window):
             if not self._has_majority(values):
@@ -180,13 +180,13 @@ class _Vote:
 
 
 def _named_by(value: str, lives: Sequence[Lifetime]) -> list[Lifetime]:
-    """The processes whose name or address a value is."""
-    match = _HOST.fullmatch(value)
-    if match is None:
-        return []
-    host = match["host"]
-    by_name = [life for life in lives if life.member in (host, host.partition(".")[0])]
-    by_address = [life for life in lives if life.address == host + (match["port"] or "")]
-    by_host = [life for life in lives if life.address.rpartition(":")[0] == host]
-    # on macOS, all members have the same host
-    return by_name or by_address or (by_host if len({life.agent for life in by_host}) == 1 else [])
+    """The processes of the one member whose name or address is in a value, as in `rabbit@moot-3` or `10.0.0.3:80`."""
+
+    def mentions(word: str) -> bool:
+        return bool(word and re.search(rf"(?<![\w.-]){re.escape(word)}(?![\w-])", value))
+
+    by_name = [life for life in lives if mentions(life.member) or mentions(life.pool_name)]
+    by_address = [life for life in lives if mentions(life.address)]
+    by_host = [life for life in lives if mentions(host_of(life.address))]
+    named = by_name or by_address or by_host
+    return named if len({life.member for life in named}) == 1 else []

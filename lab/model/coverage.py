@@ -32,7 +32,7 @@ class Observable(enum.StrEnum):
 
 
 class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
-    """What the lab can observe of an agent, and how to read it. `program` is a short name such as `nomad`."""
+    """The observations that an agent allows, and how to read them. `program` is a short name such as `nomad`."""
 
     program: str
     observables: tuple[Observable, ...]

@@ -121,16 +121,11 @@ class Interpreter:
     def state(self) -> ClusterState:
         """The current state, which says whether a goal is reached."""
         current = self.current
-        coverage = {name: self._backend.coverage(name) for name in self.roster.members}
-        with_left = {coverage[name].program for name in current.showed_left if name in coverage}
-        for name, known in coverage.items():
-            if not known.has_left and known.program in with_left:
-                coverage[name] = replace(known, has_left=True)
         return ClusterState(
             views=self.views(),
             members=self.roster.members,
             processes={name: self._backend.state(name) for name in self.roster.names},
-            coverage=coverage,
+            coverage={name: current.with_shown(self._backend.coverage(name)) for name in self.roster.members},
             left=self._left,
             strangers=current.ever_listed.difference(self.roster.names),
             external=current.outsiders.names.difference(self.roster.names),
@@ -165,6 +160,7 @@ class Interpreter:
             is_client=not agent.is_member,
             coverage=self._backend.coverage(name),
             peers=self._joining.pop(name, ()),
+            pool_name=self.roster.member_name(name),
             location="/".join(filter(None, (agent.group.region, agent.group.datacenter))),
         )
         self._record(start)
@@ -243,7 +239,7 @@ class Interpreter:
         await self._scheduler.until(lambda: job.is_done)
         if job.error is not None:
             raise job.error
-        return Outcome(without_key(job.operation), job.agents, _combined(job.replies))
+        return Outcome(without_key(job.operation), job.agents, op.combine_replies(job.replies))
 
     async def begin(self, operation: Operation, *, lenient: bool = False) -> None:
         """Like `run`, but leave a request in the background once it has been sent. Its result is only recorded."""
@@ -315,7 +311,7 @@ class Interpreter:
         now = self._scheduler.now
         error_text = "" if job.error is None else str(job.error)
         is_excused = job.error is not None and (job.is_lenient or job.is_interrupted)
-        reply = _combined(job.replies)
+        reply = op.combine_replies(job.replies)
         self._record(Command(now, without_key(job.operation), now - began, error_text, reply, is_excused))
 
     @asynccontextmanager
@@ -500,11 +496,3 @@ class Interpreter:
         finally:
             job.calls_left -= 1
             self._scheduler.notify()
-
-
-def _combined(replies: Sequence[Reply]) -> Reply:
-    """One reply for a request that went to several members."""
-    joins = [reply for reply in replies if isinstance(reply, op.Joined)]
-    if joins:
-        return op.Joined(sum(join.reached for join in joins), sum(join.targets for join in joins))
-    return replies[0] if replies else None

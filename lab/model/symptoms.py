@@ -8,7 +8,7 @@ from moot.lab.model.views import Status
 
 
 class Truth(enum.StrEnum):
-    """What the lab knows about a subject."""
+    """The actual state of a subject."""
 
     # of a member
     RUNNING = "running"
@@ -27,13 +27,13 @@ class Truth(enum.StrEnum):
 
     @property
     def predicate(self) -> str:
-        """The truth about a member in words, such as `has left`."""
+        """The end of a sentence about a member, such as `has left`."""
         special = {Truth.LEFT: "has left", Truth.PRUNED: "was pruned", Truth.NONEXISTENT: "never existed"}
         return special.get(self, f"is {self}")
 
 
 class Claim(enum.StrEnum):
-    """What an observer showed or did."""
+    """An observer's statement or behaviour."""
 
     # in a member list
     ALIVE = "alive"
@@ -44,6 +44,8 @@ class Claim(enum.StrEnum):
     UNLISTED = "unlisted"
     OLD_ADDRESS = "old-address"
     """The member is listed as alive, but at an address that it has left."""
+    WRONG_ADDRESS = "wrong-address"
+    """The member is listed as alive, but at an address that it never had."""
     OLDER = "older"
     """An incarnation or a Lamport time has decreased."""
     # in a value or a keyring
@@ -65,7 +67,7 @@ class Claim(enum.StrEnum):
         return cls.UNLISTED if status is Status.NONE else cls(status.value)
 
     def sentence(self, observers: str, subject: str, *, plural: bool = False) -> str:
-        """A claim about a member in words, such as `moot-1 sees moot-3 as failed`."""
+        """A sentence about a member, such as `moot-1 sees moot-3 as failed`."""
         ending = "" if plural else "s"
         if self is Claim.UNLISTED:
             return f"{observers} {'do' if plural else 'does'} not list {subject}"
@@ -73,6 +75,8 @@ class Claim(enum.StrEnum):
             return f"{observers} suspect{ending} {subject}"
         if self is Claim.OLD_ADDRESS:
             return f"{observers} list{ending} {subject} at an old address"
+        if self is Claim.WRONG_ADDRESS:
+            return f"{observers} list{ending} {subject} at a wrong address"
         return f"{observers} see{ending} {subject} as {self}"
 
 

@@ -4,6 +4,7 @@ The live page repeats `groups` in JavaScript; `tests/fixtures/lab/views.json` ke
 """
 
 import enum
+import re
 from collections.abc import Mapping, Set
 from typing import Final, TypeAlias
 
@@ -27,11 +28,17 @@ RUNNING: Final = frozenset({Status.ALIVE, Status.LEAVING})
 """GONE and RUNNING together cover every status in a view."""
 SUSPICION_MAX: Final = 30.0
 """A running member counts as alive in a view that has suspected it for less than this many seconds, at the pace 1."""
+IP_ADDRESS: Final = re.compile(r"(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?!\d)")
 
 View: TypeAlias = Mapping[str, Status]
 """The status of each member that an observer lists."""
 Views: TypeAlias = Mapping[str, View]
 """`views[observer][member]` is the member's status as the observer sees it."""
+
+
+def host_of(address: str) -> str:
+    """The IP address in `ip:port`."""
+    return address.rpartition(":")[0]
 
 
 def alive_in(view: View) -> frozenset[str]:

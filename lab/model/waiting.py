@@ -46,7 +46,7 @@ class ClusterState:
     processes: Mapping[str, ProcessState]
     """The state of each member and client."""
     coverage: Mapping[str, Coverage] = field(default_factory=dict)
-    """What each member reveals. The default is that of moot's agents."""
+    """The coverage of each member. The default is that of moot's agents."""
     left: Set[str] = frozenset()
     """The members whose latest process was asked to leave."""
     strangers: Set[str] = frozenset()

@@ -10,6 +10,7 @@ from moot.gossip.faults.model import FORGED_NAMES
 from moot.gossip.record import Transport
 from moot.gossip.serf.events import Event, MemberChange, MemberEvent, MemberLeaving, UserEventReceived
 from moot.gossip.swim import events as swim
+from moot.lab.model.coverage import Coverage
 from moot.lab.model.history.records import (
     EXITS,
     EventDelivered,
@@ -24,7 +25,7 @@ from moot.lab.model.history.records import (
     Sockets,
 )
 from moot.lab.model.symptoms import Claim
-from moot.lab.model.views import SUSPICION_MAX, Status
+from moot.lab.model.views import SUSPICION_MAX, Status, host_of
 
 R = TypeVar("R", Seen, EventDelivered)
 
@@ -135,6 +136,7 @@ class Outsiders:
     def __init__(self) -> None:
         self._is_open = False
         self._agents: set[str] = set()
+        self._addresses: set[str] = set()
         self._hosts: set[str] = set()
         self.names: set[str] = set()
         """The listed members that can be real, although the cluster has not started them."""
@@ -145,15 +147,12 @@ class Outsiders:
             self._agents.add(record.agent)
             self.names.discard(record.agent)
             if record.address:
-                self._hosts.add(_host(record.address))
+                self._addresses.add(record.address)
+                self._hosts.add(host_of(record.address))
         elif isinstance(record, Seen) and record.subject not in self._agents:
-            can_be_real = self._is_open or _host(record.address) in self._hosts
-            if can_be_real and record.subject not in FORGED_NAMES:
+            is_beside_member = host_of(record.address) in self._hosts and record.address not in self._addresses
+            if (self._is_open or is_beside_member) and record.subject not in FORGED_NAMES:
                 self.names.add(record.subject)
-
-
-def _host(address: str) -> str:
-    return address.rpartition(":")[0]
 
 
 class CurrentViews:
@@ -165,8 +164,8 @@ class CurrentViews:
         self.outsiders = Outsiders()
         self.unreadable: set[str] = set()
         """The observers whose member lists cannot be read."""
-        self.showed_left: set[str] = set()
-        """The observers that have shown a member as left."""
+        self._with_left: set[str] = set()
+        """The programs that have shown a member as left."""
         self.transports: dict[str, tuple[Transport, ...]] = {}
         self._statuses: dict[str, dict[str, Status]] = {}
         self._suspicions: dict[str, dict[str, Seen]] = {}
@@ -185,6 +184,11 @@ class CurrentViews:
     def suspects(self, observer: str) -> set[str]:
         """The listed members that the observer suspects."""
         return set(self._suspicions.get(observer, ()))
+
+    def with_shown(self, coverage: Coverage) -> Coverage:
+        """A coverage that has the status `left` if the program has shown it, even if its recipe does not say so."""
+        is_new = not coverage.has_left and coverage.program in self._with_left
+        return replace(coverage, has_left=True) if is_new else coverage
 
     def outdated(self, now: float) -> dict[tuple[str, str], Claim]:
         """The entries of running members that say `alive`, but do not count as such, by observer and subject.
@@ -246,8 +250,8 @@ class CurrentViews:
             self.view(seen.observer)[seen.subject] = seen.status
             self._listed_at.setdefault(seen.observer, {})[seen.subject] = seen.address
             self.ever_listed.add(seen.subject)
-        if seen.status is Status.LEFT:
-            self.showed_left.add(seen.observer)
+        if seen.status is Status.LEFT and seen.observer in self._starts:
+            self._with_left.add(self._starts[seen.observer].coverage.program)
         suspicions = self._suspicions.setdefault(seen.observer, {})
         if not seen.suspected:
             suspicions.pop(seen.subject, None)

@@ -98,7 +98,8 @@ class Life(_Record, frozen=True, tag="life"):
 
     Only the record of a start has the remaining fields. For a clone, `member` is the agent whose name it claims.
     `is_client` marks an agent that is not a member, and so has no view. `coverage` says what can be observed.
-    `peers` are the members whose pool it was started to join, and `location` is its group's region and datacenter.
+    `peers` are the members whose pool it was started to join, and `pool_name` is its name there. `location` is its
+    group's region and datacenter.
     """
 
     agent: str
@@ -109,6 +110,7 @@ class Life(_Record, frozen=True, tag="life"):
     coverage: Coverage = MOOT
     is_unasked: bool = False
     peers: tuple[str, ...] = ()
+    pool_name: str = ""
     location: str = ""
 
 

@@ -5,7 +5,7 @@ selectors contain only names; see `Roster.resolve`. Backends and records get res
 `verb` gives an operation's type. All durations are in seconds.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Annotated, Final, Literal, TypeAlias, TypeVar, assert_never
 
 from msgspec import Meta, Struct
@@ -321,6 +321,14 @@ class Responded(Struct, frozen=True, tag="responded", tag_field="kind"):
 
 
 Reply: TypeAlias = Joined | Responded | None
+
+
+def combine_replies(replies: Sequence[Reply]) -> Reply:
+    """One reply for a request that went to several members."""
+    joins = [reply for reply in replies if isinstance(reply, Joined)]
+    if joins:
+        return Joined(sum(join.reached for join in joins), sum(join.targets for join in joins))
+    return replies[0] if replies else None
 
 
 def inverse(operation: Operation) -> Operation | None:

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from moot.gossip.errors import GossipError
+from moot.lab.model.views import IP_ADDRESS
 from moot.lab.programs.recipe.model import JsonPath, ListedStatus, MemberList, ValueSource
 
 TEXT_MAX: Final = 200
@@ -16,7 +17,6 @@ LINE_MAX: Final = 1000
 """Patterns see this many characters of each line of a member list."""
 EXCERPT_MAX: Final = 400
 MEMBERS_MAX: Final = 1000
-IP_ADDRESS: Final = re.compile(r"(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?!\d)")
 COMMON_STATUSES: Final[Mapping[ListedStatus, tuple[str, ...]]] = {
     "alive": ("alive", "up", "ok", "healthy", "active", "online", "connected", "running", "true"),
     "suspect": ("suspect", "suspected"),

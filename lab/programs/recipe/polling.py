@@ -2,7 +2,7 @@
 
 import re
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Set
 from typing import Final
 
 import trio
@@ -12,10 +12,10 @@ from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.program import Report
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history.records import Listing, Seen, Value
-from moot.lab.model.views import Status
+from moot.lab.model.views import IP_ADDRESS, Status
 from moot.lab.programs.recipe.actions import ActionFailed, Caller
 from moot.lab.programs.recipe.model import ListedStatus, MemberList, Recipe, ValueSource
-from moot.lab.programs.recipe.output import IP_ADDRESS, Entry, Mismatch, excerpt, parse_members, parse_value
+from moot.lab.programs.recipe.output import Entry, Mismatch, excerpt, parse_members, parse_value
 
 POLL_TIMEOUT: Final = 2.0
 """How long an agent may take to answer a poll, in seconds."""
@@ -68,14 +68,18 @@ class KnownAgents:
         port = PORT.match(address, host.end())
         return self._by_place.get(host[0]) or (self._by_place.get(host[0] + port[0]) if port else None)
 
-    def identify(self, entry: Entry) -> tuple[str, str]:
-        """An entry's name in the pool, and its address. Members that the cluster did not start stay as listed."""
+    def identify(self, entry: Entry, names: Set[str]) -> tuple[str, str]:
+        """An entry's name in the pool, and its address. Members that the cluster did not start stay as listed.
+
+        `names` are those of the whole list. If they include an agent's own, no other name stands for that agent.
+        """
         agent = self.at(entry.address or entry.name)
         if agent is None and entry.address == SHARED_HOST:
             agent = self.by_member.get(entry.name)
         if agent is None:
             return entry.name or entry.address, entry.address
-        return (entry.name if entry.name in self.by_member else agent.member), agent.gossip
+        is_other = agent.member in names and bool(entry.name) and not IP_ADDRESS.search(entry.name)
+        return (entry.name if entry.name in self.by_member or is_other else agent.member), agent.gossip
 
     def precedence(self, entry: Entry) -> tuple[bool, bool, bool]:
         """Of several entries for one member, the highest counts: a live one, and above all one at a dead address."""
@@ -220,8 +224,9 @@ class MemberPoller(Poller):
             self._report(Listing(now, self._agent.name, is_readable=True))
         self._known.refresh()
         view: dict[str, tuple[ListedStatus, str]] = {}
+        names = {entry.name for entry in entries}
         for entry in sorted(entries, key=self._known.precedence):  # a member may be listed more than once
-            name, address = self._known.identify(entry)
+            name, address = self._known.identify(entry, names)
             view[name] = entry.status, address
         self.listed = list(view)
         self._lists_itself |= self._agent.member in view

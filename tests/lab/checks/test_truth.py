@@ -127,6 +127,31 @@ def test_only_a_change_from_alive_is_an_accusation() -> None:
     assert outcome(polled(*added), "accuracy") == "holds"
 
 
+def test_a_member_may_be_accused_until_it_has_started() -> None:
+    formed = Waited(8, Agreed(), 3, reached=True, is_startup=True)
+    assert verdict(polled(formed, saw(4, "a", "c", "failed")), "accuracy").summary.endswith("by the start of c")
+    assert outcome(polled(formed, saw(10, "a", "c", "failed")), "accuracy") == "violated"
+
+
+def test_a_run_goes_on_while_an_excused_view_flaps() -> None:
+    def flapping(until: int) -> list[Record]:
+        return [saw(at, "a", "c", "alive" if at % 2 else "failed") for at in range(92, until)]
+
+    assert verdict(polled(*pause(85, 90, "c"), *flapping(100)), "accuracy").decided_at == 102
+    assert outcome(polled(*pause(85, 90, "c"), *flapping(96)), "accuracy") == "holds"
+
+
+def test_a_clone_excuses_nothing_once_it_has_replaced_the_member() -> None:
+    replaced = [crash(5, "c"), started(6, "c~2", member="c", address="clone:1")]
+    assert outcome(polled(*replaced, saw(90, "a", "c", "left", address="clone:1")), "accuracy") == "violated"
+
+
+def test_only_a_clone_may_exit_because_of_its_name() -> None:
+    clone = started(5, "c~2", member="c", address="clone:1")
+    assert verdict(history(clone, life(6, "c~2", "ended")), "exits", clones=True).summary.endswith("allowed: c~2")
+    assert outcome(history(clone, life(6, "b", "ended")), "exits", clones=True) == "violated"
+
+
 @pytest.mark.parametrize("check", ["accuracy", "convergence"])
 def test_a_member_that_never_existed_is_a_violation(check: str) -> None:
     def listing(name: str, *more: Record) -> History:
@@ -150,6 +175,7 @@ def test_an_entry_at_an_old_address_has_not_converged() -> None:
         return history(crash(10, "c"), started(11, "c", address="new:1"), own, others)
 
     assert symptoms(moved("c:1"), "convergence") == ["a c running-as-old-address"]
+    assert symptoms(moved("10.9.9.9:1"), "convergence") == ["a c running-as-wrong-address"]
     assert outcome(moved("new:1"), "convergence") == "holds"
 
 
@@ -295,6 +321,17 @@ def test_dropped_packets_explain_a_false_failure_but_a_brief_stall_does_not() ->
     assert "dropped 900 packets" in verdict(history(dropped, FALSE_FAILURE), "accuracy").summary
     assert outcome(history(dropped, FALSE_FAILURE), "accuracy") == "unknown"
     assert outcome(history(Overload(43, 0.3, "machine"), FALSE_FAILURE), "accuracy") == "violated"
+
+
+def test_a_series_of_brief_stalls_counts_as_one() -> None:
+    stalls = [Overload(at, 0.9, "machine") for at in range(34, 44)]
+    assert outcome(history(stalls, FALSE_FAILURE), "accuracy") == "unknown"
+
+
+@pytest.mark.parametrize(("seen_at", "expected"), [(40.4, "unknown"), (40.6, "violated")])
+def test_a_goal_that_the_next_poll_may_show_is_not_missed(seen_at: float, expected: str) -> None:
+    wait = Waited(40, Agreed(), 30, False, obstacles=(MISSED,))
+    assert outcome(polled(crash(10, "c"), wait, saw(seen_at, "a", "c", "failed")), "reached") == expected
 
 
 def test_a_users_checker_allows_for_stalls_too() -> None:

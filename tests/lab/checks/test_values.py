@@ -60,9 +60,13 @@ def test_a_gap_or_a_lost_majority_is_no_violation(records: list[Record], expecte
     assert outcome(led_by_c(*records), "same-value", within=5.0) == expected
 
 
-@pytest.mark.parametrize("value", ["c", "c.global", "rabbit@c", "10.0.0.3", "10.0.0.3:8300", "http://10.0.0.3:80/"])
+@pytest.mark.parametrize(
+    "value", ["c", "c.global", "rabbit@c", '{"id":"c"}', "node-3", "10.0.0.3", "10.0.0.3:8300", "http://10.0.0.3:80/"]
+)
 def test_a_value_can_name_a_member_in_many_ways(value: str) -> None:
-    run = history(crash(5, "c"), started(6, "c", address="10.0.0.3:1"), leader(7, value), crash(10, "c"))
+    run = history(
+        crash(5, "c"), started(6, "c", address="10.0.0.3:1", pool_name="node-3"), leader(7, value), crash(10, "c")
+    )
     assert symptoms(covered(run, POLLED), "same-value") == ["a c dead-as-named", "b c dead-as-named"]
 
 
@@ -88,6 +92,6 @@ def test_only_members_of_one_program_and_location_are_compared() -> None:
 
 def test_the_verdict_shows_the_value_and_can_require_one() -> None:
     run = covered(history(leader(1, "fail"), lasting("delay 1ms")), POLLED)
-    assert verdict(run, "same-value").summary.endswith("the last one was 'fail'")
+    assert verdict(run, "same-value").summary.endswith("the last one was 'fail', which names no member")
     assert "a has the leader 'fail', not 'ok'" in verdict(run, "same-value", equals="ok").evidence[0].text
     assert "the values are: leader" in verdict(run, "same-value", name="laeder").summary

@@ -76,7 +76,7 @@ def random_history(random: Random) -> History:
 def pool_at(timeline: Timeline, names: list[str], at: float) -> dict[str, object]:
     """The pool according to the lab's timeline, in the format that READ returns."""
     running = timeline.running(at)
-    stopped = [name for name in running if not timeline.runs(name, at, at)]
+    stopped = [name for name in running if any(pause.covers(at) for pause in timeline.pauses[name])]
     shown = {name: {other: describe(timeline.view(name, other, at)) for other in names} for name in names}
     observers = sorted(set(running) - set(stopped))
     views = {name: {other: timeline.status(name, other, at) for other in names} for name in observers}
