@@ -9,6 +9,7 @@ import pytest
 from moot.cli import main
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.model import ClusterAgent
+from moot.lab.model.backend import ProcessState
 from moot.lab.model.spec import ClusterSpec, Group
 from moot.lab.programs.recipe.file import built_in_recipes, load_recipe
 from moot.lab.programs.recipe.model import MemberList, Recipe, ValueSource
@@ -180,10 +181,22 @@ def test_members_are_recognized_by_name_or_by_any_address_that_they_had() -> Non
     known.refresh()
     agents[0] = ClusterAgent("moot-1", "moot-1.eu", "my", "10.0.0.2", {"gossip": 7})
     known.refresh()
-    assert known.identify(Entry("moot-1.eu", "", "alive")) == ("moot-1.eu", "")
-    assert known.identify(Entry("01HX", "http://10.0.0.1:8080", "alive")) == ("moot-1.eu", "10.0.0.1:7")
-    assert known.identify(Entry("ring@10.0.0.2", "", "alive")) == ("moot-1.eu", "10.0.0.2:7")
-    assert known.identify(Entry("", "10.0.0.21:7", "alive")) == ("10.0.0.21:7", "10.0.0.21:7")
+    assert known.identify(Entry("moot-1.eu", "", "alive"), set()) == ("moot-1.eu", "")
+    assert known.identify(Entry("01HX", "http://10.0.0.1:8080", "alive"), set()) == ("moot-1.eu", "10.0.0.1:7")
+    assert known.identify(Entry("ring@10.0.0.2", "", "alive"), set()) == ("moot-1.eu", "10.0.0.2:7")
+    assert known.identify(Entry("", "10.0.0.21:7", "alive"), set()) == ("10.0.0.21:7", "10.0.0.21:7")
+    assert known.identify(Entry("phantom", "10.0.0.2", "alive"), {"moot-1.eu"}) == ("phantom", "10.0.0.2:7")
+
+
+def test_a_live_entry_at_a_dead_address_is_not_hidden_by_the_current_one() -> None:
+    agents = [ClusterAgent("moot-1", "moot-1", "my", "10.0.0.1", {"gossip": 7}, state=ProcessState.ENDED)]
+    known = KnownAgents(lambda: agents)
+    known.refresh()
+    agents[0] = ClusterAgent("moot-1", "moot-1", "my", "10.0.0.2", {"gossip": 7}, state=ProcessState.RUNNING)
+    known.refresh()
+    current = Entry("", "10.0.0.2", "alive")
+    assert known.precedence(Entry("", "10.0.0.1", "suspect")) > known.precedence(current)
+    assert known.precedence(Entry("", "10.0.0.1", "failed")) < known.precedence(current)
 
 
 def test_large_clusters_are_polled_less_often() -> None:
