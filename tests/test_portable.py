@@ -88,10 +88,10 @@ def test_a_recipe_recognizes_members_by_their_ports_or_names() -> None:
     agents = [ClusterAgent(f"a-{n}", f"a-{n}", "my", "127.0.0.1", {"gossip": n, "http": 10 + n}) for n in (1, 2)]
     known = KnownAgents(lambda: agents)
     known.refresh()
-    assert known.identify(Entry("01HX", "http://127.0.0.1:11/", "alive")) == ("a-1", "127.0.0.1:1")
-    assert known.identify(Entry("a-1", "127.0.0.1", "alive")) == ("a-1", "127.0.0.1:1")
-    assert known.identify(Entry("01HX", "127.0.0.1", "alive")) == ("01HX", "127.0.0.1")
-    assert known.identify(Entry("", "127.0.0.1:21", "alive")) == ("127.0.0.1:21", "127.0.0.1:21")
+    assert known.identify(Entry("01HX", "http://127.0.0.1:11/", "alive"), set()) == ("a-1", "127.0.0.1:1")
+    assert known.identify(Entry("a-1", "127.0.0.1", "alive"), set()) == ("a-1", "127.0.0.1:1")
+    assert known.identify(Entry("01HX", "127.0.0.1", "alive"), set()) == ("01HX", "127.0.0.1")
+    assert known.identify(Entry("", "127.0.0.1:21", "alive"), set()) == ("127.0.0.1:21", "127.0.0.1:21")
 
 
 def test_an_operation_that_names_a_member_by_its_host_is_refused(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from moot.lab.checks.accuracy import Accuracy
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.registry import CHECKERS, checker_for
-from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.timeline import Lifetime, Timeline
 from moot.lab.checks.verdicts import Evidence, Outcome
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.history import History
@@ -39,7 +39,7 @@ def polled(history: History) -> History:
         if not isinstance(record, Seen | Refuted)
     ]
     for (observer, subject), changes in run.views.items():
-        shown = {}
+        shown: dict[Lifetime, tuple[Status, str]] = {}
         for at in sorted({next_poll(run, observer, seen.at) for seen in changes}):
             if at < run.end and (life := run.life_at(observer, at)):
                 seen = run.view(observer, subject, at)

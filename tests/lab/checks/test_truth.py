@@ -123,7 +123,7 @@ def test_a_clone_excuses_the_accusations_of_the_member_whose_messages_it_takes()
 
 
 def test_only_a_change_from_alive_is_an_accusation() -> None:
-    added = [started(40, "e"), saw(41, "a", "e", "failed"), saw(42, "a", "e", "alive")]
+    added: list[Record] = [started(40, "e"), saw(41, "a", "e", "failed"), saw(42, "a", "e", "alive")]
     assert outcome(polled(*added), "accuracy") == "holds"
 
 
@@ -142,7 +142,7 @@ def test_a_run_goes_on_while_an_excused_view_flaps() -> None:
 
 
 def test_a_clone_excuses_nothing_once_it_has_replaced_the_member() -> None:
-    replaced = [crash(5, "c"), started(6, "c~2", member="c", address="clone:1")]
+    replaced: list[Record] = [crash(5, "c"), started(6, "c~2", member="c", address="clone:1")]
     assert outcome(polled(*replaced, saw(90, "a", "c", "left", address="clone:1")), "accuracy") == "violated"
 
 
@@ -222,7 +222,11 @@ def apart(*records: Record) -> History:
 def test_each_pool_is_judged_by_itself() -> None:
     assert outcome(apart(crash(10, "d"), saw(12, "c", "d", "failed")), "convergence") == "holds"
     assert symptoms(apart(crash(10, "d")), "convergence") == ["c d dead-as-alive"]
-    event = [EventSent(10, "a", "deploy"), EventDelivered(11, "a", "deploy"), EventDelivered(11, "b", "deploy")]
+    event: list[Record] = [
+        EventSent(10, "a", "deploy"),
+        EventDelivered(11, "a", "deploy"),
+        EventDelivered(11, "b", "deploy"),
+    ]
     assert outcome(apart(*event), "delivery") == "holds"
 
 
@@ -230,7 +234,7 @@ def test_members_that_were_told_to_join_are_one_pool() -> None:
     join = Command(10, Join(("a",), ("c",)), reply=Joined(1, 1))
     assert outcome(apart(join), "convergence") == "violated"
     assert outcome(apart(replace(join, error="wrong label", reply=None)), "convergence") == "holds"
-    added = [lasting(5, "delay 1ms"), saw(11, "e", "e", "alive")]
+    added: list[Record] = [lasting(5, "delay 1ms"), saw(11, "e", "e", "alive")]
     assert outcome(apart(*added, started(10, "e")), "convergence") == "holds"
     assert outcome(apart(*added, started(10, "e", peers=("a",))), "convergence") == "violated"
 
@@ -239,7 +243,7 @@ def test_members_that_were_told_to_join_are_one_pool() -> None:
 
 
 def test_true_news_of_a_start_may_arrive_after_the_next_crash() -> None:
-    records = [crash(10, "c"), saw(12, "a", "c", "failed"), started(25, "c"), crash(25.5, "c")]
+    records: list[Record] = [crash(10, "c"), saw(12, "a", "c", "failed"), started(25, "c"), crash(25.5, "c")]
     late = [saw(25.6, "a", "c", "alive"), saw(28, "a", "c", "failed")]
     assert verdict(history(records, late), "resurrection").summary.endswith("1 excused by the restart of c")
     assert outcome(history(records, late, saw(30, "a", "c", "alive")), "resurrection") == "violated"
@@ -255,7 +259,7 @@ def test_no_news_is_newer_than_a_leave_or_than_a_crash_in_the_dark() -> None:
 
 
 def test_a_dead_member_that_is_forced_to_leave_must_not_stay_failed() -> None:
-    forced = [crash(10, "c"), saw(12, "a", "c", "failed"), saw(12, "b", "c", "failed")]
+    forced: list[Record] = [crash(10, "c"), saw(12, "a", "c", "failed"), saw(12, "b", "c", "failed")]
     forced += [Command(20, ForceLeave(("c",), by=("a",))), saw(21, "a", "c", "left")]
     assert symptoms(history(forced), "left-stays-left") == ["b c left-as-failed"]
     assert outcome(history(forced, saw(22, "b", "c", "left")), "left-stays-left") == "holds"
@@ -267,7 +271,7 @@ def test_a_sample_at_the_moment_of_a_restart_belongs_to_the_old_process() -> Non
 
 
 def test_an_observer_that_missed_a_leave_may_see_a_failure_but_not_a_running_member() -> None:
-    leave = [life(10, "c", "leaving"), life(12, "c", "left"), saw(12, "b", "c", "left")]
+    leave: list[Record] = [life(10, "c", "leaving"), life(12, "c", "left"), saw(12, "b", "c", "left")]
     failed = saw(15, "a", "c", "failed")
     assert verdict(history(leave, fault(9, 14, "cut a"), failed), "left-stays-left").summary.endswith("by cut a")
     assert outcome(history(leave, fault(9, 14, "cut a")), "left-stays-left") == "violated"

@@ -127,8 +127,8 @@ def test_a_seed_always_gives_the_same_variation() -> None:
         assert load(dump(variant)) == variant
 
 
-def test_a_verdict_that_may_be_any_is_not_a_finding() -> None:
-    scenario = scenario_of(do("kill 9"), expects=(Expect(check="commands", verdict="any"),))
+def test_an_expected_violation_is_not_a_finding() -> None:
+    scenario = scenario_of(do("kill 9"), expects=(Expect(check="commands", verdict="violated"),))
     assert findings(scenario, 1) == ()
 
 
