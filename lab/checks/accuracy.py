@@ -11,6 +11,7 @@ from moot.gossip.faults.model import FORGED_NAMES
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
 from moot.lab.checks.excuses import Excuse, Excuses, by_cause
+from moot.lab.checks.gaps import describe_outsiders
 from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated, wrong_view
 from moot.lab.model.amounts import Seconds
@@ -116,8 +117,7 @@ class Accuracy(Checker):
             yield f"{count(excused, 'suspicion')} excused"
         if forged := _forged(run):
             yield f"{count(len(forged), 'member')} forged by a flood"
-        if run.outsiders:
-            yield f"not judged: {count(len(run.outsiders), 'member')} that the cluster did not start"
+        yield describe_outsiders(run)
 
 
 def _sort(run: Timeline, accusations: Iterable[Seen], find_excuse: Callable[[Seen], Excuse | None]) -> _Accusations:

@@ -10,11 +10,11 @@ from msgspec.structs import replace
 from moot.gossip.text import count
 from moot.lab.checks.gaps import (
     BRIEF_GAP,
+    all_in_gaps,
     describe_brief_gaps,
     describe_overloads,
     doubted,
     explained,
-    has_brief_gap,
     unreadable_list,
 )
 from moot.lab.checks.timeline import Timeline
@@ -75,11 +75,12 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
                 return explained(violation, describe_overloads(run.overloads), excused.decided_at)
             violation = excused
         delays = {}
-        if stalls := [each for each in run.overloads if each not in run.serious_overloads()]:
+        serious = run.serious_overloads()
+        if stalls := [each for each in run.overloads if each not in serious]:
             delays[describe_overloads(stalls)] = sum(stall.seconds for stall in stalls)
         if run.polling and not _POLLED.isdisjoint(self.needs()):
             delays[f"the lab polls only every {took(run.polling)}"] = run.polling
-            if all(has_brief_gap(run, evidence) for evidence in violation.evidence):
+            if all_in_gaps(run, violation.evidence):
                 delays["a poll timed out"] = 2 * BRIEF_GAP
         limits = {name: seconds for name, seconds in self.durations().items() if name in _LIMITS}
         if not delays or not limits:

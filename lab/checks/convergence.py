@@ -6,9 +6,8 @@ from math import inf
 
 from msgspec.structs import replace
 
-from moot.gossip.text import count
 from moot.lab.checks.agreement import AgreementChecker, Dispute, Examination
-from moot.lab.checks.gaps import list_gaps
+from moot.lab.checks.gaps import describe_outsiders, list_gaps
 from moot.lab.checks.timeline import Span, Timeline
 from moot.lab.checks.verdicts import Verdict, wrong_view
 from moot.lab.model.connectivity import Connectivity
@@ -35,10 +34,7 @@ class Convergence(AgreementChecker):
         return [Observable.MEMBERS]
 
     def judge(self, run: Timeline) -> Verdict:
-        verdict = self._judge_agreement(run, "views")
-        if run.outsiders:
-            return verdict.noting(f"not judged: {count(len(run.outsiders), 'member')} that the cluster did not start")
-        return verdict
+        return self._judge_agreement(run, "views").noting(describe_outsiders(run))
 
     def _examine(self, run: Timeline, window: Span) -> Examination:
         at = window.began

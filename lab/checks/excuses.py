@@ -14,7 +14,7 @@ from moot.lab.checks.timeline import Lifetime, Period, Span, Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, too_early, unknown, violated
 from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import Observable
-from moot.lab.model.history.records import Command, Seen, Waited
+from moot.lab.model.history.records import Command, Seen
 from moot.lab.model.operations import ForceLeave, Pause, Prune, SetClock, Slow
 from moot.lab.model.selectors import original_of
 from moot.lab.model.views import Status
@@ -78,7 +78,6 @@ class Excuses:
         self._grace = grace
         self._unhealthy = unhealthy
         self._commands = run.history.of(Command)
-        self._formed_at = next((wait.at for wait in run.history.of(Waited) if wait.is_startup), 0.0)
         self._accused_at: dict[tuple[str, str], list[float]] = {}
         for seen in (*run.accusations, *(seen for spans in run.suspicions.values() for _, seen in spans)):
             for agent in {seen.observer, seen.accuser}:
@@ -126,7 +125,7 @@ class Excuses:
         """Yield the times in which a member's processes may not have been listening yet."""
         for life in self._run.lives_by_member.get(member, []):
             operations = [command.at for command in self._commands if command.began <= life.began <= command.at]
-            ready_at = max([self._formed_at, *operations])
+            ready_at = max([self._run.formed_at, *operations])
             yield Cause(Span(life.began, ready_at + self._run.polling), f"the start of {member}")
 
     def _cuts(self, observer: str, member: str) -> Iterator[Cause]:

@@ -56,12 +56,23 @@ def list_gaps(run: Timeline) -> dict[str, list[Span]]:
     return gaps
 
 
-def has_brief_gap(run: Timeline, evidence: Evidence) -> bool:
-    """Whether the list or a value of the observer in a piece of evidence can have been out of date at that time."""
+def all_in_gaps(run: Timeline, evidence: Sequence[Evidence]) -> bool:
+    """Whether the observer of each piece of evidence can have had an outdated list or value at that time."""
     gaps = [*_list_gaps(run), *(gap for name in run.value_names for gap in _value_gaps(run, name))]
-    observer = evidence.symptom.observer if evidence.symptom else ""
-    # a gap is recorded only once its first poll has timed out
-    return any(agent == observer and gap.overlaps(evidence.at, evidence.at + BRIEF_GAP) for agent, gap in gaps)
+
+    def is_in_gap(piece: Evidence) -> bool:
+        observer = piece.symptom.observer if piece.symptom else ""
+        # a gap is recorded only once its first poll has timed out
+        return any(agent == observer and gap.overlaps(piece.at, piece.at + BRIEF_GAP) for agent, gap in gaps)
+
+    return all(map(is_in_gap, evidence))
+
+
+def describe_outsiders(run: Timeline) -> str:
+    """A remark about the real members that the lab cannot observe, or an empty string if there are none."""
+    if not run.outsiders:
+        return ""
+    return f"not judged: {count(len(run.outsiders), 'member')} that the cluster did not start"
 
 
 def describe_brief_gaps(run: Timeline) -> str:

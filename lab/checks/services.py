@@ -263,7 +263,7 @@ class Exits(Checker):
         if len(evidence) > self.most:
             return violated(summary, evidence, exits=len(exits))
         allowed = ", ".join(life.agent for life in exits)
-        return holds(summary, exits=len(exits)).noting(allowed and f"allowed: {allowed}")
+        return holds(summary, exits=len(exits)).noting(f"allowed: {allowed}" if allowed else "")
 
 
 class Reached(Checker):

@@ -42,6 +42,7 @@ from moot.lab.model.history.records import (
     Seen,
     Sockets,
     Value,
+    Waited,
 )
 from moot.lab.model.operations import Fault, Join, Joined, Operation, map_selectors, names_in
 from moot.lab.model.operations.syntax import format_operation
@@ -147,6 +148,8 @@ class Timeline:
         self.lives_by_member: dict[str, list[Lifetime]] = {}
         for life in self.lifetimes:
             self.lives_by_member.setdefault(life.member, []).append(life)
+        self.formed_at = next((wait.at for wait in history.of(Waited) if wait.is_startup), 0.0)
+        """When the initial pools had formed, or 0 if the history does not say."""
         self.pace = max((coverage.pace for coverage in self.coverage.values()), default=1.0)
         self.shortest = SHORTEST_EXCUSE * self.pace
         """A pause, fault or stall that lasts fewer seconds than this excuses nothing."""
@@ -314,12 +317,10 @@ class Timeline:
 
     def awake(self, at: float) -> set[str]:
         """The agents that were running at time `at`, and not in a lasting pause."""
-        paused = {
-            agent
-            for agent, pauses in self.pauses.items()
-            if any(pause.covers(at) and self.is_lasting(pause) for pause in pauses)
-        }
-        return self.running(at) - paused
+        return {agent for agent in self.running(at) if not self._is_paused(agent, at)}
+
+    def _is_paused(self, agent: str, at: float) -> bool:
+        return any(pause.covers(at) for pause in self.lasting_pauses(agent))
 
     def runs(self, agent: str, since: float, until: float) -> bool:
         """Whether an agent ran throughout the interval without a lasting pause."""
@@ -331,8 +332,7 @@ class Timeline:
         lives = [life for life in self.lives_by_member.get(member, ()) if life.began <= at]
         current = [life.agent for life in lives if life.covers(at)]
         if current:
-            is_paused = all(any(pause.covers(at) for pause in self.lasting_pauses(agent)) for agent in current)
-            return Truth.PAUSED if is_paused else Truth.RUNNING
+            return Truth.PAUSED if all(self._is_paused(agent, at) for agent in current) else Truth.RUNNING
         if lives:
             return Truth.LEFT if max(lives, key=attrgetter("ended")).has_left else Truth.DEAD
         return Truth.DEAD if member in self.history.names else Truth.NONEXISTENT

@@ -13,7 +13,7 @@ from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, too_early, took, unknown, violated
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
-from moot.lab.model.history.records import Command, Sample, Waited
+from moot.lab.model.history.records import Command, Sample
 from moot.lab.model.operations import Request
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 
@@ -49,9 +49,8 @@ class Quiet(Checker):
         return [*violations, *undecided, *verdicts][0]
 
     def _judge_traffic(self, run: Timeline, traffic: "_Traffic", disturbances: list[float]) -> Verdict:
-        ready_at = next((wait.at for wait in run.history.of(Waited) if wait.is_startup), 0.0)
         idle = traffic.rate(disturbances[0] - self.window, disturbances[0])
-        if idle is None or disturbances[0] - self.window < ready_at:
+        if idle is None or disturbances[0] - self.window < run.formed_at:
             return unknown(f"the idle rate is unknown; begin the first step after more than {took(self.window)}")
         loud = []
         rates = []
