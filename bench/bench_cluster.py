@@ -53,7 +53,7 @@ def measure(moot: Sequence[str], size: int, options: Sequence[str]) -> Figures:
         fork_server = _parent(agents[0])
         cpu = sum(map(machine.cpu_seconds, [*agents, fork_server, _parent(fork_server)]))
         pss = mean(map(machine.pss_mib, agents[:: max(1, size // 20)]))
-        folder = Path(os.environ["XDG_RUNTIME_DIR"], "moot", "bench")
+        folder = Path(os.environ["XDG_STATE_HOME"], "moot", "bench")
         logs = [folder / f"bench-{number}.log" for number in range(1, size + 1) if number != 2]
         os.kill(agents[1], signal.SIGKILL)
         return Figures(ready, cpu, pss, _time_until_logged(logs))
@@ -92,7 +92,7 @@ def main(sizes: tuple[int, ...], repeats: int, joins: bool, against: str | None,
         commands["the other version"] = ((against,), ())
     table = Table("cluster", HEADER)
     with tempfile.TemporaryDirectory(prefix="moot-bench-") as folder:
-        os.environ.update(XDG_RUNTIME_DIR=folder, XDG_STATE_HOME=f"{folder}/state")
+        os.environ.update(XDG_STATE_HOME=folder)
         for size in sizes:
             rounds = [[measure(moot, size, options) for moot, options in commands.values()] for _ in range(repeats)]
             for title, runs in zip(commands, zip(*rounds, strict=True), strict=True):

@@ -11,7 +11,7 @@ from functools import partial, wraps
 from shutil import get_terminal_size
 from textwrap import wrap
 from types import FrameType
-from typing import TYPE_CHECKING, Final, get_args
+from typing import TYPE_CHECKING, Final, TextIO, cast, get_args
 
 import click
 
@@ -218,6 +218,33 @@ def print_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
 
     for *cells, last in table:
         print_wrapped("".join(pad(cell, width) for cell, width in zip(cells, widths, strict=False)), last)
+
+
+class _LastingStream:
+    """A standard stream that discards its output once the reader has gone."""
+
+    def __init__(self, stream: TextIO) -> None:
+        self._stream = stream
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._stream, name)
+
+    def write(self, text: str) -> int:
+        try:
+            self._stream.write(text)
+            self._stream.flush()
+        except BrokenPipeError:
+            with open(os.devnull, "w") as nothing:
+                os.dup2(nothing.fileno(), self._stream.fileno())
+        return len(text)
+
+
+@contextlib.contextmanager
+def outliving_readers() -> Iterator[None]:
+    """Let the block go on after `| head` has closed the output, because it has files to write."""
+    stdout, stderr = (stream and cast(TextIO, _LastingStream(stream)) for stream in (sys.stdout, sys.stderr))
+    with contextlib.redirect_stdout(stdout), contextlib.redirect_stderr(stderr):
+        yield
 
 
 class Interrupted(KeyboardInterrupt):

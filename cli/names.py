@@ -34,7 +34,7 @@ def find_agent() -> tuple[str, str]:
         return _agent_of(selected, preferred=address), f"cluster {selected}"
     if address := os.environ.get("NOMAD_ADDR"):
         return with_standard_port(address), "NOMAD_ADDR"
-    if running := reachable_clusters():
+    if running := reachable_clusters(with_experiments=False):
         if len(running) > 1:
             advice = 'choose one with MOOT_CLUSTER=NAME, or eval "$(moot cluster env --name NAME)"'
             raise ConfigError(f"several clusters are running ({', '.join(running)}); {advice}")
@@ -69,10 +69,12 @@ def _status_of(cluster: str | None) -> "ClusterStatus":
 
 
 def _local_clusters() -> "list[ClusterStatus]":
-    """The running clusters, with the selected one first."""
+    """The running clusters, with the selected one first. Scenario runs and tests count only if they are selected."""
     selected = selected_cluster()
+    names = [selected] if selected else []
+    names += [name for name in reachable_clusters(with_experiments=False) if name != selected]
     statuses = []
-    for name in sorted(reachable_clusters(), key=lambda name: name != selected):
+    for name in names:
         with suppress(GossipError):  # the cluster has just ended
             statuses.append(_status_of(name))
     return statuses

@@ -3,7 +3,7 @@
     python -m moot.lab.supervise
 
 The first line of standard input describes the cluster; see `moot.lab.cluster.control`. The first line of standard
-output has the cluster's name once the control socket is ready, or a failure. The cluster shuts down when standard
+output has the cluster's name once the control socket is ready, or a failure. The cluster dies when standard
 input closes, unless a client has detached it.
 """
 
@@ -13,6 +13,7 @@ import secrets
 import signal
 import socket
 import sys
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Final
 
@@ -20,24 +21,24 @@ import trio
 
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.system import raise_file_limit
-from moot.lab.cluster import archive, directory
+from moot.lab.cluster import directory
 from moot.lab.cluster.control import Failure, NewCluster, Response
+from moot.lab.cluster.directory import Phase
+from moot.lab.cluster.folder import ClusterFolder, describe_write_error
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.model import Endpoint
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.loopback import Loopback
-from moot.lab.cluster.network.namespaces.network import Namespaces
-from moot.lab.cluster.network.namespaces.permission import enter_user_namespace
-from moot.lab.cluster.network.namespaces.switch_process import SwitchProcess
+from moot.lab.cluster.network.namespaces.network import NamespaceAccess, Namespaces
 from moot.lab.cluster.network.shared_host import PortAllocator
 from moot.lab.cluster.processes.fork_server import start_fork_server
 from moot.lab.cluster.program import Program
+from moot.lab.cluster.saved import load_cluster
 from moot.lab.cluster.server.control_server import ControlServer
 from moot.lab.cluster.server.scheduler import TrioScheduler
 from moot.lab.cluster.server.shutdown import Shutdown
 from moot.lab.cluster.server.supervisor import Supervisor
-from moot.lab.model.errors import ClusterError
 from moot.lab.model.spec import USE_NAMESPACES
 from moot.lab.page.live import LivePage
 from moot.lab.programs.files import ClusterFiles
@@ -55,16 +56,16 @@ SETTINGS_PREFIX: Final = "MOOT_"
 
 def create_supervisor(
     request: NewCluster,
-    path: Path,
+    folder: ClusterFolder,
     fork_server: socket.socket,
-    switch: SwitchProcess | None,
+    access: NamespaceAccess | None,
     scheduler: TrioScheduler,
-    token: str,
 ) -> Supervisor:
     """Raises GossipError."""
-    spec = request.spec if request.stopped is None else request.stopped.original
-    network = _create_network(request, switch, scheduler)
-    files = ClusterFiles(path, spec.keys)
+    token = _token_for(request)
+    spec = request.spec if request.saved is None else request.saved.original
+    network = _create_network(request, access, scheduler)
+    files = ClusterFiles(folder.path, spec.keys)
 
     loaded: dict[str, Program] = {}
     recipes: list[Recipe] = []
@@ -87,81 +88,88 @@ def create_supervisor(
         return RecipeProgram(recipe, spec, files.folder, network, scheduler, lambda: supervisor)
 
     supervisor = Supervisor(
-        request.spec,
-        path,
+        request,
+        folder,
         programs=programs,
         network=network,
         fork_server=fork_server,
         scheduler=scheduler,
         token=token,
-        not_started=() if request.stopped is None else request.stopped.exited,
     )
     return supervisor
 
 
-def _create_network(request: NewCluster, switch: SwitchProcess | None, scheduler: TrioScheduler) -> Network:
-    former = {} if request.stopped is None else request.stopped.endpoints
+def _create_network(request: NewCluster, access: NamespaceAccess | None, scheduler: TrioScheduler) -> Network:
+    former = {} if request.saved is None else request.saved.endpoints
     avoid: list[Endpoint] = []
-    for name in directory.stopped_clusters():
+    for name in directory.clusters_in(Phase.STOPPED, Phase.DEAD):
         with contextlib.suppress(ConfigError):  # a damaged cluster cannot start again anyway
-            avoid += archive.load_stopped(name).endpoints.values()
+            avoid += load_cluster(name).endpoints.values()
     if directory.SHARED_HOST:
         return Loopback(PortAllocator(directory.SHARED_HOST, former, avoid), scheduler)
     addresses = AddressAllocator(former, [endpoint.host for endpoint in avoid])
-    return Loopback(addresses, scheduler) if switch is None else Namespaces(switch, addresses, scheduler)
+    return Loopback(addresses, scheduler) if access is None else Namespaces(access, addresses, scheduler)
 
 
 def _token_for(request: NewCluster) -> str:
-    if request.stopped is not None:
-        return request.stopped.token
+    if request.saved is not None:
+        return request.saved.token
     return secrets.token_hex(16) if request.spec.keys else ""
 
 
 async def supervise(
-    request: NewCluster, path: Path, listener: socket.socket, fork_server: socket.socket, switch: SwitchProcess | None
+    request: NewCluster, folder: ClusterFolder, fork_server: socket.socket, access: NamespaceAccess | None
 ) -> None:
-    """Run a cluster until a signal arrives. A ShutDown request and the end of standard input both raise SIGTERM."""
-    listener.setblocking(False)
+    """Run a cluster until it ends."""
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
         async with trio.open_nursery() as nursery:
             scheduler = TrioScheduler(nursery)
-            token = _token_for(request)
             try:
-                if request.stopped is None:
+                if request.saved is None:
                     request.spec = with_group_files(request.spec)
-                supervisor = create_supervisor(request, path, fork_server, switch, scheduler, token)
+                supervisor = create_supervisor(request, folder, fork_server, access, scheduler)
             except GossipError as error:
-                directory.release(path)
-                _respond(Response(failure=Failure.of(error)))
+                _give_up(request, folder, error)
                 return
-            shutdown = Shutdown(supervisor, request, token)
+            shutdown = Shutdown(supervisor, folder, is_new=request.saved is None)
             server = ControlServer(supervisor, shutdown, LivePage(supervisor, scheduler).open)
-            nursery.start_soon(_run_until_failure, supervisor, nursery.cancel_scope)
-            nursery.start_soon(server.shut_down_on_eof)
-            clients = trio.SocketListener(trio.socket.from_stdlib_socket(listener))
+            nursery.start_soon(supervisor.run, shutdown.die)
+            nursery.start_soon(_die_on_signal, signals, shutdown)
+            nursery.start_soon(_die_with_parent, shutdown)
+            clients = trio.SocketListener(trio.socket.from_stdlib_socket(folder.listener))
             nursery.start_soon(trio.serve_listeners, server.serve, [clients])
-            _respond(Response(path.name))
-            await anext(signals)
-            await shutdown.finish()
-            directory.release(path)  # skipped after a crash, so that clients can read the supervisor's log
+            _respond(Response(folder.path.name))
+            await shutdown.may_exit.wait()
             nursery.cancel_scope.cancel()
 
 
-async def _run_until_failure(supervisor: Supervisor, everything: trio.CancelScope) -> None:
-    """Log the reason before the connections close, because that is when the clients read it."""
-    try:
-        await supervisor.run()
-    except* ClusterError as failures:
-        sys.stderr.write(f"{failures.exceptions[0]}\n")
-        sys.stderr.flush()
-        everything.cancel()
+async def _die_on_signal(signals: AsyncIterator[int], shutdown: Shutdown) -> None:
+    """The machine may be about to reboot, so a signal discards nothing."""
+    number = await anext(signals)
+    await shutdown.die(f"its supervisor received {signal.Signals(number).name}")
 
 
-def _prepare_network(request: NewCluster) -> SwitchProcess | None:
-    """Do what must happen before any thread starts. Only namespaces have a switch. Raises ConfigError."""
+async def _die_with_parent(shutdown: Shutdown) -> None:
+    async with trio.lowlevel.FdStream(os.dup(0)) as stream:
+        while await stream.receive_some():
+            continue
+    if not shutdown.is_detached:
+        await shutdown.die("the process that started it was killed")
+
+
+def _give_up(request: NewCluster, folder: ClusterFolder, error: GossipError) -> None:
+    """Leave the state folder as it was, because no agent has started."""
+    if request.saved is None:
+        folder.remove()
+    else:
+        folder.release()
+    _respond(Response(failure=Failure.of(error)))
+
+
+def _prepare_network(request: NewCluster) -> NamespaceAccess | None:
+    """Do what must happen before any thread starts. Only namespaces need anything. Raises ConfigError."""
     if request.spec.network_kind == "namespaces":
-        enter_user_namespace()
-        return SwitchProcess(None if request.capture is None else Path(request.capture))
+        return NamespaceAccess(None if request.capture is None else Path(request.capture))
     if request.capture is not None:
         raise ConfigError(f"packets cannot be captured on the loopback network; {USE_NAMESPACES}")
     return None
@@ -169,8 +177,16 @@ def _prepare_network(request: NewCluster) -> SwitchProcess | None:
 
 def _respond(response: Response[str]) -> None:
     """Send the cluster's name, or a failure, to the parent process."""
-    sys.stdout.buffer.write(encode_line(response))
-    sys.stdout.buffer.flush()
+    with contextlib.suppress(BrokenPipeError):  # the parent has been killed, which `_die_with_parent` notices
+        os.write(sys.stdout.fileno(), encode_line(response))
+
+
+def _open_log(folder: ClusterFolder) -> None:
+    """Send standard error to the supervisor's log. Raises ConfigError."""
+    try:
+        os.dup2(os.open(folder.path / directory.LOG, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), 2)
+    except OSError as error:
+        raise ConfigError(describe_write_error(folder.path, error)) from None
 
 
 def main() -> None:
@@ -182,29 +198,27 @@ def main() -> None:
         del os.environ[name]
     try:
         request = decode_line(line, NewCluster)
-        path, listener = directory.claim(
-            request.name, numbered=request.numbered, was_stopped=request.stopped is not None
-        )
+        if request.saved is None:
+            folder = ClusterFolder.create(request.name, request.purpose, numbered=request.numbered)
+        else:
+            folder = ClusterFolder.reopen(request.name)
     except (GossipError, ValueError) as error:
         _respond(Response(failure=Failure("failed", str(error))))
         return
-    log = os.open(path / directory.LOG, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
-    os.dup2(log, 2)
+    if request.saved is not None:
+        with contextlib.suppress(OSError):  # only relative paths need it
+            os.chdir(request.saved.working_directory)
     try:
-        if request.stopped is not None:
-            archive.restore(path)
-            with contextlib.suppress(OSError):  # only relative paths need it
-                os.chdir(request.stopped.working_directory)
-        switch = _prepare_network(request)
-    except (GossipError, OSError) as error:
-        directory.release(path)
-        _respond(Response(failure=Failure("failed", str(error))))
+        _open_log(folder)
+        access = _prepare_network(request)
+    except GossipError as error:
+        _give_up(request, folder, error)
         return
     if sys.platform != "linux":
         raise_file_limit()  # macOS allows 256 files by default, which is too few for the fork server
     fork_server = start_fork_server()
     raise_file_limit()  # each agent needs several
-    trio.run(supervise, request, path, listener, fork_server, switch)
+    trio.run(supervise, request, folder, fork_server, access)
 
 
 if __name__ == "__main__":

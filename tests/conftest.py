@@ -100,7 +100,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def _apart_from_the_users_clusters(tmp_path_factory: pytest.TempPathFactory) -> None:
-    """Tests must neither see the user's stopped clusters, nor replace their last runs."""
+    """Tests must neither see the user's clusters, nor replace their last runs."""
     os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
     os.environ.pop("MOOT_CLUSTER", None)
 
@@ -121,11 +121,10 @@ def user_namespaces() -> None:
 
 
 @pytest.fixture
-def own_runtime_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """A private directory for the test's local clusters, which are shut down afterwards."""
-    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+def own_state_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """A private state folder for the test's local clusters, which are shut down afterwards."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-    yield tmp_path / "moot"
+    yield tmp_path / "state" / "moot"
     main.run(["cluster", "down", "--all"])
 
 

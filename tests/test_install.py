@@ -74,7 +74,7 @@ def test_an_editable_install_restores_the_links(source: Path, tmp_path: Path) ->
 
 
 @pytest.mark.live
-@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.usefixtures("own_state_folder")
 def test_an_installed_wheel_runs_clusters_and_serves_the_live_page(source: Path, tmp_path: Path) -> None:
     home = tmp_path / "venv"
     install(home, source)

@@ -18,6 +18,7 @@ from moot.gossip.net.transport import Transport
 from moot.gossip.record import Address
 from moot.lab.cluster import directory
 from moot.lab.cluster.client import find
+from moot.lab.cluster.folder import ClusterFolder
 from moot.lab.cluster.model import ClusterAgent, Endpoint
 from moot.lab.cluster.network.shared_host import BLOCK_SIZE, PortAllocator
 from moot.lab.model.errors import Unsupported
@@ -32,7 +33,7 @@ from tests.cli.commands import moot
 from tests.support.agents import KEY, do, reach, run_cluster
 from tests.support.processes import TIMEOUT, Net, is_running, ps, until
 
-pytestmark = pytest.mark.usefixtures("own_runtime_dir")
+pytestmark = pytest.mark.usefixtures("own_state_folder")
 only_macos = pytest.mark.skipif(sys.platform == "linux", reason="`make test-like-macos` runs this test")
 PORTS = {"http": 4646, "gossip": 4648}
 
@@ -107,10 +108,11 @@ def test_an_operation_that_names_a_member_by_its_host_is_refused(tmp_path: Path)
 
 
 def test_a_clusters_directory_may_have_a_long_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path / ("x" * 120)))
-    _, listener = directory.claim("a", numbered=False)
-    with listener:
-        assert directory.running_clusters() == ["a"]
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / ("x" * 120)))
+    folder = ClusterFolder.create("a", directory.Purpose.USER, numbered=False)
+    with folder.listener, socket.socket(socket.AF_UNIX) as client, directory.socket_path(folder.path) as address:
+        client.connect(address)
+    folder.remove()
 
 
 @only_macos

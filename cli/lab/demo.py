@@ -12,6 +12,7 @@ from moot.cli.lab.cluster.tables import table
 from moot.gossip.errors import GossipError
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.directory import Purpose
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.operations import Add, Kill
@@ -35,7 +36,10 @@ def demo() -> None:
     spec = ClusterSpec(size=AGENTS + serf, serf=serf, prefix="demo", network="loopback").for_interactive_use()
     agents = f"{AGENTS} agents and a real serf agent" if serf else f"{AGENTS} agents"
     click.echo(f"starting {agents}, each with its own address")
-    with exit_on_signal("the cluster has ended"), Cluster.start(spec, "demo", numbered=True) as cluster:
+    with (
+        exit_on_signal("the cluster has ended"),
+        Cluster.start(spec, "demo", Purpose.EXPERIMENT, numbered=True) as cluster,
+    ):
         try:
             _run_steps(cluster)
         except (GossipError, ApiError) as error:

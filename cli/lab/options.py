@@ -3,21 +3,24 @@
 import contextlib
 import ipaddress
 from collections.abc import Callable
+from urllib.parse import urlsplit
 
 import click
 from click.decorators import FC
 from click.shell_completion import CompletionItem
 
-from moot.cli.console import parsed_by
+from moot.cli.console import echo, parsed_by
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.client import find
-from moot.lab.cluster.directory import check_name, running_clusters, stopped_clusters
+from moot.lab.cluster.directory import Phase, check_name, clusters_in
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.spec_file import locate_program
 
 
 def _complete_cluster(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
-    return [name for name in sorted({*running_clusters(), *stopped_clusters()}) if name.startswith(incomplete)]
+    with contextlib.suppress(ConfigError):
+        return [name for name in clusters_in(*Phase) if name.startswith(incomplete)]
+    return []
 
 
 name_option = click.option(
@@ -66,6 +69,23 @@ def page_host_option(flag: str) -> Callable[[FC], FC]:
         show_default=True,
         help="Serve the live page on this address; use 0.0.0.0 in a container. Its token travels unencrypted.",
     )
+
+
+def open_in_browser(url: str) -> None:
+    """Open the live page through a private file, because `ps` would show a URL, and with it the page's token."""
+    import webbrowser  # few commands need these
+
+    from moot.gossip.net.disk.files import replace_file
+    from moot.lab.cluster.folder import create_state_folder
+
+    redirect = f'<!doctype html><meta http-equiv="refresh" content="0; url={url}"><a href="{url}">Open moot</a>\n'
+    try:
+        file = create_state_folder() / f"page-{urlsplit(url).port}.html"
+        replace_file(file, redirect.encode())
+    except (OSError, ConfigError) as error:
+        echo(f"warning: the browser was not opened: {error}", err=True)
+    else:
+        webbrowser.open(file.as_uri())
 
 
 def complete_agent(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:

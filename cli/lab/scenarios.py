@@ -11,7 +11,15 @@ from typing import Any
 import click
 from msgspec.structs import asdict, replace
 
-from moot.cli.console import echo, exit_on_signal, json_option, print_json, print_table, usage_errors
+from moot.cli.console import (
+    echo,
+    exit_on_signal,
+    json_option,
+    outliving_readers,
+    print_json,
+    print_table,
+    usage_errors,
+)
 from moot.cli.lab.options import network_option, program_option
 from moot.cli.lab.search import (
     CORES,
@@ -54,8 +62,20 @@ CONCLUSION_COLOURS = {
     Conclusion.INCONCLUSIVE: "yellow",
     Conclusion.FAILED: "red",
 }
+
+
+def _outlive_readers(ctx: click.Context, _param: click.Parameter, folder: Path | None) -> Path | None:
+    if folder is not None:
+        ctx.with_resource(outliving_readers())
+    return folder
+
+
 report_option = click.option(
-    "--report", type=click.Path(file_okay=False, path_type=Path), metavar="DIR", help="Write a report to this folder."
+    "--report",
+    type=click.Path(file_okay=False, path_type=Path),
+    metavar="DIR",
+    callback=_outlive_readers,
+    help="Write a report to this folder.",
 )
 
 

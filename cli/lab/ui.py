@@ -1,7 +1,6 @@
 """`moot ui`: shows a running cluster or recorded runs in the browser."""
 
 import signal
-import webbrowser
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -9,7 +8,7 @@ import click
 import trio
 
 from moot.cli.console import echo, inspected, json_option, print_json
-from moot.cli.lab.options import name_option, page_host_option
+from moot.cli.lab.options import name_option, open_in_browser, page_host_option
 from moot.cli.names import resolve_address
 from moot.http.client.api import Unreachable
 from moot.http.client.inspection import member_list
@@ -95,4 +94,4 @@ def _show(url: str, in_browser: bool, as_json: bool) -> None:
     else:
         click.echo(url)
     if in_browser:
-        webbrowser.open(url)
+        open_in_browser(url)

@@ -6,13 +6,13 @@ from contextlib import suppress
 from moot.gossip.errors import ConfigError, GossipError
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import identify
-from moot.lab.cluster.directory import may_be_in_cluster, running_clusters
+from moot.lab.cluster.directory import default_clusters, may_be_in_cluster, running_clusters
 
 
-def reachable_clusters() -> list[str]:
-    """The names of the running clusters. There are none if their directory is unusable, as after `su`."""
+def reachable_clusters(*, with_experiments: bool = True) -> list[str]:
+    """The names of the running clusters. There are none if the state folder is unusable, as after `su`."""
     try:
-        return running_clusters()
+        return running_clusters() if with_experiments else default_clusters()
     except (ConfigError, OSError):
         return []
 

@@ -1,19 +1,23 @@
 """Starts local clusters, finds them, and sends requests to their supervisors. All calls block."""
 
 import resource
+import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Sequence
-from contextlib import suppress
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, Self, TypeVar
 
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster import control, directory
 from moot.lab.cluster.control import Response
+from moot.lab.cluster.directory import Phase, Purpose
 from moot.lab.cluster.lines import decode_line, encode_line
-from moot.lab.cluster.model import ClusterStatus, HistoryLocation, OperationResult, StoppedCluster
+from moot.lab.cluster.model import ClusterStatus, HistoryLocation, OperationResult, SavedCluster
+from moot.lab.cluster.saved import describe_end
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
@@ -26,6 +30,12 @@ from moot.lab.model.symptoms import Obstacle
 
 T = TypeVar("T")
 START_TIMEOUT: Final = 120.0
+SILENCE_MAX: Final = 10.0
+"""How many seconds a command waits for a sign of life from a supervisor."""
+OWNER_SILENCE_MAX: Final = 120.0
+"""The same for the process that has started the cluster. A large cluster starves its supervisor while it starts."""
+EXIT_TIMEOUT: Final = 2.0
+"""How many seconds a supervisor may need between closing its connections and releasing its folder."""
 SERVER: Final = (sys.executable, "-P", "-m", "moot.lab.supervise")
 """The supervisor's command line. The option -P prevents imports from the current directory."""
 FILES_PER_AGENT: Final = {"loopback": 3, "namespaces": 6}
@@ -33,11 +43,25 @@ FILES_SPARE: Final = 64
 """The supervisor needs this many file descriptors, besides those for its agents."""
 
 
+class Unresponsive(ClusterError):
+    """The supervisor of the cluster in a folder exists, but does not respond."""
+
+    def __init__(self, folder: Path) -> None:
+        advice = ""
+        with suppress(OSError, ValueError):
+            pid = int((folder / directory.PID).read_text())
+            advice = f"; `kill -CONT {pid}` resumes it, and `kill -9 {pid}` ends the cluster but keeps its files"
+        super().__init__(f"the supervisor of cluster {folder.name} does not respond{advice}")
+
+
 class Cluster:
     """A running cluster. A cluster created by `start` shuts down at the end of the `with` block, unless detached."""
 
     def __init__(self, name: str, supervisor: "subprocess.Popen[bytes] | None" = None) -> None:
         self.name = name
+        self.folder = directory.state_folder() / name
+        self.keeps_run = False
+        """Whether the logs and the history remain as an old run after `end`."""
         self._supervisor = supervisor
 
     @classmethod
@@ -45,29 +69,31 @@ class Cluster:
         cls,
         spec: ClusterSpec,
         name: str,
+        purpose: Purpose = Purpose.COMMAND,
         *,
         numbered: bool = False,
         measure_http: bool = False,
         capture: Path | None = None,
-        keeps_run: bool = False,
     ) -> "Cluster":
         """Start a new cluster's supervisor, which exits when the calling process exits. Call `start_agents` next.
 
         If the name is taken and `numbered` is true, the cluster is called `NAME-2` and so on. With `measure_http`,
         the history includes the agents' HTTP response times. `capture` is a pcap file for all packets between the
-        agents, which needs namespaces. With `keeps_run`, the logs and the history outlive the cluster; see `archive`.
-        Raises ConfigError or ClusterError.
+        agents, which needs namespaces. Raises ConfigError or ClusterError.
         """
         spec.check_for_processes()
         pcap = None if capture is None else str(capture)
-        return cls._launch(control.NewCluster(spec, name, numbered, measure_http, pcap, keeps_run))
+        return cls._launch(control.NewCluster(spec, name, purpose, numbered, measure_http, pcap))
 
     @classmethod
-    def start_again(cls, name: str, stopped: StoppedCluster) -> "Cluster":
-        """Like `start`, for a stopped cluster. Its saved state stays untouched until `detach`."""
-        return cls._launch(
-            control.NewCluster(stopped.spec, name, numbered=False, measure_http=False, stopped=stopped)
-        )
+    @contextmanager
+    def start_again(cls, name: str, saved: SavedCluster) -> Iterator["Cluster"]:
+        """Like `start`, for a stopped or dead cluster. Unless the block calls `detach`, it stays stopped or dead."""
+        cluster = cls._launch(control.NewCluster(saved.spec, name, Purpose.USER, saved=saved))
+        try:
+            yield cluster
+        finally:
+            cluster._wait_for_supervisor()
 
     @classmethod
     def _launch(cls, request: control.NewCluster) -> "Cluster":
@@ -160,7 +186,7 @@ class Cluster:
         """All records so far. Raises ClusterError."""
         location = self._ask(control.GetHistory(), HistoryLocation)
         try:
-            return location.read(directory.clusters_directory() / self.name)
+            return location.read(self.folder)
         except FileNotFoundError:
             raise ClusterError(f"cluster {self.name} has ended") from None
 
@@ -172,42 +198,51 @@ class Cluster:
                 pipe.close()
             self._supervisor = None
 
-    def stop(self) -> None:
-        """End all processes, and save the state for `start_again`. Raises ClusterError if that is not possible."""
-        try:
-            self._send(control.SaveState(), type(None))
-        except ClusterError:  # after a success, the supervisor exits without a response
-            if self.name not in directory.stopped_clusters() or self.name in directory.running_clusters():
-                raise
+    def stop(self, within: float = control.STOP_TIMEOUT) -> list[str]:
+        """End all processes, so that `start_again` can bring them back. Raises ClusterError.
+
+        Returns the agents that were killed, because they did not exit within `within` seconds.
+        """
+        return self._ask(control.Stop(within), list[str])
+
+    def shut_down(self, *, keeps_run: bool) -> None:
+        """End all processes, and discard the agents' files. Raises ClusterError."""
+        self._send(control.ShutDown(keeps_run), type(None))
 
     def end(self) -> None:
-        """Shut down the cluster, and wait for its processes to exit. Safe to call more than once."""
-        with suppress(ClusterError):
-            self._send(control.ShutDown(), type(None))
+        """Shut down the cluster if it is still running, and wait for its processes to exit."""
         if self._supervisor is not None:
-            self._supervisor.communicate()
+            self._supervisor.send_signal(signal.SIGCONT)  # a paused supervisor would never exit
+        with suppress(ClusterError):
+            self.shut_down(keeps_run=self.keeps_run)
+        self._wait_for_supervisor()
+
+    def _wait_for_supervisor(self) -> None:
+        if self._supervisor is not None:
+            self._supervisor.communicate()  # it exits when its standard input closes
             self._supervisor = None
 
     def connect(self) -> socket.socket:
-        """A connection to the supervisor, which closes it when the cluster ends. Raises ClusterError."""
+        """A connection that the supervisor has accepted, and closes when the cluster ends. Raises ClusterError."""
+        if self._supervisor is not None and self._supervisor.poll() is not None:
+            raise self._why_no_response()  # another cluster may have taken the name
         connection = socket.socket(socket.AF_UNIX)
-        try:
-            with directory.socket_path(directory.clusters_directory() / self.name) as address:
-                connection.connect(address)
-        except OSError:
-            connection.close()
-            raise self._ended() from None
-        return connection
+        connection.settimeout(SILENCE_MAX if self._supervisor is None else OWNER_SILENCE_MAX)
+        # Wait for a heartbeat first. A paused supervisor would otherwise carry out the request once it is resumed.
+        with suppress(OSError), directory.socket_path(self.folder) as address:
+            connection.connect(address)
+            if connection.recv(1):
+                return connection
+        connection.close()
+        raise self._why_no_response()
 
-    def _ended(self) -> ClusterError:
-        reason = ""
-        with suppress(FileNotFoundError):  # the log only remains if the supervisor failed
-            reason = (directory.clusters_directory() / self.name / directory.LOG).read_text().strip()
-        if reason:
-            return ClusterError(f"cluster {self.name} has ended: {reason}")
-        if self.name in directory.stopped_clusters():
-            return ClusterError(_is_stopped(self.name))
-        return ClusterError(f"cluster {self.name} has ended")
+    def _why_no_response(self) -> ClusterError:
+        deadline = time.monotonic() + EXIT_TIMEOUT
+        while directory.phase_of(self.folder) is Phase.RUNNING:
+            if time.monotonic() > deadline:
+                return Unresponsive(self.folder)
+            time.sleep(0.02)
+        return ClusterError(describe_end(self.name))
 
     def _ask(self, request: control.Request, kind: type[T]) -> T:
         """Like `_send`, for a request that always has a result."""
@@ -222,15 +257,11 @@ class Cluster:
             connection.sendall(encode_line(control.Envelope(request)))
             line = lines.readline()
         if not line.endswith(b"\n"):
-            raise self._ended()
+            raise self._why_no_response()
         response: Response[T] = decode_line(line, Response[kind])  # type: ignore[valid-type]  # known at run time
         if response.failure is None:
             return response.result
         raise response.failure.as_error()
-
-
-def _is_stopped(name: str) -> str:
-    return f"cluster {name} is stopped; `moot cluster start{directory.name_suffix(name)}` starts it again"
 
 
 def _check_file_limit(spec: ClusterSpec) -> None:
@@ -246,15 +277,17 @@ def _check_file_limit(spec: ClusterSpec) -> None:
 
 def find(name: str | None = None) -> Cluster:
     """Find a running cluster. The default is the one in MOOT_CLUSTER, or else the only one. Raises ConfigError."""
+    chosen = choose(name, directory.default_clusters())
     running = directory.running_clusters()
-    chosen = choose(name, running)
     if chosen is not None and chosen in running:
         return Cluster(chosen)
-    stopped = directory.stopped_clusters()
-    shown = chosen or next(iter(stopped), directory.DEFAULT_NAME)
+    can_start = directory.clusters_in(Phase.STOPPED, Phase.DEAD)
+    shown = chosen or next(iter(can_start), directory.DEFAULT_NAME)
     named = directory.name_suffix(shown)
-    if shown in stopped:
-        raise ConfigError(_is_stopped(shown))
+    if shown in can_start:
+        raise ConfigError(describe_end(shown))
+    if chosen is None and running:
+        raise ConfigError(f"only scenarios or tests have clusters; choose one with --name: {', '.join(running)}")
     which = "no cluster" if chosen is None else f"no cluster {chosen}"
     source = (
         f" ({directory.CLUSTER_VARIABLE} selects it)" if chosen and chosen == directory.selected_cluster() else ""

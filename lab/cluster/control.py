@@ -1,10 +1,17 @@
-"""The messages on a supervisor's control socket. Each request and each response is a line of JSON."""
+"""The messages on a supervisor's control socket.
 
-from typing import Generic, Literal, Self, TypeAlias, TypeVar
+Each connection has one request and one response, as lines of JSON.
+
+From the moment that the supervisor accepts a connection until it responds, it sends a space every second. Clients can
+therefore tell a long request from a supervisor that hangs.
+"""
+
+from typing import Final, Generic, Literal, Self, TypeAlias, TypeVar
 
 from msgspec import Struct
 
-from moot.lab.cluster.model import StoppedCluster
+from moot.lab.cluster.directory import Purpose
+from moot.lab.cluster.model import SavedCluster
 from moot.lab.model.errors import ClusterError, Refused, Unsupported
 from moot.lab.model.goals import Goal
 from moot.lab.model.operations import Operation
@@ -12,6 +19,10 @@ from moot.lab.model.scenario import Need
 from moot.lab.model.spec import ClusterSpec
 
 T = TypeVar("T")
+HEARTBEAT: Final = b" "
+HEARTBEAT_INTERVAL: Final = 1.0
+STOP_TIMEOUT: Final = 30.0
+"""How many seconds agents get to save their data and exit, unless the user chooses another limit."""
 
 
 class NewCluster(Struct):
@@ -19,16 +30,15 @@ class NewCluster(Struct):
 
     spec: ClusterSpec
     name: str
-    numbered: bool
+    purpose: Purpose
+    numbered: bool = False
     """If the name is taken, use `NAME-2` and so on."""
-    measure_http: bool
+    measure_http: bool = False
     """Record the HTTP response time of each agent every second."""
     capture: str | None = None
     """The path of a pcap file for all packets between the agents."""
-    keeps_run: bool = False
-    """Keep the logs and the history when the cluster ends. A detached cluster always does."""
-    stopped: StoppedCluster | None = None
-    """Start this stopped cluster again. `spec` is its `spec`."""
+    saved: SavedCluster | None = None
+    """Start this stopped or dead cluster again. `spec` is its `spec`."""
 
 
 class _Request(Struct, tag=True, tag_field="call"): ...
@@ -92,11 +102,16 @@ class OpenPage(_Request):
 class Detach(_Request): ...
 
 
-class SaveState(_Request):
-    """End the agents, and save their state for the next start. Once that has succeeded, the supervisor exits."""
+class Stop(_Request):
+    """End the cluster so that it can start again. The response names the agents that outlasted `within` seconds."""
+
+    within: float
 
 
-class ShutDown(_Request): ...
+class ShutDown(_Request):
+    """End the cluster, and discard the agents' files. With `keeps_run`, the logs and the history remain."""
+
+    keeps_run: bool
 
 
 Request: TypeAlias = (
@@ -114,7 +129,7 @@ Request: TypeAlias = (
     | GetCommands
     | OpenPage
     | Detach
-    | SaveState
+    | Stop
     | ShutDown
 )
 

@@ -1,18 +1,21 @@
-"""Each cluster has a directory: `$XDG_RUNTIME_DIR/moot/NAME/`, or `moot-UID/NAME/` in the temporary directory.
+"""Finds the clusters in the state folder, `$XDG_STATE_HOME/moot`. Nothing here changes a file; `folder` does that.
 
-The directory contains the supervisor's socket, and the logs, snapshots and keyrings of the agents. If nothing is
-listening on the socket, the supervisor was killed, and the next moot command removes the directory.
+A cluster lives in `NAME/` from its start: the agents' files, their logs, the history, and the supervisor's socket.
+A stop, a crash and a reboot therefore all leave the same folder, from which the cluster can start again. Three things
+tell what has become of it:
 
-That directory does not survive a reboot. Files that must remain are copied to the state directory; see `archive`.
+- A running supervisor holds a lock on the folder. The kernel releases that, however the supervisor ends.
+- `running.json` or `stopped.json` says how to start the cluster again. `moot cluster stop` renames the first to
+  the second, so `running.json` in an unlocked folder means that the cluster has died.
+- `run.json` says how to read the logs and the history. A folder with nothing more is an old run.
+
+When a new cluster takes the name of an old run or of a dead cluster, that folder moves to `NAME.previous/`.
 """
 
+import enum
 import fcntl
-import itertools
 import os
 import re
-import shutil
-import socket
-import stat
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -25,10 +28,13 @@ NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,39}")
 DEFAULT_NAME = "moot"
 SOCKET = "supervisor.sock"
 LOG = "supervisor.log"
-"""The supervisor's error log, which is kept after a crash."""
+PID = "supervisor.pid"
+PURPOSE = "purpose"
 HISTORY = "history.jsonl"
+RUN = "run.json"
+RUNNING = "running.json"
 STOPPED = "stopped.json"
-"""This file marks a stopped cluster in the state directory."""
+PREVIOUS = ".previous"
 CLUSTER_VARIABLE = "MOOT_CLUSTER"
 IP_PREFIXES = ("127.77.", "127.78.")
 """How the IP addresses of all cluster agents begin, unless they share one."""
@@ -38,37 +44,101 @@ SOCKET_PATH_MAX = 103
 """The limit of macOS, in bytes."""
 
 
+class Purpose(enum.StrEnum):
+    """What a cluster was started for."""
+
+    USER = "user"
+    """It keeps the agents' files until the user discards them."""
+    COMMAND = "command"
+    """It serves one command, as in `moot cluster run`. If it is killed, it becomes an old run."""
+    EXPERIMENT = "experiment"
+    """The same for a scenario or a test. Commands act on it only if they name it."""
+
+
+class Phase(enum.Enum):
+    """What has become of a cluster."""
+
+    RUNNING = "running"
+    STOPPED = "stopped"
+    DEAD = "dead"
+    """It has ended without a request, and can start again like a stopped one."""
+    ENDED = "ended"
+    """It is an old run."""
+
+
 def may_be_in_cluster(address: str) -> bool:
     """Whether a URL or `ip:port` could belong to an agent of a local cluster."""
     return address.removeprefix("http://").startswith(f"{SHARED_HOST}:" if SHARED_HOST else IP_PREFIXES)
 
 
-def clusters_directory() -> Path:
-    """Return the private directory that holds this user's clusters, creating it if needed. Raises ConfigError."""
-    base = os.environ.get("XDG_RUNTIME_DIR")
-    path = Path(base) / "moot" if base else Path(tempfile.gettempdir()) / f"moot-{os.getuid()}"
+def state_folder() -> Path:
+    """The folder that holds this user's clusters. It may not exist yet. Raises ConfigError unless it is private."""
+    path = Path(os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state"), "moot").absolute()
     try:
-        path.mkdir(mode=0o700, parents=True, exist_ok=True)
-    except OSError as error:
-        raise ConfigError(f"cannot create {path}: {error.strerror}; set XDG_RUNTIME_DIR to a writable path") from None
-    info = path.lstat()
-    if not stat.S_ISDIR(info.st_mode) or info.st_uid != os.getuid() or info.st_mode & 0o077:
-        raise ConfigError(f"{path} must be your own directory with mode 0700; remove it or set XDG_RUNTIME_DIR")
+        entry, target = path.lstat(), path.stat()  # they differ if it is a link to another disk
+    except OSError:
+        return path
+    if {entry.st_uid, target.st_uid} != {os.getuid()} or target.st_mode & 0o077:
+        raise ConfigError(f"{path} must be your own folder with mode 0700; correct that, or set XDG_STATE_HOME")
     return path
 
 
-def state_directory() -> Path:
-    """The directory for clusters that have stopped or ended. It may not exist yet."""
-    return Path(os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state"), "moot").absolute()
+def phase_of(folder: Path) -> Phase | None:
+    """None if the folder does not exist, or if its cluster was killed before it had started anything."""
+    if _is_locked(folder):
+        return Phase.RUNNING
+    if not os.path.exists(folder / RUN):
+        return None
+    if folder.suffix == PREVIOUS:
+        return Phase.ENDED
+    if os.path.exists(folder / STOPPED):
+        return Phase.STOPPED
+    if os.path.exists(folder / RUNNING) and purpose_of(folder) is Purpose.USER:
+        return Phase.DEAD
+    return Phase.ENDED
 
 
-def stopped_clusters() -> list[str]:
-    """The names of the clusters that `moot cluster start` can start."""
+def purpose_of(folder: Path) -> Purpose:
+    """A folder that does not say counts as the user's, which is the kind that moot never discards by itself."""
     try:
-        names = sorted(os.listdir(state_directory()))
+        return Purpose((folder / PURPOSE).read_text())
+    except (OSError, ValueError):
+        return Purpose.USER
+
+
+def folders() -> list[Path]:
+    """All folders of clusters and of old runs, sorted by name. Raises ConfigError."""
+    try:
+        entries = sorted(state_folder().iterdir())
     except OSError:
         return []
-    return [name for name in names if NAME.fullmatch(name) and os.path.exists(state_directory() / name / STOPPED)]
+    return [entry for entry in entries if NAME.fullmatch(entry.name.removesuffix(PREVIOUS)) and os.path.isdir(entry)]
+
+
+def clusters_in(*phases: Phase) -> list[str]:
+    """The names of the clusters in these phases. Raises ConfigError."""
+    return [folder.name for folder in folders() if folder.suffix != PREVIOUS and phase_of(folder) in phases]
+
+
+def running_clusters() -> list[str]:
+    return clusters_in(Phase.RUNNING)
+
+
+def default_clusters() -> list[str]:
+    """The running clusters that a command may mean if it names none. Raises ConfigError."""
+    return [name for name in running_clusters() if purpose_of(state_folder() / name) is not Purpose.EXPERIMENT]
+
+
+def latest_first(runs: list[Path]) -> list[Path]:
+    """Sort folders by the time of their last run."""
+
+    def saved_at(folder: Path) -> float:
+        try:
+            return os.path.getmtime(folder / RUN)
+        except OSError:  # another command has just removed it
+            return 0.0
+
+    return sorted(runs, key=saved_at, reverse=True)
 
 
 def selected_cluster() -> str | None:
@@ -91,78 +161,30 @@ def check_name(name: str) -> str:
     return name
 
 
-def running_clusters() -> list[str]:
-    """The names of the running clusters. Removes the directories of killed supervisors."""
-    with locked(clusters_directory()) as directory:
-        return [path.name for path in sorted(directory.iterdir()) if NAME.fullmatch(path.name) and _is_running(path)]
-
-
-def claim(name: str, *, numbered: bool, was_stopped: bool = False) -> tuple[Path, socket.socket]:
-    """Create the directory of a new cluster, and its listening socket.
-
-    If the name is taken, tries `NAME-2`, `NAME-3` and so on if `numbered` is true, and otherwise raises ConfigError.
-    A stopped cluster keeps its name, and claims it again with `was_stopped`.
-    """
-    check_name(name)
-    with locked(clusters_directory()) as directory:
-        path = directory / name
-        numbers = itertools.count(2)
-        stopped = [] if was_stopped else stopped_clusters()
-        while (is_running := path.exists() and _is_running(path)) or path.name in stopped:
-            if not numbered and not is_running:
-                raise ConfigError(
-                    f"cluster {name} is stopped; start it with `moot cluster start --name {name}`, discard it with "
-                    f"`moot cluster down --name {name}`, or choose another --name"
-                )
-            if not numbered:
-                end = f"shut it down with `moot cluster down --name {name}`"
-                raise ConfigError(f"cluster {name} is running; {end}, or choose another --name")
-            path = directory / f"{name[:35]}-{next(numbers)}"
-        path.mkdir(mode=0o700)
-        listener = socket.socket(socket.AF_UNIX)
-        with socket_path(path) as short:
-            listener.bind(short)
-        listener.listen(64)
-    return path, listener
-
-
-def release(path: Path) -> None:
-    """Remove the directory of a cluster. Call this only once, because a new cluster may then reuse the path."""
-    with locked(clusters_directory()):
-        shutil.rmtree(path, ignore_errors=True)
+def _is_locked(folder: Path) -> bool:
+    try:
+        with _opened(folder) as descriptor:
+            fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
 
 
 @contextmanager
-def locked(path: Path) -> Iterator[Path]:
-    """Lock and yield a directory of clusters, so that no other command creates or removes one."""
-    lock = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+def _opened(folder: Path) -> Iterator[int]:
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        yield path
+        yield descriptor
     finally:
-        os.close(lock)
-
-
-def _is_running(directory: Path) -> bool:
-    """Whether a supervisor is listening in this directory. If not, the directory is removed."""
-    with socket.socket(socket.AF_UNIX) as probe, socket_path(directory) as path:
-        try:
-            probe.connect(path)
-        except OSError:
-            shutil.rmtree(directory, ignore_errors=True)
-            return False
-    return True
+        os.close(descriptor)
 
 
 @contextmanager
 def socket_path(directory: Path) -> Iterator[str]:
     """Yield a path to the supervisor's socket that is short enough for a socket's address. Raises OSError."""
     if sys.platform == "linux":
-        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
+        with _opened(directory) as descriptor:
             yield f"/proc/self/fd/{descriptor}/{SOCKET}"
-        finally:
-            os.close(descriptor)
     elif len(os.fsencode(directory / SOCKET)) <= SOCKET_PATH_MAX:
         yield str(directory / SOCKET)
     else:

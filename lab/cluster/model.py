@@ -112,22 +112,24 @@ class ClusterStatus(Struct, kw_only=True):
     directory: str
     """The cluster's directory, which contains an `AGENT.log` for each agent."""
     agents: list[ClusterAgent]
-    views: dict[str, dict[str, Status]]
+    views: dict[str, dict[str, Status]] = {}
     """The views of all members that are running and not paused."""
-    suspects: dict[str, set[str]]
+    suspects: dict[str, set[str]] = {}
     """The members that each of these observers suspects."""
     unobservable: dict[str, str] = {}
     """The agents whose views may be out of date, with the reasons."""
     faults: list[str]
     """The active faults and pauses, written as operations."""
-    age: float
+    age: float = 0.0
     """Seconds since the cluster started."""
-    busy: bool
+    busy: bool = False
     """Whether any operation is still in progress."""
     pools: list[Selector] = []
     """The members, divided into those that have ever been joined; see `Pools`."""
     not_started: list[str] = []
     """The agents that did not start with the others, because they had exited before the cluster was stopped."""
+    warnings: list[str] = []
+    """What the cluster fails to record, such as a capture whose disk is full."""
 
     @property
     def members(self) -> list[ClusterAgent]:
@@ -154,17 +156,17 @@ class ClusterStatus(Struct, kw_only=True):
 class HistoryLocation(Struct):
     """The first `size` bytes of the history file in a cluster's directory are the records so far.
 
-    `names` and `began` are as in `History`.
+    If `size` is None, all complete lines are. `names` and `began` are as in `History`.
     """
 
-    size: int
+    size: int | None
     names: list[str]
     began: float
 
     def read(self, folder: Path) -> History:
         """Client agents are omitted, because checkers would mistake them for missing members. Raises OSError."""
         with (folder / HISTORY).open("rb") as file:
-            lines = file.read(self.size).splitlines()
+            *lines, _unfinished = file.read(self.size).split(b"\n")
         records = [
             record
             for record in map(decode_record, lines)
@@ -174,13 +176,25 @@ class HistoryLocation(Struct):
         return History(self.names, source="processes", began=self.began, records=records)
 
 
-class StoppedCluster(Struct, kw_only=True):
-    """All that a stopped cluster needs to start again, besides the files of its agents."""
+class RunSummary(Struct):
+    """All that is needed to read a cluster's logs and history without its supervisor. It has no secrets.
+
+    `began` is as in `History`. If `has_ended` is false, the supervisor had no chance to record its end.
+    """
+
+    status: ClusterStatus
+    began: float
+    has_ended: bool = False
+    cause_of_death: str | None = None
+
+
+class SavedCluster(Struct, kw_only=True):
+    """All that a stopped or dead cluster needs to start again, besides the files of its agents."""
 
     original: ClusterSpec
     """The cluster as it was created. Programs derive roles from it, such as which members are Consul's servers."""
     spec: ClusterSpec
-    """The cluster as it was stopped, with all members that had been added, but without clones."""
+    """The cluster at its end, with all members that had been added, but without clones."""
     endpoints: dict[str, Endpoint]
     exited: list[str]
     """The agents that had exited, and do not start with the others."""

@@ -16,6 +16,8 @@ from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.processes.logs import read_newest
 from moot.lab.cluster.server.supervisor import Supervisor
 from moot.lab.model.backend import Scheduler, supported
+from moot.lab.model.errors import Refused
+from moot.lab.model.operations import Add
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.page.server import Handler, Page, int_parameter, listen, records_handlers
 from moot.lab.runs.replay import scenario_of
@@ -93,9 +95,23 @@ class LivePage:
         try:
             if len(body.operation) > OPERATION_MAX:
                 raise ConfigError(f"an operation can have at most {OPERATION_MAX} characters")
-            return Response(encode_line(await self._supervisor.do(parse_operation(body.operation))), JSON)
+            operation = parse_operation(body.operation)
+            if isinstance(operation, Add):
+                self._check_is_in_use(operation)
+            return Response(encode_line(await self._supervisor.do(operation)), JSON)
         except GossipError as error:
             return Response(encode_line({"error": str(error)}), JSON)
+
+    def _check_is_in_use(self, operation: Add) -> None:
+        """A recipe or a configuration can run any command, which is more than the page's token should allow."""
+        roster = self._supervisor.interpreter.roster
+        wanted = roster.group_for(operation)
+        in_use = {(agent.program, agent.group.config) for agent in roster.agents.values()}
+        if (wanted.program, wanted.config) not in in_use:
+            raise Refused(
+                "the page can add only programs and configurations that the cluster already uses; "
+                "run `moot cluster add` instead"
+            )
 
     async def member(self, request: Request) -> Response:
         """The tags of a member, how some of the moot agents see it, and why it does not support some operations."""

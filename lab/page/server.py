@@ -71,10 +71,11 @@ class Page:
         try:
             if not is_local(request.headers.get("host", "localhost")):  # other names are open to DNS rebinding
                 raise HttpError(403, "open the page by its IP address, or as localhost")
-            check_origin(request)
+            is_index = request.method == "GET" and request.path == "/"
+            if not is_index:  # it has no secrets, and `--open` leads to it from a file
+                check_origin(request)
             if request.method == "GET" and request.path in self._assets:
                 return self._assets[request.path]
-            is_index = request.method == "GET" and request.path == "/"
             response = self._index if is_index else await self._answer(request)
         except HttpError as error:
             response = text_response(error.status, str(error))

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.directory import Purpose
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import SERF_PROGRAMS, ClusterSpec
@@ -18,7 +19,7 @@ def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:
     Unless the program speaks memberlist, two members run for a moment, so that their sockets show the transports.
     """
     spec = ClusterSpec(size=2, program=program)
-    with Cluster.start(spec, "lab", numbered=True) as cluster:
+    with Cluster.start(spec, "lab", Purpose.EXPERIMENT, numbered=True) as cluster:
         if program not in SERF_PROGRAMS and not load_recipe(program).speaks_memberlist:
             cluster.start_agents()
             if cluster.wait(spec.formed, spec.start_timeout * load_recipe(program).pace, starting=True) is None:

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from moot.gossip.durations import format_duration
 from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.directory import Purpose
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
@@ -221,7 +222,9 @@ def run_trial_on_agents(
     logs = report / "logs" / name if report else None
     try:
         pcap = _capture_path(report, name) if report and options.capture else None
-        with Cluster.start(scenario.cluster, "lab", numbered=True, measure_http=True, capture=pcap) as cluster:
+        with Cluster.start(
+            scenario.cluster, "lab", Purpose.EXPERIMENT, numbered=True, measure_http=True, capture=pcap
+        ) as cluster:
             driver = ProcessDriver(cluster, history, options.timeout or scenario.timeout, stop)
             try:
                 driver.run(scenario, lambda line: progress(f"{driver.now:6.1f}s  {line}"))

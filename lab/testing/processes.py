@@ -9,6 +9,7 @@ from typing import Unpack
 from moot.gossip.errors import ConfigError
 from moot.http.client.api import ApiClient
 from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.directory import Purpose
 from moot.lab.cluster.model import ClusterAgent, OperationResult
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.errors import ClusterError
@@ -85,7 +86,7 @@ class BlockingCluster(BaseCluster):
         return self.cluster.status().views
 
     def _start(self) -> None:
-        self._started = Cluster.start(self._spec, "testing", numbered=True, measure_http=True)
+        self._started = Cluster.start(self._spec, "testing", Purpose.EXPERIMENT, numbered=True, measure_http=True)
         self._started.start_agents(self._timeout)
 
     def _end(self) -> None:

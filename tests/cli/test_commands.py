@@ -118,7 +118,7 @@ def test_commands_send_the_access_token_of_the_environment(tmp_path: Path) -> No
     ],
 )
 def test_closed_and_full_files_give_no_traceback(
-    redirected: str, code: int, message: str, own_runtime_dir: Path
+    redirected: str, code: int, message: str, own_state_folder: Path
 ) -> None:
     command = ["sh", "-c", f"{shlex.join(MOOT)} {redirected}"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)

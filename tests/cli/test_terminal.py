@@ -76,16 +76,16 @@ sys.exit(40 + len(signals))
 """
 
 
-def test_ctrl_c_reaches_the_command_of_a_cluster_once(own_runtime_dir: Path) -> None:
+def test_ctrl_c_reaches_the_command_of_a_cluster_once(own_state_folder: Path) -> None:
     command = ["cluster", "run", "1", "--", sys.executable, "-c", COUNTS_INTERRUPTS]
     with on_terminal(*command) as terminal:
         terminal.read_until("counting")
         terminal.press(b"\x03")
         assert terminal.finish() == 41
-    assert list(own_runtime_dir.iterdir()) == []
+    assert list(own_state_folder.iterdir()) == []
 
 
-def test_ctrl_c_on_a_live_cluster_ends_all_agents_cleanly(own_runtime_dir: Path) -> None:
+def test_ctrl_c_on_a_live_cluster_ends_all_agents_cleanly(own_state_folder: Path) -> None:
     with on_terminal("cluster", "up", "2", "--name", "t") as terminal:
         terminal.read_until("live page: ")
         pids = [int(pid) for pid in re.findall(r"http://\S+ +(\d+)", terminal.screen)]
@@ -105,7 +105,7 @@ def test_ctrl_c_on_a_live_cluster_ends_all_agents_cleanly(own_runtime_dir: Path)
     assert moot("cluster", "status").stdout.startswith("no cluster is running")
 
 
-def test_output_fits_80_columns_and_operations_say_how_to_undo_them(own_runtime_dir: Path) -> None:
+def test_output_fits_80_columns_and_operations_say_how_to_undo_them(own_state_folder: Path) -> None:
     assert moot("cluster", "up", "12", "--detach").returncode == 0
 
     def screen(*arguments: str) -> list[str]:
@@ -121,7 +121,7 @@ def test_output_fits_80_columns_and_operations_say_how_to_undo_them(own_runtime_
         assert any(re.match(r"(12 )?moot-12|partition-heals", line) for line in lines), command
 
 
-def test_the_shell_completes_commands_options_and_names(own_runtime_dir: Path) -> None:
+def test_the_shell_completes_commands_options_and_names(own_state_folder: Path) -> None:
     assert moot("cluster", "up", "2", "--detach").returncode == 0
     assert complete("moot me") == ["members"]
     assert complete("moot members --det") == ["--detailed"]

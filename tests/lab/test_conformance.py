@@ -31,7 +31,7 @@ from moot.lab.runs.runner import Driver
 from moot.lab.runs.simulated.simulation import Simulation
 from tests.support.processes import TIMEOUT
 
-pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_runtime_dir")]
+pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 
 SPEC = ClusterSpec(size=3, keys=("first",), snapshots=True)
 OPERATIONS = """

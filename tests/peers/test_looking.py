@@ -15,7 +15,7 @@ from tests.peers.programs import Peer, Site
 from tests.support.certificates import Authority
 from tests.support.processes import until
 
-pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.usefixtures("own_runtime_dir")]
+pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.usefixtures("own_state_folder")]
 CONSUL_TOKEN = "a-consul-token"
 
 

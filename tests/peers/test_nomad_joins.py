@@ -123,7 +123,7 @@ def test_a_snapshot_does_not_lead_into_the_pool(real: RealNomad, pool: str, tmp_
         real.assert_unharmed()
 
 
-@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.usefixtures("own_state_folder")
 def test_a_local_cluster_refuses_to_join(real: RealNomad) -> None:
     with run_cluster(size=3, keys=[real.key] if real.key else []):
         assert "is a real Nomad server" in moot("join", real.gossip).stderr

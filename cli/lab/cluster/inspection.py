@@ -13,41 +13,58 @@ from moot.cli.console import (
     print_table,
     usage_errors,
 )
-from moot.cli.lab.cluster.tables import matrix, status_json, table
+from moot.cli.lab.cluster.tables import matrix, print_warnings, status_json, table
 from moot.cli.lab.options import complete_agent, name_option
 from moot.gossip import text
-from moot.lab.cluster.archive import PastRun, past_runs
-from moot.lab.cluster.client import Cluster, choose, find
-from moot.lab.cluster.directory import name_suffix, running_clusters, selected_cluster, stopped_clusters
+from moot.gossip.errors import ConfigError
+from moot.lab.cluster.client import Cluster, Unresponsive, choose, find
+from moot.lab.cluster.directory import Phase, clusters_in, default_clusters, running_clusters, selected_cluster
 from moot.lab.cluster.model import ClusterStatus
+from moot.lab.cluster.saved import SavedRun, describe_end, last_run
+from moot.lab.model.errors import ClusterError
 from moot.lab.model.selectors import parse_selector
 from moot.lab.model.spec import SERF_PROGRAMS
 
 FOLLOW_INTERVAL = 0.2
 """Seconds between reads of the logs that are being followed."""
 
+last_option = click.option("--last", is_flag=True, help="Read the last run, although a cluster is running.")
+
 
 @click.command("status")
 @name_option
 @json_option
-def status(name: str | None, as_json: bool) -> None:
-    """Show the clusters: their agents, addresses and faults. --json lists only the running ones."""
+def status(name: str | None, as_json: bool) -> int:
+    """Show the clusters: their agents, addresses and faults. --json lists only the running ones.
+
+    The exit code is 1 if a cluster has died, or does not respond.
+    """
     name = name or selected_cluster()
-    running = running_clusters()
-    stopped = [each for each in stopped_clusters() if each not in running and name in (None, each)]
-    if name is None:
-        statuses = [Cluster(each).status() for each in running]
-    else:
-        statuses = [] if stopped else [find(name).status()]
+    running = [each for each in running_clusters() if name in (None, each)]
+    statuses = []
+    problems = []
+    for each in running:
+        try:
+            statuses.append(Cluster(each).status())
+        except Unresponsive as error:
+            problems.append(str(error))
+        except ClusterError:
+            if each in running_clusters():  # otherwise it has just ended
+                raise
+    problems += [describe_end(each) for each in clusters_in(Phase.DEAD) if name in (None, each)]
+    stopped = [describe_end(each) for each in clusters_in(Phase.STOPPED) if name in (None, each)]
+    if name is not None and not (statuses or stopped or problems):
+        statuses.append(find(name).status())  # this explains that there is no such cluster
     if as_json:
         print_json([status_json(status) for status in statuses])
-        return
-    for status in statuses:
-        _print_status(status)
-    for each in stopped:
-        click.echo(f"cluster {each}: stopped; `moot cluster start{name_suffix(each)}` starts it again")
-    if not (statuses or stopped):
+    else:
+        for status in statuses:
+            _print_status(status)
+    for line in (*stopped, *problems):
+        echo(line, err=as_json)
+    if not (as_json or statuses or stopped or problems):
         click.echo("no cluster is running; `moot cluster up` starts one")
+    return 1 if problems else 0
 
 
 def _print_status(status: ClusterStatus) -> None:
@@ -66,6 +83,7 @@ def _print_status(status: ClusterStatus) -> None:
 
 
 def _print_problems(status: ClusterStatus) -> None:
+    print_warnings(status)
     for name, reason in status.unobservable.items():
         for line in f"{name} can no longer be observed, so its view may be out of date: {reason}".splitlines():
             echo(line)
@@ -90,27 +108,27 @@ def views(name: str | None) -> None:
 @click.option("-f", "--follow", is_flag=True, help="Follow the logs until Ctrl-C.")
 @click.option("-n", "--lines", type=click.IntRange(0, 10_000), default=20, show_default=True, help="Lines per log.")
 @name_option
-def logs(members: str, follow: bool, lines: int, name: str | None) -> None:
+@last_option
+def logs(members: str, follow: bool, lines: int, name: str | None, last: bool) -> None:
     """Show the logs of agents, also after the cluster has ended.
 
     MEMBERS is a name, a number, a range such as 1-3, a pattern, or a list of these.
     """
     from moot.lab.cluster.processes.logs import LOG_MAX, read_newest  # slow to import
 
-    run = _find_run(name)
+    run = _find_run(name, last=last)
     status = run.status()
     with usage_errors():
         chosen = [agent.name for agent in status.select(parse_selector(members))]
     positions = dict.fromkeys(chosen, 0)
     limit: int | None = lines
     while True:
+        is_running = isinstance(run, Cluster) and run.name in running_clusters()
         for agent in chosen:
             try:
                 part = read_newest(Path(status.directory) / f"{agent}.log", positions[agent], LOG_MAX)
-            except FileNotFoundError:
-                if Path(status.directory).exists():  # the agent is about to start
-                    continue
-                return
+            except FileNotFoundError:  # the agent has not started yet
+                continue
             positions[agent] = part.end
             new_lines = [line.decode(errors="replace") for line in part.data.splitlines()]
             if part.skipped:
@@ -118,7 +136,7 @@ def logs(members: str, follow: bool, lines: int, name: str | None) -> None:
             prefix = f"{agent}: " if len(chosen) > 1 else ""
             for line in deque(new_lines, maxlen=limit):
                 echo(prefix + line)
-        if not follow or isinstance(run, PastRun):
+        if not (follow and is_running):
             return
         limit = None
         time.sleep(FOLLOW_INTERVAL)
@@ -127,13 +145,14 @@ def logs(members: str, follow: bool, lines: int, name: str | None) -> None:
 @click.command("save")
 @click.argument("file", type=click.Path(dir_okay=False, writable=True, path_type=Path))
 @name_option
-def save(file: Path, name: str | None) -> None:
+@last_option
+def save(file: Path, name: str | None, last: bool) -> None:
     """Save a cluster's operations or history to FILE, also after the cluster has ended.
 
     If FILE ends in .toml, the operations are saved as a scenario that `moot lab run` can replay. If it ends in
     .jsonl, the history is saved for `moot lab judge` and the live page.
     """
-    cluster = _find_run(name)
+    cluster = _find_run(name, last=last)
     if file.suffix == ".toml":
         from moot.lab.runs.replay import scenario_of  # slow to import
         from moot.lab.runs.scenario_file import dump
@@ -146,15 +165,17 @@ def save(file: Path, name: str | None) -> None:
     echo(f"cluster {cluster.name}: saved {file}")
 
 
-def _find_run(name: str | None) -> Cluster | PastRun:
+def _find_run(name: str | None, *, last: bool) -> Cluster | SavedRun:
     """A running cluster, or else its last run. Without a name, the latest run will do. Raises ConfigError."""
-    running = running_clusters()
-    ended = past_runs()
-    chosen = choose(name, running) or next(iter(ended), None)
-    if chosen in running or chosen is None or chosen not in ended:
+    chosen = choose(name, default_clusters())
+    run = last_run(chosen) if last or chosen not in running_clusters() else None
+    if run is None and last:
+        raise ConfigError(f"{'no cluster has a' if chosen is None else f'cluster {chosen} has no'} last run")
+    if run is None:
         return find(name)
-    click.echo(f"cluster {chosen} is not running; this is its last run", err=True)
-    return PastRun(chosen)
+    cause = run.cause_of_death
+    echo(f"this is the last run of cluster {run.name}{f', which died because {cause}' if cause else ''}", err=True)
+    return run
 
 
 @click.command("recipe")

@@ -2,8 +2,8 @@
 
 import sys
 import time
-import webbrowser
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -27,26 +27,30 @@ from moot.cli.lab.cluster.description import (
     size_or_file,
     with_config_file,
 )
-from moot.cli.lab.cluster.tables import majority, status_json, table
-from moot.cli.lab.options import name_option, page_host_option
+from moot.cli.lab.cluster.tables import majority, print_warnings, status_json, table
+from moot.cli.lab.options import name_option, open_in_browser, page_host_option
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
-from moot.lab.cluster import archive
 from moot.lab.cluster.client import Cluster, choose, find
+from moot.lab.cluster.control import STOP_TIMEOUT
 from moot.lab.cluster.directory import (
     DEFAULT_NAME,
+    Phase,
+    Purpose,
     check_name,
+    clusters_in,
+    default_clusters,
     name_suffix,
     running_clusters,
     selected_cluster,
-    state_directory,
-    stopped_clusters,
 )
+from moot.lab.cluster.folder import discard
 from moot.lab.cluster.model import ClusterStatus
+from moot.lab.cluster.saved import load_cluster
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Agreed
 from moot.lab.model.operations import Add
-from moot.lab.model.spec import LOCAL_SIZE_MAX
+from moot.lab.model.spec import LOCAL_SIZE_MAX, ClusterSpec
 from moot.lab.model.views import alive_in, groups
 
 POLL_INTERVAL = 1.0
@@ -97,14 +101,15 @@ def up(
 ) -> None:
     """Start N agents, or the cluster in a file, and report membership changes. Ctrl-C shuts the cluster down.
 
-    N defaults to 3. The exit code is 1 if the cluster does not become ready, or 128 + the signal number if startup
-    is interrupted.
+    N defaults to 3. If a cluster of that name has died, it becomes the last run; `moot cluster start` would bring it
+    back instead. The exit code is 1 if the cluster does not become ready, or 128 + the signal number if startup is
+    interrupted.
     """
     name = name or selected_cluster() or DEFAULT_NAME
     spec = Description(**options).spec(members, name)
     with (
         exit_on_signal("the cluster has ended"),
-        Cluster.start(spec, name, capture=capture, keeps_run=True) as cluster,
+        _new_cluster(spec, name, Purpose.USER, capture, numbered=False) as cluster,
     ):
         began = time.monotonic()
         within = timeout or spec.start_timeout
@@ -145,7 +150,7 @@ def run(
     spec = Description(**options).spec(members, prefix)
     with (
         exit_on_signal("the cluster has ended"),
-        Cluster.start(spec, prefix, numbered=name is None, capture=capture, keeps_run=True) as cluster,
+        _new_cluster(spec, prefix, Purpose.COMMAND, capture, numbered=name is None) as cluster,
     ):
         began = time.monotonic()
         within = timeout or spec.start_timeout
@@ -154,6 +159,22 @@ def run(
         status = cluster.status()
         click.echo(_ready_line(status, time.monotonic() - began), err=True)
         return exit_code_of(command, variables_of(cluster, status.agents[0]))
+
+
+@contextmanager
+def _new_cluster(
+    spec: ClusterSpec, name: str, purpose: Purpose, capture: Path | None, *, numbered: bool
+) -> Iterator[Cluster]:
+    """A cluster that leaves its logs and its history when it ends."""
+    dead = clusters_in(Phase.DEAD)
+    with Cluster.start(spec, name, purpose, numbered=numbered, capture=capture) as cluster:
+        cluster.keeps_run = True
+        if cluster.name in dead:
+            logs = f"moot cluster logs --last{name_suffix(name)}"
+            click.echo(f"replacing cluster {name}, which had died; `{logs}` shows its logs", err=True)
+        yield cluster
+        with suppress(ClusterError):  # another command has ended the cluster
+            print_warnings(cluster.status())
 
 
 def _split_arguments(arguments: tuple[str, ...]) -> tuple[int | Path | None, tuple[str, ...]]:
@@ -201,7 +222,7 @@ def _announce(status: ClusterStatus, page: str, elapsed: float, *, in_browser: b
         print_table(*table(status))
         click.echo(f"live page: {page}")
     if in_browser:
-        webbrowser.open(page)
+        open_in_browser(page)
 
 
 def _report_changes(cluster: Cluster, initial: ClusterStatus, *, quiet: bool) -> NoReturn:
@@ -247,13 +268,27 @@ def add(
 
 @click.command("stop")
 @name_option
-def stop(name: str | None) -> None:
+@click.option(
+    "--timeout",
+    type=click.FloatRange(min=0),
+    default=STOP_TIMEOUT,
+    metavar="SECONDS",
+    help=f"Kill the agents that have not exited by then.  [default: {STOP_TIMEOUT:g}]",
+)
+def stop(name: str | None, timeout: float) -> None:
     """End all processes of a cluster, and keep its state for `moot cluster start`, also across a reboot.
 
-    The agents do not leave the pool. They keep their names, addresses, keys and files. All faults end.
+    The agents are resumed if they are paused, and get SIGTERM. They keep their names, addresses, keys and files.
+    All faults end.
     """
     cluster = find(name)
-    cluster.stop()
+    print_warnings(cluster.status())
+    if killed := cluster.stop(timeout):
+        echo(
+            f"warning: killed {', '.join(killed)}, which may not have saved everything; "
+            f"agents get {timeout:g} s to exit, unless you set --timeout",
+            err=True,
+        )
     click.echo(f"cluster {cluster.name}: stopped; `moot cluster start{name_suffix(cluster.name)}` starts it again")
 
 
@@ -264,21 +299,21 @@ def stop(name: str | None) -> None:
 @page_host_option("--page-bind")
 @json_option
 def start(name: str | None, timeout: float | None, in_browser: bool, page_host: str, as_json: bool) -> None:
-    """Start a stopped cluster again, in the background. A new history begins.
+    """Start a cluster that was stopped or has died, in the background. A new history begins.
 
-    Agents that had exited before the stop stay down. If the agents cannot start, the saved state is kept.
+    Agents that had exited before that stay down. If the agents cannot start, the saved state is kept.
     """
     name = _choose_stopped(name)
-    stopped = archive.load_stopped(name)
+    saved = load_cluster(name)
     began = time.monotonic()
-    within = timeout or stopped.spec.start_timeout
+    within = timeout or saved.spec.start_timeout
     try:
-        with exit_on_signal("the cluster is still stopped"), Cluster.start_again(name, stopped) as cluster:
+        with exit_on_signal("the cluster keeps its saved state"), Cluster.start_again(name, saved) as cluster:
             cluster.start_agents(within)
             page = cluster.page(page_host)
             cluster.detach()
     except ClusterError as error:
-        if name not in stopped_clusters():
+        if name not in clusters_in(Phase.STOPPED, Phase.DEAD):
             raise
         raise ClusterError(f"cluster {name} could not start, and keeps its saved state: {error}") from None
     try:
@@ -289,11 +324,10 @@ def start(name: str | None, timeout: float | None, in_browser: bool, page_host: 
 
 
 def _choose_stopped(name: str | None) -> str:
-    """Raises ConfigError unless the arguments select a stopped cluster."""
-    running = running_clusters()
-    stopped = [each for each in stopped_clusters() if each not in running]
-    chosen = choose(name, stopped, "stopped") or next(iter(running), None)
-    if chosen in running:
+    """Raises ConfigError unless the arguments select a cluster that was stopped or has died."""
+    stopped = clusters_in(Phase.STOPPED, Phase.DEAD)
+    chosen = choose(name, stopped, "stopped") or next(iter(default_clusters()), None)
+    if chosen in running_clusters():
         raise ConfigError(f"cluster {chosen} is already running; to start one of its agents, use `moot chaos start`")
     if chosen is None or chosen not in stopped:
         which = "no cluster" if chosen is None else f"no cluster {chosen}"
@@ -307,35 +341,51 @@ def _choose_stopped(name: str | None) -> str:
 @name_option
 @click.option("--all", "everything", is_flag=True, help="Shut down all running clusters.")
 def down(name: str | None, everything: bool) -> None:
-    """Shut down a cluster, and discard the state of its agents. This also removes a stopped cluster.
+    """Shut down a cluster, and discard the state of its agents. If it is not running, you must give its --name.
 
     `moot cluster logs` and `moot cluster save` can still read the last run of the five latest clusters.
     """
-    running = running_clusters()
+    not_running = clusters_in(Phase.STOPPED, Phase.DEAD)
     if everything:
-        for each in running:
-            _end(Cluster(each))
-        if not running:
-            click.echo("no cluster is running")
-        for each in stopped_clusters():
-            click.echo(
-                f"cluster {each} is stopped, and keeps its state; `moot cluster down --name {each}` removes it"
-            )
+        _end_all()
+        for each in not_running:
+            click.echo(_keeps_state(each))
         return
-    chosen = choose(name, running) or DEFAULT_NAME  # a stopped cluster with another name must be named
-    if chosen not in running and chosen in stopped_clusters():
-        archive.discard_state(chosen)
-        click.echo(f"cluster {chosen}: removed the state of its stopped agents")
-    else:
-        _end(find(name))
+    if name is not None and name in not_running:
+        discard(name)
+        click.echo(f"cluster {name}: removed the state of its agents")
+        return
+    chosen = choose(name, default_clusters()) or next(iter(not_running), None)
+    if chosen is not None and chosen in not_running:
+        raise ConfigError(_keeps_state(chosen))
+    _end(find(name))
+
+
+def _keeps_state(name: str) -> str:
+    return f"cluster {name} is not running, and keeps its state; `moot cluster down --name {name}` removes it"
+
+
+def _end_all() -> None:
+    """A cluster that cannot be ended does not keep the others running. Raises ClusterError."""
+    running = running_clusters()
+    failures = []
+    for name in running:
+        try:
+            _end(Cluster(name))
+        except ClusterError as error:
+            if name in running_clusters():
+                failures.append(str(error))
+    if failures:
+        raise ClusterError("\n".join(failures))
+    if not running:
+        click.echo("no cluster is running")
 
 
 def _end(cluster: Cluster) -> None:
     status = cluster.status()
-    cluster.end()
+    cluster.shut_down(keeps_run=True)
     running = sum(not agent.has_ended for agent in status.agents)
     click.echo(f"cluster {cluster.name}: {text.count(running, 'agent')} ended")
-    if cluster.name in archive.past_runs() and archive.PastRun(cluster.name).status().pid == status.pid:
+    print_warnings(status)
+    if status.agents:
         click.echo("`moot cluster logs` and `moot cluster save` can still read this run")
-    else:
-        click.echo(f"warning: its logs and history were not kept in {state_directory()}", err=True)

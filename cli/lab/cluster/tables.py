@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from moot.cli.console import COLOURS
+from moot.cli.console import COLOURS, echo
 from moot.gossip import text
 from moot.gossip.text import natural
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus
@@ -31,6 +31,7 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
         "network": status.spec.network_kind,
         "encrypted": status.encrypted,
         "faults": status.faults,
+        "warnings": status.warnings,
         "agents": [
             {
                 "name": agent.name,
@@ -50,6 +51,11 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
         ],
         "groups": groups(status.views),
     }
+
+
+def print_warnings(status: ClusterStatus) -> None:
+    for warning in status.warnings:
+        echo(f"warning: {warning}", err=True)
 
 
 def majority(status: ClusterStatus) -> dict[str, tuple[str, int]]:

@@ -3,13 +3,13 @@
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from subprocess import CompletedProcess
 from typing import Protocol
 
 import trio
 
 from moot.lab.cluster.model import ClusterAgent, Endpoint
+from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.model.history.records import Overload, Sample
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults
@@ -32,6 +32,10 @@ class Network(Protocol):
     @property
     def counts_traffic(self) -> bool:
         """Whether `run` reports samples."""
+
+    @property
+    def capture_problem(self) -> str | None:
+        """Why the capture has ended early, if there is one and it has."""
 
     async def run(self, report: Callable[[Sample | Overload], None]) -> None:
         """Report every second what each agent has sent since `admit`, and the network's own failures.
@@ -80,5 +84,5 @@ class Network(Protocol):
     async def connect(self, agent: ClusterAgent, port: int) -> trio.SocketStream:
         """Connect to an agent's TCP port, regardless of any faults. Raises OSError."""
 
-    async def run_command(self, agent: ClusterAgent, command: Sequence[str], folder: Path) -> CompletedProcess[bytes]:
-        """Run a command beside an agent, in `folder`, and capture its output. Cancelling kills it. Raises OSError."""
+    async def run_command(self, agent: ClusterAgent, command: Execute) -> CompletedProcess[bytes]:
+        """Run a command beside an agent, and capture its output. Cancelling kills it. Raises OSError."""

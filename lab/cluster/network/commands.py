@@ -4,24 +4,24 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Sequence
-from pathlib import Path
 from typing import IO, Final
 
 import trio
 
 from moot.gossip.system import signal_group
+from moot.lab.cluster.processes.fork_server import Execute
 
 OUTPUT_MAX: Final = 4 * 1024 * 1024
 """How many bytes to keep of each of a command's two outputs. A command that writes more is killed."""
 EXIT_POLL_INTERVAL: Final = 0.01
 
 
-def start_command(command: Sequence[str], folder: Path) -> "subprocess.Popen[bytes]":
+def start_command(command: Execute) -> "subprocess.Popen[bytes]":
     """Start a command in a process group of its own. This blocks briefly. Raises OSError."""
     return subprocess.Popen(
-        command,
-        cwd=folder,
+        command.command,
+        cwd=command.folder,
+        env=os.environ | command.environment,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,

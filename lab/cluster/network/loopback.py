@@ -6,7 +6,6 @@ moot's agents apply the faults in their own transport. Other programs can run he
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from pathlib import Path
 from subprocess import CompletedProcess
 
 import trio
@@ -18,6 +17,7 @@ from moot.lab.cluster.network.commands import finish_command, start_command
 from moot.lab.cluster.network.feed import FaultFeed
 from moot.lab.cluster.network.flood import check_flood, flood
 from moot.lab.cluster.network.shared_host import PortAllocator
+from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.model import operations as op
 from moot.lab.model.backend import Scheduler
 from moot.lab.model.errors import Unsupported
@@ -33,6 +33,7 @@ class Loopback:
     """Implements `Network`."""
 
     counts_traffic = False
+    capture_problem = None
 
     def __init__(self, addresses: AddressAllocator | PortAllocator, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
@@ -89,8 +90,8 @@ class Loopback:
     async def connect(self, agent: ClusterAgent, port: int) -> trio.SocketStream:
         return await trio.open_tcp_stream(agent.host, port)
 
-    async def run_command(self, agent: ClusterAgent, command: Sequence[str], folder: Path) -> CompletedProcess[bytes]:
-        return await finish_command(await trio.to_thread.run_sync(start_command, command, folder))
+    async def run_command(self, agent: ClusterAgent, command: Execute) -> CompletedProcess[bytes]:
+        return await finish_command(await trio.to_thread.run_sync(start_command, command))
 
     async def _flood(self, members: Sequence[str]) -> None:
         try:

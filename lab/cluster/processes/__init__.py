@@ -23,7 +23,6 @@ from moot.lab.cluster.processes.fork_server import (
     ProcessChange,
     SendSignal,
 )
-from moot.lab.cluster.processes.orphans import KERNEL_KILLS_ORPHANS
 from moot.lab.model.backend import ProcessState, Scheduler, Signal
 from moot.lab.model.errors import ClusterError
 
@@ -51,6 +50,7 @@ class Processes:
         self._scheduler = scheduler
         self._on_change = on_change
         self._agents: dict[str, ClusterAgent] = {}
+        self._has_server = True
         self._in_transit: dict[str, list[socket.socket]] = {}
         """Copies of the sockets that are on their way to a new process. Only macOS needs them; see `start`."""
 
@@ -61,11 +61,17 @@ class Processes:
                 for line in lines:
                     self._apply(decode_line(line, ProcessChange))
                     await trio.lowlevel.checkpoint()  # so that those who wait see every state
-        if not KERNEL_KILLS_ORPHANS:
-            for agent in self._agents.values():
-                if agent.pid and not agent.has_ended:
-                    signal_group(agent.pid, signal.SIGKILL)
-        raise ClusterError("the fork server exited, which killed all agents")
+        for agent in self._agents.values():  # the kernel kills at most the agents themselves, not their children
+            if agent.pid and not agent.has_ended:
+                signal_group(agent.pid, signal.SIGKILL)
+        self._has_server = False
+        self._scheduler.notify()
+        self.check()
+
+    def check(self) -> None:
+        """Raises ClusterError if the fork server has exited."""
+        if not self._has_server:
+            raise ClusterError("the fork server exited, which killed all agents")
 
     def _apply(self, change: ProcessChange) -> None:
         self._close_copies(change.name)
@@ -120,6 +126,26 @@ class Processes:
                 await self._change(agents, signal.SIGKILL, ProcessState.ENDED)
             case _:
                 assert_never(sent)
+
+    async def end_all(self, within: float) -> list[str]:
+        """Resume all agents and ask them to exit. Kills and returns those that are left after `within` seconds."""
+        agents = list(self._agents.values())
+
+        def remaining() -> list[str]:
+            return [agent.name for agent in agents if not agent.has_ended]
+
+        async def signal_and_wait(numbers: Sequence[int], seconds: float) -> None:
+            with suppress(OSError):  # the fork server has exited, and the agents with it
+                for number in numbers:
+                    await self._send(SendSignal(remaining(), number))
+            with trio.move_on_after(seconds):
+                await self._scheduler.until(lambda: not (remaining() and self._has_server))
+
+        # A process that has just been forked gets the signal too, because the fork server keeps the order.
+        await signal_and_wait([signal.SIGCONT, signal.SIGTERM], within)
+        killed = remaining()
+        await signal_and_wait([signal.SIGKILL], SIGNAL_TIMEOUT)
+        return killed
 
     async def send(self, agent: ClusterAgent, number: int) -> None:
         """Send any other signal, without waiting for an effect."""

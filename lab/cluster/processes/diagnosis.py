@@ -1,15 +1,13 @@
 """Describes a process that did not start properly: how it ended, where it listens, and what it wrote."""
 
-import re
 import shlex
 import signal
 from collections.abc import Sequence
-from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
-from moot.gossip.credentials import HIDDEN
 from moot.lab.cluster.processes.logs import read_newest, read_oldest
+from moot.lab.cluster.processes.secrets import Secrets
 from moot.lab.cluster.processes.sockets import listeners
 
 EXCERPT_LINES: Final = 5
@@ -18,8 +16,6 @@ EXCERPT_SIZE: Final = 4096
 """The maximum size of these lines, in bytes."""
 COMMAND_MAX: Final = 1000
 """How many characters of a command to show."""
-SECRET_OPTION: Final = re.compile(r"[\w.-]*(token|secret|password|passwd|key|encrypt|auth)", re.IGNORECASE)
-URL_CREDENTIALS: Final = re.compile(r"(?<=://)[^/\s]*(?=@)")
 ADDRESSES_MAX: Final = 8
 
 
@@ -32,18 +28,8 @@ def describe_exit(code: int | None) -> str:
     return f"was ended by signal {-code} ({signal.strsignal(-code)})"
 
 
-def describe_command(command: Sequence[str]) -> str:
-    """A command line without the credentials in URLs, and without the values of options such as `--token`."""
-    words = []
-    for previous, word in pairwise(["", *command]):
-        option, equals, _ = word.partition("=")
-        if previous.startswith("-") and SECRET_OPTION.fullmatch(previous) and not word.startswith("-"):
-            words.append(HIDDEN)
-        elif equals and SECRET_OPTION.fullmatch(option):
-            words.append(f"{option}={HIDDEN}")
-        else:
-            words.append(URL_CREDENTIALS.sub(HIDDEN, word))
-    line = shlex.join(words)
+def describe_command(command: Sequence[str], secrets: Secrets) -> str:
+    line = shlex.join(map(secrets.hide, command))
     return line if len(line) <= COMMAND_MAX else f"{line[:COMMAND_MAX]} ..."
 
 

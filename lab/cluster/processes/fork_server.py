@@ -6,12 +6,12 @@ The server inherits every module that the supervisor has imported. A program tha
 starts in tens of milliseconds, and its agents share that memory. To make forking safe, the server has a single thread
 and no event loop. The supervisor forks it before starting trio.
 
-No process outlives the supervisor: the kernel kills the fork server when its parent exits (PR_SET_PDEATHSIG), and
-then kills the agents in the same way. It uses SIGKILL, which works even on paused processes. For an isolated
-agent, this includes every process that it has started; see `isolation`.
+No agent outlives the supervisor: the fork server kills the agents when the supervisor's socket closes, and the
+supervisor kills them when the fork server's does. On Linux, the kernel also kills them when the fork server exits
+(PR_SET_PDEATHSIG). All use SIGKILL, which works even on paused processes. For an isolated agent, this includes every
+process that it has started; see `isolation`.
 
-On macOS, every agent is a new program; see `call`. The kernel kills nothing there, so the fork server kills the
-agents when the supervisor's socket closes, and the supervisor kills them when the fork server's does.
+On macOS, every agent is a new program; see `call`.
 """
 
 import contextlib
@@ -108,15 +108,12 @@ class ProcessChange(Struct):
 def start_fork_server() -> socket.socket:
     """Start the fork server and return its control socket. Call this before starting any thread."""
     supervisor_end, control = socket.socketpair()
-    supervisor = os.getpid()
     gc.collect()
     gc.freeze()  # otherwise the garbage collector would write to pages that all processes share
     if os.fork():
         control.close()
         return supervisor_end
     try:
-        if KERNEL_KILLS_ORPHANS:
-            die_with(supervisor)
         close_descriptors(keep=[control.fileno()])
         ForkServer(control).run()
     except BaseException:  # must not unwind into the parent's code

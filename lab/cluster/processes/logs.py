@@ -1,4 +1,4 @@
-"""The logs of agents. Their size is limited, because a cluster's directory is usually in memory.
+"""The logs of agents. Their size is limited, so that no program can fill the disk with its output.
 
 A *position* counts all bytes that an agent has written. It stays valid when the oldest ones are dropped.
 """

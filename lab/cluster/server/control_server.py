@@ -1,7 +1,5 @@
 """Answers the requests on a supervisor's control socket. `control` defines them, and `client` sends them."""
 
-import os
-import signal
 import traceback
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -12,10 +10,9 @@ import trio
 from moot.gossip.errors import GossipError
 from moot.lab.cluster import control
 from moot.lab.cluster.control import Failure, Response
-from moot.lab.cluster.lines import decode_line, encode_line, read_lines
+from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.server.shutdown import Shutdown
 from moot.lab.cluster.server.supervisor import Supervisor
-from moot.lab.model.errors import ClusterError
 
 
 class ControlServer:
@@ -29,24 +26,24 @@ class ControlServer:
         self._shutdown = shutdown
 
     async def serve(self, stream: trio.SocketStream) -> None:
-        """Handle a connection's requests in order until the client disconnects."""
+        """Respond to a connection's request. The request runs to its end, even if the client disconnects."""
+        request = None
         with suppress(trio.BrokenResourceError):
             async with stream:
-                async for lines in read_lines(stream):
-                    for line in lines:
-                        await stream.send_all(await self._respond(line))
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(_send_heartbeats, stream)
+                    request = await _receive(stream)
+                    response = b"" if request is None else await self._respond(request)
+                    nursery.cancel_scope.cancel()
+                await stream.send_all(response)
+        if isinstance(request, control.Stop | control.ShutDown) and self._shutdown.is_over:
+            self._shutdown.may_exit.set()
 
-    async def shut_down_on_eof(self) -> None:
-        """Shut down the cluster when standard input closes, which means that the parent process has exited."""
-        async with trio.lowlevel.FdStream(os.dup(0)) as stream:
-            while await stream.receive_some():
-                continue
-        if not self._shutdown.is_detached:
-            signal.raise_signal(signal.SIGTERM)
-
-    async def _respond(self, line: bytes) -> bytes:
+    async def _respond(self, request: control.Request | Failure) -> bytes:
+        if isinstance(request, Failure):
+            return encode_line(Response(failure=request))
         try:
-            return encode_line(Response(await self._handle(_decode(line))))
+            return encode_line(Response(await self._handle(request)))
         except (GossipError, OSError) as error:
             failure = Failure.of(error)
         except Exception as error:  # a bug in one request must not kill all agents
@@ -86,23 +83,34 @@ class ControlServer:
                 return await self._open_page(host, port)
             case control.Detach():
                 await self._shutdown.detach()
-            case control.SaveState():
-                await self._shutdown.stop()
-                await _exit()
-            case control.ShutDown():
-                await _exit()
+            case control.Stop(within):
+                return await self._shutdown.stop(within)
+            case control.ShutDown(keeps_run):
+                await self._shutdown.shut_down(keeps_run=keeps_run)
             case _:
                 assert_never(request)
         return None
 
 
-async def _exit() -> None:
-    signal.raise_signal(signal.SIGTERM)
-    await trio.sleep_forever()  # the client waits for the connection to close
+async def _send_heartbeats(stream: trio.SocketStream) -> None:
+    with suppress(trio.BrokenResourceError):
+        while True:
+            await stream.send_all(control.HEARTBEAT)
+            await trio.sleep(control.HEARTBEAT_INTERVAL)
 
 
-def _decode(line: bytes) -> control.Request:
+async def _receive(stream: trio.SocketStream) -> control.Request | Failure | None:
+    """None if the client disconnects without a request."""
+    line = b""
+    while not line.endswith(b"\n"):
+        try:
+            data = await stream.receive_some()
+        except trio.BrokenResourceError:
+            return None
+        if not data:
+            return None
+        line += data
     try:
         return decode_line(line, control.Envelope).request
     except (ValueError, RecursionError) as error:
-        raise ClusterError(f"invalid request ({error}); did another version of moot start this cluster?") from None
+        return Failure("failed", f"invalid request ({error}); did another version of moot start this cluster?")

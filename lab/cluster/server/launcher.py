@@ -2,7 +2,7 @@
 
 import socket
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -15,8 +15,9 @@ from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes import Launch, Processes, logs
 from moot.lab.cluster.processes.diagnosis import describe_command, describe_exit, describe_listeners, log_excerpt
 from moot.lab.cluster.processes.fork_server import Execute, ProcessChange
+from moot.lab.cluster.processes.secrets import Secrets
 from moot.lab.cluster.program import Program
-from moot.lab.model.backend import ProcessState, Scheduler, Signal
+from moot.lab.model.backend import ProcessState, Scheduler
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history.records import Record
 
@@ -49,6 +50,7 @@ class _Process:
     program: Program
     command: Sequence[str]
     """Empty for moot's own agents, which are forked."""
+    environment: Mapping[str, str]
     log_start: int
     is_observed: bool = True
     """Whether it may still have records to report."""
@@ -91,21 +93,19 @@ class Launcher:
                 raise ClusterError("the cluster is shutting down")
             log = self.log_path(agent)
             log_start = await trio.to_thread.run_sync(_end_of, log)
-            launch = await prepare()
             await self._network.admit(agent)
+            launch = await prepare()  # last, because the program expects the process from then on
             self._listener.on_starting(agent)
             await self.processes.start(agent, launch, log, self._network.namespace(agent))
-            command = launch.body.command if isinstance(launch.body, Execute) else []
-            self._latest[agent.name] = _Process(agent, program, command, log_start)
+            executed = launch.body if isinstance(launch.body, Execute) else Execute([], "")
+            self._latest[agent.name] = _Process(agent, program, executed.command, executed.environment, log_start)
             self._scheduler.spawn(partial(self._observe, self._latest[agent.name]))
 
-    async def stop(self) -> None:
-        """End all processes, and start no more."""
+    async def stop(self, within: float) -> list[str]:
+        """End all processes, and start no more. Returns the agents that did not exit within `within` seconds."""
         self._is_stopping = True
         async with self._launching:
-            launched = [process.agent for process in self._latest.values()]
-        await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in launched))
-        await self.processes.signal(launched, Signal.TERMINATE)
+            return await self.processes.end_all(within)
 
     def _on_change(self, change: ProcessChange) -> None:
         if change.state is ProcessState.ENDED and change.name in self._latest:
@@ -202,16 +202,17 @@ class Launcher:
             raise await self._explained(f"{agent.name} {describe_exit(process.exit_code)}{advice}", process)
 
     async def _explained(self, problem: str, process: _Process) -> ClusterError:
-        """Add all that helps to find the cause, because the log may be removed with the cluster."""
+        """Add all that helps to find the cause."""
         agent = process.agent
+        secrets = Secrets(process.command, process.environment)
         lines = [problem]
         if not agent.has_ended and self._network.namespace(agent) is not None:
             lines += await trio.to_thread.run_sync(describe_listeners, agent.pid)
         if process.command:
-            lines.append(f"command: {describe_command(process.command)}")
+            lines.append(f"command: {describe_command(process.command, secrets)}")
         log = await trio.to_thread.run_sync(log_excerpt, self.log_path(agent), process.log_start)
         lines.append("log:" if log else "its log is empty")
-        lines += [f"  {line}" for line in log]
+        lines += [f"  {secrets.hide(line)}" for line in log]
         return ClusterError("\n  ".join(lines))
 
 

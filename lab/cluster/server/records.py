@@ -1,5 +1,7 @@
 """The records of a running cluster: all of them in a file, and the recent ones in memory for the live page."""
 
+import errno
+import os
 import time
 from collections.abc import Hashable, Sequence
 from pathlib import Path
@@ -7,59 +9,48 @@ from typing import Final
 
 import trio
 
-from moot.lab.model.errors import ClusterError
 from moot.lab.model.history import History, encode_record
 from moot.lab.model.history.records import FaultBegan, FaultEnded, Introduced, Life, LifeEvent, Record, Seen, Value
 
 RECENT_MAX: Final = 200_000
 """When there are more records than this in memory, the older half is compacted."""
-FLUSH_INTERVAL: Final = 1.0
-"""Seconds between writes to the history file."""
+UNWRITTEN_MAX: Final = 1_000_000
+"""How many records can wait in memory for a disk that is full. After that, the history ends."""
 
 
 class HistoryFile:
-    """Appends records to a file in arrival order, without a header. Checkers judge this, so it drops nothing."""
+    """Writes records to a file in arrival order, without a header. The first write replaces an earlier history.
+
+    Checkers judge this, so it never has a gap: records that cannot be written wait for the next attempt.
+    """
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self._waiting: list[Record] = []
-        self._size = 0
-        self._writing = trio.Lock()
-        self._error: OSError | None = None
+        self.size = 0
+        """How many bytes have been written."""
+        self._unwritten: list[Record] = []
+        self._has_overflowed = False
 
     def add(self, record: Record) -> None:
-        self._waiting.append(record)
+        self._has_overflowed |= len(self._unwritten) >= UNWRITTEN_MAX
+        if not self._has_overflowed:
+            self._unwritten.append(record)
 
-    async def run(self) -> None:
-        """Write the new records regularly, until cancelled."""
-        while True:
-            await trio.sleep(FLUSH_INTERVAL)
-            await self._write()
+    async def flush(self) -> None:
+        """Write all records so far. Only one task may call this at a time. Raises OSError."""
+        records = self._unwritten[:]
+        self.size = await trio.to_thread.run_sync(self._append, records)
+        del self._unwritten[: len(records)]
+        if self._has_overflowed:
+            raise OSError(errno.ENOSPC, "the history has ended early, because it could not be written for too long")
 
-    async def flush(self) -> int:
-        """Write all records so far, and return their size in bytes. Raises ClusterError if any record is lost."""
-        await self._write()
-        if self._error is not None:
-            raise ClusterError(
-                f"the history is incomplete, because {self.path} could not be written: {self._error.strerror}"
-            )
-        return self._size
-
-    async def _write(self) -> None:
-        async with self._writing:
-            await trio.to_thread.run_sync(self._append)
-
-    def _append(self) -> None:
-        records = self._waiting[:]
-        del self._waiting[: len(records)]  # the event loop may have added more meanwhile
-        if self._error is not None:
-            return
-        try:
-            with self.path.open("a") as file:
-                file.writelines(f"{encode_record(record)}\n" for record in records)
-            self._size = self.path.stat().st_size
-        except OSError as error:
-            self._error = error
+    def _append(self, records: Sequence[Record]) -> int:
+        with self.path.open("ab") as file:
+            if file.seek(0, os.SEEK_END) < self.size:
+                raise OSError(errno.EIO, "another program has removed part of the history")
+            file.truncate(self.size)  # a failed attempt may have written some of the records
+            file.writelines(f"{encode_record(record)}\n".encode() for record in records)
+        return self.path.stat().st_size
 
 
 class RecentRecords:

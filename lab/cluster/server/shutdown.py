@@ -1,92 +1,96 @@
-"""The ways in which a cluster ends, and what it leaves behind; see `archive`."""
+"""The three ways in which a cluster ends: it is stopped, it is shut down, or it dies."""
 
-import contextlib
-import copy
-import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
 
 import trio
 
-from moot.lab.cluster import archive
-from moot.lab.cluster.control import NewCluster
-from moot.lab.cluster.model import Endpoint, StoppedCluster
+from moot.lab.cluster.control import STOP_TIMEOUT
+from moot.lab.cluster.directory import Purpose
+from moot.lab.cluster.folder import ClusterFolder, describe_write_error
+from moot.lab.cluster.processes import TERMINATE_TIMEOUT
 from moot.lab.cluster.server.supervisor import Supervisor
 from moot.lab.model.errors import ClusterError, Refused
-from moot.lab.model.selectors import CLONE
 
 
 class Shutdown:
-    """`request` has created the cluster, and `token` protects its agents."""
+    """Ends a supervisor's cluster once. `is_new` is false if the cluster had been stopped, or had died."""
 
-    def __init__(self, supervisor: Supervisor, request: NewCluster, token: str) -> None:
+    def __init__(self, supervisor: Supervisor, folder: ClusterFolder, *, is_new: bool) -> None:
         self.is_detached = False
+        self.is_over = False
+        """Whether the cluster has ended. The supervisor then only has to respond, and to set `may_exit`."""
+        self.may_exit = trio.Event()
         self._supervisor = supervisor
-        self._request = request
-        self._token = token
-        self._working_directory = _working_directory()
-        self._keeps_run = request.keeps_run
-        self._saving = trio.Lock()
-        self._unsaved: tuple[archive.FinalState, StoppedCluster] | None = None
-        """The state from before the agents were stopped, until it has been saved."""
+        self._store = supervisor.store
+        self._folder = folder
+        self._is_new = is_new
+        self._lock = trio.Lock()
 
     async def detach(self) -> None:
-        """Let the cluster outlive its parent. A cluster that was stopped before now counts as running again."""
-        self.is_detached = True
-        self._keeps_run = True
-        if self._request.stopped is not None:
-            await trio.to_thread.run_sync(archive.discard_state, self._supervisor.directory.name)
+        """Let the cluster outlive its parent. From now on, it no longer counts as stopped. Raises ClusterError."""
+        async with self._turn():
+            await self._store.open()
+            await trio.to_thread.run_sync(self._folder.set_purpose, Purpose.USER)
+            self.is_detached = True
 
-    async def stop(self) -> None:
-        """End the agents, and save their state. Raises ClusterError, after which this can be tried again."""
-        async with self._saving:
-            if self._unsaved is None:
-                if self._supervisor.interpreter.is_busy:
-                    raise Refused("an operation is still in progress; wait until it has finished")
-                self._unsaved = (await self._final_state(), self._describe())
-            await self._supervisor.launcher.stop()
+    async def stop(self, within: float) -> list[str]:
+        """Keep all files, and return the agents that had to be killed. After a ClusterError, the cluster runs on."""
+        async with self._turn():
+            if self._supervisor.interpreter.is_busy or not self._store.is_open:
+                raise Refused("the start or an operation is still in progress; wait until it has finished")
             try:
-                await trio.to_thread.run_sync(archive.keep, self._supervisor.directory, *self._unsaved)
-            except OSError as error:
-                raise ClusterError(
-                    f"the agents have stopped, but their state could not be saved: {error}. Correct that and run "
-                    "`moot cluster stop` again, or discard the state with `moot cluster down`"
-                ) from None
-            self._keeps_run = False
+                await self._store.save()
+            except ClusterError as error:
+                raise ClusterError(f"the cluster keeps running, because its state is not saved: {error}") from None
+            await self._store.close()
+            self.is_over = True
+            await trio.to_thread.run_sync(self._folder.mark_stopped)
+            killed = await self._supervisor.stop(within)
+            self._folder.release()
+            return killed
 
-    async def finish(self) -> None:
-        """End everything, and keep the logs and the history if that is wanted and possible."""
-        async with self._saving:
-            final = await self._final_state() if self._unsaved is None else self._unsaved[0]
-            await self._supervisor.stop()
-            if self._keeps_run:
-                with contextlib.suppress(OSError):  # the client notices that the run is missing
-                    await trio.to_thread.run_sync(archive.keep, self._supervisor.directory, final)
+    async def shut_down(self, *, keeps_run: bool) -> None:
+        """Discard the agents' files. With `keeps_run`, the logs and the history remain. Raises ClusterError."""
+        # A start that fails because the switch has died ends with this request, and must not discard anything.
+        if cause := await self._supervisor.breakdown():
+            await self.die(cause)
+        async with self._turn():
+            has_run = self._store.is_open or not self._is_new
+            await self._store.try_to_save()
+            await self._store.close()
+            self.is_over = True
+            await self._supervisor.stop(TERMINATE_TIMEOUT)
+            end = self._folder.end_as_old_run if keeps_run and has_run else self._folder.remove
+            await trio.to_thread.run_sync(end)
 
-    async def _final_state(self) -> archive.FinalState:
-        """The history must end here, because checkers would take the shutdown for a crash of all agents."""
-        supervisor = self._supervisor
-        status = copy.deepcopy(supervisor.status())
-        try:
-            return archive.FinalState(status, list(supervisor.commands), await supervisor.flush_history())
-        except ClusterError as error:
-            return archive.FinalState(status, list(supervisor.commands), str(error))
+    async def die(self, cause: str) -> None:
+        """End without a request. This is a stop, except that a temporary cluster becomes an old run."""
+        async with self._lock:
+            if self.is_over:
+                return
+            self.is_over = True
+            has_run = self._store.is_open or not self._is_new
+            await self._store.close(cause)
+            has_folder = await trio.to_thread.run_sync(lambda: self._folder.exists)
+            keeps_files = has_folder and self._folder.purpose is Purpose.USER
+            await self._supervisor.stop(STOP_TIMEOUT if keeps_files else TERMINATE_TIMEOUT)
+            with suppress(OSError):  # the next cluster that starts tidies up
+                if not has_run:
+                    await trio.to_thread.run_sync(self._folder.remove)
+                elif keeps_files:
+                    self._folder.release()
+                else:
+                    await trio.to_thread.run_sync(self._folder.end_as_old_run)
+            self.may_exit.set()
 
-    def _describe(self) -> StoppedCluster:
-        interpreter = self._supervisor.interpreter
-        agents = [agent for name, agent in self._supervisor.agents.items() if CLONE not in name]
-        exited = [agent.name for agent in agents if agent.has_ended]
-        has_members_left = any(agent.is_member and not agent.has_ended for agent in agents)
-        return StoppedCluster(
-            original=self._request.spec if self._request.stopped is None else self._request.stopped.original,
-            spec=interpreter.roster.as_spec(interpreter.pools),
-            endpoints={agent.name: Endpoint(agent.host, agent.ports) for agent in agents},
-            exited=exited if has_members_left else [],
-            token=self._token,
-            working_directory=self._working_directory,
-        )
-
-
-def _working_directory() -> str:
-    try:
-        return os.getcwd()
-    except FileNotFoundError:
-        return "/"
+    @asynccontextmanager
+    async def _turn(self) -> AsyncIterator[None]:
+        async with self._lock:
+            if not self.is_over:
+                try:
+                    yield
+                except OSError as error:
+                    raise ClusterError(describe_write_error(self._folder.path, error)) from None
+                return
+        await trio.sleep_forever()  # the client learns what has happened from the folder, once the supervisor exits

@@ -6,28 +6,36 @@ processes, and `Support` knows which operations can take effect.
 
 import os
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 import trio
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.lab.cluster.control import CheckScenario, HostLocation
-from moot.lab.cluster.directory import HISTORY
-from moot.lab.cluster.model import ClusterAgent, ClusterStatus, HistoryLocation, OperationResult
+from moot.lab.cluster.control import CheckScenario, HostLocation, NewCluster
+from moot.lab.cluster.folder import ClusterFolder
+from moot.lab.cluster.model import (
+    ClusterAgent,
+    ClusterStatus,
+    Endpoint,
+    HistoryLocation,
+    OperationResult,
+    RunSummary,
+    SavedCluster,
+)
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes.fork_server import ProcessChange
 from moot.lab.cluster.processes.sockets import bound_transports
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.server.force_leave import PATIENCE, ForceLeaveWatch
 from moot.lab.cluster.server.launcher import Launcher
-from moot.lab.cluster.server.records import HistoryFile, RecentRecords
+from moot.lab.cluster.server.records import RecentRecords
 from moot.lab.cluster.server.scheduler import TrioScheduler
 from moot.lab.cluster.server.stalls import StallWatch
+from moot.lab.cluster.server.store import Checkpoint, Store
 from moot.lab.cluster.server.support import Support
 from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
@@ -40,7 +48,8 @@ from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.operations.keys import key_name
 from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.spec import USE_NAMESPACES, AgentSpec, ClusterSpec
+from moot.lab.model.selectors import CLONE
+from moot.lab.model.spec import USE_NAMESPACES, AgentSpec
 from moot.lab.model.views import alive_in
 
 POLL_INTERVAL: Final = 0.02
@@ -50,56 +59,78 @@ EXTERNAL_MAX: Final = 3
 
 
 class Supervisor:
-    """A cluster in `directory`. `programs` returns the program with a name or path, or raises ConfigError.
+    """A cluster in `folder`. `programs` returns the program with a name or path, or raises ConfigError.
 
     `fork_server` is the control socket from `start_fork_server`. `token` protects the agents' APIs; it may be empty.
-    The agents in `not_started` get an address, but stay down until an operation starts them.
     """
 
     def __init__(
         self,
-        spec: ClusterSpec,
-        directory: Path,
+        request: NewCluster,
+        folder: ClusterFolder,
         *,
         programs: Callable[[str], Program],
         network: Network,
         fork_server: socket.socket,
         scheduler: TrioScheduler,
         token: str,
-        not_started: Sequence[str] = (),
     ) -> None:
-        self.directory = directory
+        spec = request.spec
+        self.directory = folder.path
         self.agents: dict[str, ClusterAgent] = {}
         self.recent = RecentRecords(scheduler.began)
-        self.history = HistoryFile(directory / HISTORY)
+        self.store = Store(folder, self._checkpoint)
         self.commands: list[Command] = []
         self._spec = spec
         self._programs = programs
         self._network = network
         self._scheduler = scheduler
         self._token = token
-        self._not_started = list(not_started)
+        self._saved = request.saved
+        self._not_started = [] if request.saved is None else request.saved.exited
+        """These agents get an address, but stay down until an operation starts them."""
+        self._working_directory = _working_directory()
         self._sent_signals: dict[str, int] = {}
         """The last signal that a recipe's operation has sent to each process."""
         self.support = Support(spec, programs, network)
         self.support.check_groups()
-        self.launcher = Launcher(directory, network, fork_server, scheduler, self)
+        self.launcher = Launcher(folder.path, network, fork_server, scheduler, self)
         self.interpreter = Interpreter(spec, self, scheduler, self._record)
         self._processes = self.launcher.processes
         self._stalls = StallWatch(self.on_record)
 
-    async def run(self) -> None:
-        """Follow the processes and write the history, until cancelled. Raises ClusterError if that is impossible."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self.history.run)
-            nursery.start_soon(self._stalls.run)
-            nursery.start_soon(self._network.run, self._on_network_record)
-            await self._processes.follow()
+    async def run(self, on_breakdown: Callable[[str], Awaitable[None]]) -> None:
+        """Follow the processes and write the history, until cancelled.
 
-    async def stop(self) -> None:
-        """End all processes, and start no more."""
-        await self.launcher.stop()
+        If a part of the cluster breaks, `on_breakdown` gets the cause. The other parts go on, so that it can end.
+        """
+
+        async def run_part(part: Callable[[], Awaitable[None]]) -> None:
+            try:
+                await part()
+            except ClusterError as error:
+                await on_breakdown(str(error))
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._stalls.run)
+            nursery.start_soon(run_part, self.store.run)
+            nursery.start_soon(run_part, partial(self._network.run, self._on_network_record))
+            nursery.start_soon(run_part, self._processes.follow)
+
+    async def breakdown(self) -> str | None:
+        """What has broken, even if `run` has not noticed it yet. None if the cluster works."""
+        try:
+            self._processes.check()
+            await self._note_overloads()
+        except ClusterError as error:
+            return str(error)
+        return None
+
+    async def stop(self, within: float) -> list[str]:
+        """End all processes, and start no more. Returns the agents that did not exit within `within` seconds."""
+        killed = await self.launcher.stop(within)
         await self._network.stop()
+        return killed
 
     # for clients and the live page
 
@@ -110,30 +141,54 @@ class Supervisor:
     def status(self) -> ClusterStatus:
         interpreter = self.interpreter
         views = {name: dict(view) for name, view in interpreter.views().items()}
+        return replace(
+            self._outline(),
+            views=views,
+            suspects={name: interpreter.current.suspects(name) for name in views},
+            unobservable=self.launcher.unobservable(),
+            age=self._scheduler.now,
+            busy=interpreter.is_busy,
+            warnings=[problem for problem in (self.store.problem, self._network.capture_problem) if problem],
+        )
+
+    def _outline(self) -> ClusterStatus:
+        """The part of the status that rarely changes."""
+        interpreter = self.interpreter
         return ClusterStatus(
             name=self.directory.name,
             spec=replace(self._spec, keys=tuple(map(key_name, self._spec.keys))),
             pid=os.getpid(),
             directory=str(self.directory),
-            agents=self._attached(interpreter.roster.names),
-            views=views,
-            suspects={name: interpreter.current.suspects(name) for name in views},
-            unobservable=self.launcher.unobservable(),
+            agents=[replace(agent) for agent in self._attached(interpreter.roster.names)],
             faults=interpreter.state().fault_texts,
-            age=self._scheduler.now,
-            busy=interpreter.is_busy,
             pools=interpreter.pools.split(interpreter.roster.members),
             not_started=self._not_started,
         )
 
+    def _checkpoint(self) -> Checkpoint:
+        agents = [agent for name, agent in self.agents.items() if CLONE not in name]
+        has_members_left = any(agent.is_member and not agent.has_ended for agent in agents)
+        cluster = SavedCluster(
+            original=self._spec if self._saved is None else self._saved.original,
+            spec=self.interpreter.roster.as_spec(self.interpreter.pools),
+            endpoints={agent.name: Endpoint(agent.host, agent.ports) for agent in agents},
+            exited=[agent.name for agent in agents if agent.has_ended and has_members_left],
+            token=self._token,
+            working_directory=self._working_directory,
+        )
+        return Checkpoint(cluster, RunSummary(self._outline(), self.recent.began_at))
+
     async def flush_history(self) -> HistoryLocation:
-        """Write all records so far to the history file. Raises ClusterError if any record is lost."""
+        """Write all records so far to the history file. Raises ClusterError if that is not possible."""
         with suppress(ClusterError):  # `run` reports a broken network
-            for overload in await self._network.take_overloads():
-                self._stalls.add(overload)
-        self._stalls.check()
-        size = await self.history.flush()
+            await self._note_overloads()
+        size = await self.store.flush_history()
         return HistoryLocation(size, self.interpreter.roster.members, self.recent.began_at)
+
+    async def _note_overloads(self) -> None:
+        self._stalls.check()
+        for overload in await self._network.take_overloads():
+            self._stalls.add(overload)
 
     def token_for(self, address: str) -> str:
         """The access token of the agent that listens at an HTTP or RPC address, written as `ip:port`.
@@ -164,6 +219,8 @@ class Supervisor:
 
     async def start_cluster(self, within: float) -> None:
         """Start all agents, and wait up to `within` seconds until they are listening. Raises GossipError."""
+        if self._saved is None:
+            await self.store.open()
         with trio.move_on_after(within) as scope:
             await self.interpreter.start_cluster()
             await self.launcher.wait_until_serving([agent for agent in self._started() if agent.is_member])
@@ -171,7 +228,13 @@ class Supervisor:
             raise await self.launcher.not_ready(self._started(), within)
 
     async def do(self, operation: Operation) -> OperationResult:
-        """Run an operation, and wait until it has finished. Raises GossipError."""
+        """Run an operation, and wait until it has finished and is on the disk. Raises GossipError."""
+        try:
+            return await self._do(operation)
+        finally:
+            await self.store.try_to_save()
+
+    async def _do(self, operation: Operation) -> OperationResult:
         if isinstance(operation, op.ForceLeave | op.Prune):
             return await self._force_leave(operation)
         external = self.interpreter.state().strangers & set(op.names_in(operation))
@@ -250,7 +313,7 @@ class Supervisor:
         return [self.agents[name] for name in names if name in self.agents]
 
     def _record(self, record: Record) -> None:
-        self.history.add(record)
+        self.store.history.add(record)
         self.recent.add(record)
         if isinstance(record, Command):
             self.commands.append(record)
@@ -348,6 +411,7 @@ class Supervisor:
         for startup in startups:
             self.agents[startup.name] = replace(self.agents[startup.name], state=ProcessState.NEW, pid=0)
         await self._scheduler.until(lambda: not any(self.launcher.is_observed(startup.name) for startup in startups))
+        await self.store.try_to_save()  # a crash must not leave the files of an agent that no checkpoint has
         joining = [startup for startup in startups if self._program_of(startup.name).joins_peers]
         seeds = {peer for startup in joining for peer in startup.peers}
         seeds.update(startup.name for startup in startups if startup.introduced)
@@ -386,12 +450,23 @@ class Supervisor:
         if not startups:
             return
         await self.set_faults(self.interpreter.faults)  # the others must know the new addresses first
-        agents = [self.agents[startup.name] for startup in startups]
-        for agent, startup in zip(agents, startups, strict=True):
-            program = self._program_of(agent.name)
-            spec = self.interpreter.roster.agents[agent.name]
-            prepare = partial(program.launch, agent, spec, startup, self._attached(startup.peers))
-            await self.launcher.launch(agent, program, prepare)
-        await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in agents))
-        await self.set_faults(self.interpreter.faults)
-        await self.launcher.wait_until_ready(agents)
+        launched: list[ClusterAgent] = []
+        try:
+            for startup in startups:
+                agent = self.agents[startup.name]
+                program = self._program_of(agent.name)
+                spec = self.interpreter.roster.agents[agent.name]
+                prepare = partial(program.launch, agent, spec, startup, self._attached(startup.peers))
+                await self.launcher.launch(agent, program, prepare)
+                launched.append(agent)
+        finally:  # an agent that cannot be launched must not leave the others half started
+            await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in launched))
+            await self.set_faults(self.interpreter.faults)
+            await self.launcher.wait_until_ready(launched)
+
+
+def _working_directory() -> str:
+    try:
+        return os.getcwd()
+    except FileNotFoundError:
+        return "/"

@@ -66,6 +66,8 @@ class MootProgram:
         self._connections: dict[str, _Connection] = {}
         self._waiting: list[_Connection] = []
         """The processes that have not been allowed to join yet."""
+        self._is_launching = False
+        """Whether more processes may be about to start together with those."""
         self._introductions: dict[str, Introduction] = {}
         """The lists of the initial pools, by the name of the first agent."""
 
@@ -92,6 +94,7 @@ class MootProgram:
         stream = trio.SocketStream(trio.socket.from_stdlib_socket(ours))
         connection = self._connections[agent.name] = _Connection(stream, trio.Event(), introduction)
         self._waiting.append(connection)
+        self._is_launching = True
         body = Call(f"{run_agent.__module__}:{run_agent.__name__}", encode_line(arguments).decode())
         return Launch(body, [self._network.open_channel(agent), theirs])
 
@@ -100,14 +103,15 @@ class MootProgram:
 
         Otherwise the gossip of the first agents would slow down the start of the others.
         """
+        self._is_launching = False
+        await self._release_waiting()
         listening = self._connections[agent.name].listening
         if not listening.is_set():  # once hundreds of agents run, each iteration of the event loop takes long
             await listening.wait()
-        await self._release_waiting()
 
     async def _release_waiting(self) -> None:
         """Release all in the same iteration of the event loop, so that the first do not probe the last too early."""
-        if not self._waiting or not all(connection.listening.is_set() for connection in self._waiting):
+        if self._is_launching or not all(connection.listening.is_set() for connection in self._waiting):
             return
         released = self._waiting
         self._waiting = []
@@ -126,6 +130,7 @@ class MootProgram:
                     for line in lines:
                         if line == LISTENING:
                             self._on_listening(connection, report)
+                            await self._release_waiting()
                             if self._measure_http:
                                 nursery.start_soon(probe_http, agent, self._token, report)
                         elif line.startswith(OWN_RECORD):

@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
@@ -13,6 +12,8 @@ from moot.gossip.errors import GossipError
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.network.commands import OUTPUT_MAX
+from moot.lab.cluster.processes.fork_server import Execute
+from moot.lab.cluster.processes.secrets import Secrets
 from moot.lab.programs.recipe.model import Action, Recipe
 from moot.lab.programs.recipe.output import excerpt
 from moot.lab.programs.recipe.variables import Variables, fill, fill_json, fill_words
@@ -37,31 +38,38 @@ class Caller:
         self._agent = agent
         self._network = network
         self._timeout = action.timeout
-        self._folder = Path(str(variables["dir"]))
         self._port = agent.ports.get(recipe.port_of(action), 0)
         self._stream: trio.SocketStream | None = None
         self._request = b""
-        self._command: list[str] = []
+        self._command: Execute | None = None
+        environment = dict(environment_of(recipe, variables))
         if action.http:
             self._request = _encode_request(action, f"{agent.host}:{self._port}", variables)
-            self.description = f"{self._request.partition(b' HTTP/')[0].decode()} on port {self._port}"
+            self._secrets = Secrets(self._request.decode(errors="replace").splitlines(), environment)
+            description = f"{self._request.partition(b' HTTP/')[0].decode()} on port {self._port}"
         elif action.run:
-            self._command = fill_words(action.run, variables)
-            self.description = f"`{' '.join(self._command)}`"
-            if "/" in self._command[0]:
-                self._command[0] = str(recipe.file.parent / self._command[0])
-            if environment := environment_of(recipe, variables):
-                self._command[:0] = ["env", *(f"{name}={value}" for name, value in environment.items())]
+            words = fill_words(action.run, variables)
+            self._secrets = Secrets(words, environment)
+            description = f"`{' '.join(words)}`"
+            if "/" in words[0]:
+                words[0] = str(recipe.file.parent / words[0])
+            self._command = Execute(words, str(variables["dir"]), environment)
         else:
-            self.description = f"a connection to port {self._port}"
+            self._secrets = Secrets((), environment)
+            description = f"a connection to port {self._port}"
+        self.description = self._secrets.hide(description)
+
+    def excerpt(self, output: bytes) -> str:
+        """The beginning of a result, for a message. Programs often repeat their arguments in an error."""
+        return excerpt(self._secrets.hide(output.decode(errors="replace")).encode())
 
     async def call(self, timeout: float) -> bytes:  # noqa: ASYNC109  # the action's own timeout overrides it
         """The response's body or the command's output, within `timeout` seconds. Raises ActionFailed."""
         timeout = self._timeout or timeout
         try:
             with trio.move_on_after(timeout):
-                if self._command:
-                    return await self._run()
+                if self._command is not None:
+                    return await self._run(self._command)
                 if self._request:
                     return await self._send()
                 async with await self._network.connect(self._agent, self._port):
@@ -75,12 +83,12 @@ class Caller:
             self._stream.socket.close()
             self._stream = None
 
-    async def _run(self) -> bytes:
-        result = await self._network.run_command(self._agent, self._command, self._folder)
+    async def _run(self, command: Execute) -> bytes:
+        result = await self._network.run_command(self._agent, command)
         if len(result.stdout) > OUTPUT_MAX:
             raise ActionFailed(f"{self.description} printed more than {OUTPUT_MAX} bytes")
         if result.returncode:
-            output = excerpt(result.stderr or result.stdout)
+            output = self.excerpt(result.stderr or result.stdout)
             raise ActionFailed(f"{self.description} exited with code {result.returncode}: {output}")
         return result.stdout
 
@@ -101,7 +109,9 @@ class Caller:
                 self.close()
         body = b"".join(response.chunks)
         if not 200 <= response.status < 300:
-            raise ActionFailed(f"{self.description} returned {response.status}: {excerpt(body)}", response.status)
+            raise ActionFailed(
+                f"{self.description} returned {response.status}: {self.excerpt(body)}", response.status
+            )
         return body
 
 

@@ -15,7 +15,7 @@ from moot.lab.model.history.records import Listing, Seen, Value
 from moot.lab.model.views import IP_ADDRESS, Status
 from moot.lab.programs.recipe.actions import ActionFailed, Caller
 from moot.lab.programs.recipe.model import ListedStatus, MemberList, Recipe, ValueSource
-from moot.lab.programs.recipe.output import Entry, Mismatch, excerpt, parse_members, parse_value
+from moot.lab.programs.recipe.output import Entry, Mismatch, parse_members, parse_value
 
 POLL_TIMEOUT: Final = 2.0
 """How long an agent may take to answer a poll, in seconds."""
@@ -145,7 +145,7 @@ class Poller:
         try:
             self._on_output(time.monotonic(), output)
         except Mismatch as error:
-            response = f"{self._agent.name} answered {self._caller.description} with: {excerpt(output)}"
+            response = f"{self._agent.name} answered {self._caller.description} with: {self._caller.excerpt(output)}"
             self._fail(f"{error}\n  {response}", is_mismatch=True)
         else:
             self._succeed(output)

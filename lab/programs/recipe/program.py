@@ -270,7 +270,7 @@ class RecipeProgram:
                 else:
                     if re.search(condition.pattern, output.decode(errors="replace"), re.MULTILINE):
                         return
-                    reason = f"`pattern` does not match the result of {caller.description}: {excerpt(output)}"
+                    reason = f"`pattern` does not match the result of {caller.description}: {caller.excerpt(output)}"
                 if key == "ports":
                     reason += f"; make the program listen on $host ({agent.host}) at this port, or set `ready`"
                 self._supervisor().waiting_for(agent, f"{self._recipe.file}: {key}: {reason}")
@@ -303,7 +303,7 @@ class RecipeProgram:
         with closing(self._caller(agent, action, **more)) as caller:
             output = await caller.call(OPERATION_TIMEOUT)
         if not re.search(action.pattern, output.decode(errors="replace"), re.MULTILINE):
-            raise ActionFailed(f"{caller.description} returned: {excerpt(output)}")
+            raise ActionFailed(f"{caller.description} returned: {caller.excerpt(output)}")
 
     async def _join(self, agent: ClusterAgent, targets: Sequence[str]) -> op.Joined:
         errors = []

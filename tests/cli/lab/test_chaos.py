@@ -21,7 +21,7 @@ pytestmark = pytest.mark.live
 def mixed(serf_binary: str, user_namespaces: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Two moot agents and two real serf agents. Each test leaves all running and without faults."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("chaos")))
+        patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("chaos")))
         with run_cluster(size=4, serf=2, pool="serf", keys=(KEY,)) as cluster:
             yield cluster
 
@@ -79,7 +79,7 @@ def test_a_flood_reaches_members_until_it_is_ended(mixed: Cluster) -> None:
     reach(mixed, "agreed")
 
 
-@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.usefixtures("own_state_folder")
 @pytest.mark.parametrize(("label", "effective"), [("", "moot"), ("blue", "blue")])
 def test_a_flood_carries_the_label_of_its_victim(label: str, effective: str) -> None:
     with run_cluster(size=1, label=label) as cluster:

@@ -5,7 +5,6 @@ import os
 import re
 import shutil
 import signal
-import stat
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -20,11 +19,10 @@ from msgspec import convert
 
 from moot.agent.serf_rpc.client import RpcClient, RpcError
 from moot.cli.lab.cluster.tables import majority, matrix, status_json, table
-from moot.gossip.errors import ConfigError
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.access import cluster_token, connect
 from moot.lab.cluster.client import find
-from moot.lab.cluster.directory import claim, clusters_directory, running_clusters
+from moot.lab.cluster.directory import Phase, clusters_in, running_clusters
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.operations.syntax import format_operation
@@ -34,7 +32,7 @@ from tests.cli.commands import moot
 from tests.support.agents import KEY, do, reach, run_agent, run_cluster
 from tests.support.processes import MOOT, TIMEOUT, Piped, is_running, until
 
-pytestmark = pytest.mark.usefixtures("own_runtime_dir")
+pytestmark = pytest.mark.usefixtures("own_state_folder")
 
 
 @pytest.fixture
@@ -44,29 +42,6 @@ def hanging_serf(user_namespaces: None, tmp_path: Path, monkeypatch: pytest.Monk
     program.write_text("#!/bin/sh\nexec sleep 600\n")
     program.chmod(0o700)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
-
-
-# the directory
-
-
-def test_a_directory_that_others_can_write_to_is_refused(own_runtime_dir: Path) -> None:
-    assert stat.S_IMODE(clusters_directory().stat().st_mode) == 0o700
-    own_runtime_dir.chmod(0o777)
-    with pytest.raises(ConfigError, match="must be your own directory with mode 0700"):
-        clusters_directory()
-    own_runtime_dir.chmod(0o700)
-
-
-def test_a_name_is_taken_while_a_supervisor_listens_and_free_after_that() -> None:
-    path, listener = claim("a", numbered=False)
-    with pytest.raises(ConfigError, match="cluster a is running"):
-        claim("a", numbered=False)
-    second, other = claim("a", numbered=True)
-    assert (second.name, running_clusters()) == ("a-2", ["a", "a-2"])
-    listener.close()
-    assert running_clusters() == ["a-2"]
-    assert not path.exists()
-    other.close()
 
 
 # output
@@ -234,8 +209,8 @@ def test_only_its_owner_can_use_an_encrypted_cluster(serf_binary: str) -> None:
 def test_commands_work_where_no_cluster_can_run(monkeypatch: pytest.MonkeyPatch) -> None:
     with run_agent() as agent:
         monkeypatch.setattr("moot.cli.names.DEFAULT_URL", agent.url)
-        assert "sees 1 alive" in moot("members", XDG_RUNTIME_DIR="/proc/none").stdout
-    assert "set XDG_RUNTIME_DIR" in moot("cluster", "up", "1", XDG_RUNTIME_DIR="/proc/none").stderr
+        assert "sees 1 alive" in moot("members", XDG_STATE_HOME="/proc/none").stdout
+    assert "set XDG_STATE_HOME" in moot("cluster", "up", "1", XDG_STATE_HOME="/proc/none").stderr
 
 
 @pytest.mark.live
@@ -275,11 +250,12 @@ def test_a_cluster_reports_changes_until_a_signal_ends_it(attached: Attached) ->
 
 
 @pytest.mark.live
-def test_no_agent_outlives_the_command_that_started_it(attached: Attached, own_runtime_dir: Path) -> None:
+def test_no_agent_outlives_the_command_that_started_it(attached: Attached) -> None:
     up, pids = attached
     up.kill()
     until(lambda: not any(map(is_running, pids)), "the end of all agents")
-    until(lambda: list(own_runtime_dir.iterdir()) == [], "the end of their directory")
+    until(lambda: clusters_in(Phase.DEAD) == ["moot"], "the end of the supervisor")
+    assert "has died, because the process that started it was killed" in moot("cluster", "status").stdout
 
 
 @pytest.mark.live
@@ -321,9 +297,7 @@ def test_no_process_and_no_port_remains_after_kill_9(victim: str, serf_binary: s
         os.kill(status.pid if victim == "supervisor" else fork_server, signal.SIGKILL)
         until(lambda: not any(map(is_running, pids)), "the end of all processes")
         until(lambda: sockets.isdisjoint(sockets_of(status.agents)), "free ports")
-        with pytest.raises(ConfigError, match="no cluster is running"):
-            find()
-        assert not Path(status.directory).exists()
+        assert clusters_in(Phase.ENDED) == ["moot"]
 
 
 @pytest.mark.live
@@ -395,7 +369,7 @@ def test_the_exit_code_of_a_command_is_what_a_shell_would_return() -> None:
 
 
 @pytest.mark.live
-def test_the_demo_passes_without_serf(own_runtime_dir: Path) -> None:
+def test_the_demo_passes_without_serf(own_state_folder: Path) -> None:
     done = moot("demo", PATH=os.path.dirname(sys.executable))
     assert (done.returncode, done.stderr) == (0, "")
     for line in (
@@ -406,7 +380,7 @@ def test_the_demo_passes_without_serf(own_runtime_dir: Path) -> None:
         "all steps passed",
     ):
         assert line in done.stdout
-    assert list(own_runtime_dir.iterdir()) == []
+    assert list(own_state_folder.iterdir()) == []
 
 
 @pytest.mark.live

@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -9,12 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab.cluster import archive
 from moot.lab.cluster.client import Cluster, find
-from moot.lab.cluster.directory import running_clusters, state_directory, stopped_clusters
+from moot.lab.cluster.directory import Phase, clusters_in, running_clusters, state_folder
+from moot.lab.cluster.saved import SavedRun, load_cluster
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history.records import Life
-from moot.lab.model.spec import ClusterSpec
 from tests.cli.commands import moot
 from tests.support.agents import do, reach
 from tests.support.processes import MOOT, TIMEOUT, until
@@ -37,7 +37,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     folder = tmp_path_factory.mktemp("own")
     (folder / "eu.hcl").write_text(CONFIG)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("XDG_RUNTIME_DIR", str(folder))
+        patch.setenv("XDG_STATE_HOME", str(folder))
         try:
             assert moot("cluster", "up", "2", "--detach", "--profile", "lan").returncode == 0
             added = moot("cluster", "add", "--config", str(folder / "eu.hcl"), "--tag", "role2=db", "--dc", "east")
@@ -113,7 +113,7 @@ def test_the_page_of_a_running_cluster_opens_at_the_port_that_is_asked_for(share
     assert moot("ui").stdout == f"{usual}\n"
 
 
-@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.usefixtures("own_state_folder")
 def test_a_detached_cluster_outlives_its_reader_and_leaves_its_run() -> None:
     read_end, write_end = os.pipe()
     os.close(read_end)
@@ -130,7 +130,7 @@ def test_a_detached_cluster_outlives_its_reader_and_leaves_its_run() -> None:
 
     assert "can still read this run" in moot("cluster", "down").stdout
     assert "member left: name=moot-3.global" in moot("cluster", "logs", "1").stdout
-    run = archive.PastRun("moot")
+    run = SavedRun(state_folder() / "moot")
     assert [life.what for life in run.history().of(Life)] == [*["started"] * 3, "leaving", "left"]
     assert [(command.operation.verb, command.is_direct) for command in run.commands()] == [
         ("leave", True),
@@ -151,14 +151,13 @@ moot cluster env > before.env
 moot cluster stop
 moot cluster up 2> up.txt || true
 moot cluster run 1 -- printenv MOOT_ADDR > other.txt
-rm -r "$XDG_RUNTIME_DIR/moot"  # as a reboot does
 moot cluster start > start.txt
 moot members --json > after.json
 moot cluster env > after.env
 """
 
 
-@pytest.mark.usefixtures("own_runtime_dir", "user_namespaces")
+@pytest.mark.usefixtures("own_state_folder", "user_namespaces")
 def test_a_stopped_cluster_starts_again_as_it_was(tmp_path: Path) -> None:
     # In its own network, no other test can take the cluster's addresses meanwhile.
     command = ["unshare", "--map-current-user", "--keep-caps", "--net", "bash", "-c", STOP_AND_START]
@@ -173,43 +172,38 @@ def test_a_stopped_cluster_starts_again_as_it_was(tmp_path: Path) -> None:
     assert text_of("start.txt").startswith("cluster moot is ready: 4 agents in 2 separate pools")
     assert "cluster moot is stopped" in text_of("up.txt")
     assert text_of("other.txt") == "http://127.77.1.1:4646\n"
-    assert (running_clusters(), stopped_clusters()) == (["moot"], [])
+    assert (running_clusters(), clusters_in(Phase.STOPPED)) == (["moot"], [])
 
 
-@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.usefixtures("own_state_folder")
 def test_a_stop_or_a_start_that_fails_loses_nothing(tmp_path: Path) -> None:
     config = tmp_path / "agent.hcl"
     config.write_text('datacenter = "west"')
     assert moot("cluster", "up", "1", "--detach", "--config", str(config)).returncode == 0
-    state_directory().parent.write_text("a file is in the way")
+    history = state_folder() / "moot" / "history.jsonl"
+    os.kill(pid := find().status().pid, signal.SIGSTOP)
+    history.rename(tmp_path / "history")
+    history.symlink_to("/nowhere/history")  # as unwritable as a full disk
+    os.kill(pid, signal.SIGCONT)
     failed = moot("cluster", "stop")
     assert (failed.returncode, running_clusters()) == (1, ["moot"])
-    assert "could not be saved" in failed.stderr
-    state_directory().parent.unlink()
+    assert "the cluster keeps running, because its state is not saved: cannot write to" in failed.stderr
+    (tmp_path / "history").replace(history)
     assert moot("cluster", "stop").returncode == 0
-    assert moot("cluster", "status").stdout == "cluster moot: stopped; `moot cluster start` starts it again\n"
-    assert archive.load_stopped("moot").exited == []
+    assert moot("cluster", "status").stdout == "cluster moot is stopped; `moot cluster start` starts it again\n"
+    assert load_cluster("moot").exited == []
     with pytest.raises(ClusterError, match="cluster moot is stopped"):  # as for a `cluster up` that is watching
         Cluster("moot").status()
 
     config.unlink()
     assert "could not start, and keeps its saved state" in moot("cluster", "start").stderr
-    assert "cluster moot is stopped, and keeps its state" in moot("cluster", "down", "--all").stdout
-    assert "removed the state" in moot("cluster", "down").stdout
-    assert (stopped_clusters(), archive.past_runs()) == ([], ["moot"])
-
-
-@pytest.mark.usefixtures("own_runtime_dir")
-def test_old_runs_do_not_pile_up(tmp_path: Path) -> None:
-    with Cluster.start(ClusterSpec(size=1), "stopped") as cluster:
-        cluster.start_agents()
-        cluster.stop()
-    final = archive.FinalState(archive.PastRun("stopped").status(), [], "no history")
-    for number in range(archive.RUNS_MAX + 2):
-        (tmp_path / f"run{number}").mkdir()
-        archive.keep(tmp_path / f"run{number}", final)
-        os.utime(state_directory() / f"run{number}" / archive.RUN, (number, number))
-    assert sorted(archive.past_runs()) == ["run2", "run3", "run4", "run5", "run6", "stopped"]
+    assert SavedRun(history.parent).history().of(Life)
+    assert "cluster moot is not running, and keeps its state" in moot("cluster", "down", "--all").stdout
+    for variables in ({}, {"MOOT_CLUSTER": "moot"}):
+        assert "`moot cluster down --name moot` removes it" in moot("cluster", "down", **variables).stderr
+    assert clusters_in(Phase.STOPPED) == ["moot"]
+    assert "removed the state" in moot("cluster", "down", "--name", "moot").stdout
+    assert clusters_in(Phase.ENDED) == ["moot"]
 
 
 @pytest.mark.parametrize("arguments", ["chaos prun 1", "chaos kil 1", "cluster dwon", "leav", "force-leave --prun x"])

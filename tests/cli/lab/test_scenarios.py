@@ -376,7 +376,7 @@ def test_a_killed_dask_worker_only_delays_the_result(tmp_path: Path) -> None:
 
 
 @pytest.fixture
-def scheduler(tmp_path: Path, own_runtime_dir: Path) -> Iterator[str]:
+def scheduler(tmp_path: Path, own_state_folder: Path) -> Iterator[str]:
     """The address of a scheduler with two workers."""
     address_file, logs = tmp_path / "scheduler.json", [tmp_path / "1", tmp_path / "2"]
     worker = ("dask_worker", "--scheduler-file", str(address_file), "--no-nanny", "--nthreads", "1")

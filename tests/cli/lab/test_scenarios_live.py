@@ -19,7 +19,7 @@ from tests.cli.commands import moot
 from tests.support.agents import do, run_cluster
 from tests.support.processes import MOOT, Piped, is_running, until
 
-pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_runtime_dir")]
+pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 QUICK = """
 name = "quick"
 [cluster]

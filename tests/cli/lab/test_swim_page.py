@@ -40,7 +40,7 @@ def test_simulated_runs_print_what_the_page_shows(
     assert text == page.read_text(), "run `make docs`, then read the page again"
 
 
-def test_the_pool_does_what_the_lesson_says(own_runtime_dir: Path) -> None:
+def test_the_pool_does_what_the_lesson_says(own_state_folder: Path) -> None:
     def events() -> list[str]:
         lines = moot("events", "--since", "start", "--no-follow", "--member", "moot-3", "--json").stdout.splitlines()
         return [json.loads(line)["kind"] for line in lines]

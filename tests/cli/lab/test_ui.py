@@ -43,7 +43,7 @@ def test_a_recorded_run(tmp_path: Path) -> None:
 
 
 @pytest.mark.live
-@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.usefixtures("own_state_folder")
 @pytest.mark.linux
 def test_the_page_listens_on_another_address_and_still_needs_its_token() -> None:
     up = [*MOOT, "cluster", "up", "1", "--detach", "--json", "--page-bind"]
@@ -62,7 +62,7 @@ def test_the_page_listens_on_another_address_and_still_needs_its_token() -> None
 
 
 @pytest.mark.live
-@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.usefixtures("own_state_folder")
 def test_remote_agents() -> None:
     with run_cluster(size=3, name="far") as cluster:
         first, second, third = cluster.status().agents

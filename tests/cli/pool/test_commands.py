@@ -278,7 +278,7 @@ def sees_failures(side: str) -> bool:
     return "2 failed" in moot("members", "--address", side).stdout
 
 
-def test_halves_that_forced_each_other_to_leave_are_joined_by_the_command(own_runtime_dir: Path) -> None:
+def test_halves_that_forced_each_other_to_leave_are_joined_by_the_command(own_state_folder: Path) -> None:
     assert moot("cluster", "up", "4", "--detach").returncode == 0
     moot("chaos", "partition", "1,2")
     agents = find(None).status().agents

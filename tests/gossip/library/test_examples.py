@@ -10,7 +10,7 @@ from moot.testing import BlockingCluster
 from tests.conftest import require_tool
 from tests.support.processes import MOOT, TIMEOUT, until
 
-pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_runtime_dir")]
+pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 needs_namespaces = pytest.mark.usefixtures("user_namespaces")
 EXAMPLES = Path(__file__).parents[3] / "examples"
 

@@ -87,7 +87,7 @@ def test_a_pool_that_does_not_admit_the_member_prevents_the_block(
     assert not has_thread("refused")
 
 
-def test_a_member_joins_the_agents_of_a_nomad_pool(own_runtime_dir: Path) -> None:
+def test_a_member_joins_the_agents_of_a_nomad_pool(own_state_folder: Path) -> None:
     with BlockingCluster(1, pool="nomad") as cluster:
         with local_member("api-1", join=[cluster.agents[0].gossip], pool="nomad") as me:
             me.set_tags({"team": "web"})

@@ -1,8 +1,6 @@
 """What large clusters need: a list instead of joins, more than one network of addresses, and enough open files."""
 
 import resource
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -11,9 +9,6 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.record import Address
 from moot.gossip.serf.snapshot import replay
 from moot.lab.cluster.client import Cluster, find
-from moot.lab.cluster.directory import STOPPED, state_directory
-from moot.lab.cluster.lines import encode_line
-from moot.lab.cluster.model import Endpoint, StoppedCluster
 from moot.lab.cluster.network import addresses
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.model.history.records import Introduced
@@ -22,8 +17,9 @@ from moot.lab.programs.moot.introduction import forget_members
 from tests.cli.commands import moot
 from tests.support.agents import do, reach
 from tests.support.processes import until
+from tests.support.stopping import low_networks_taken
 
-pytestmark = pytest.mark.usefixtures("own_runtime_dir")
+pytestmark = pytest.mark.usefixtures("own_state_folder")
 
 
 def release(allocator: AddressAllocator) -> None:
@@ -61,24 +57,9 @@ def test_a_snapshot_keeps_its_clocks_and_the_members_of_others(tmp_path: Path) -
     assert (left.alive, left.failed, left.clock) == ({"other": Address.parse("127.0.0.1", 2)}, {}, 7)
 
 
-@contextmanager
-def low_networks_taken() -> Iterator[None]:
-    """Give a new cluster addresses that no other test takes while it is stopped, by reserving the lower ones."""
-    endpoints = {network: Endpoint(f"{network}.1", {}) for network in addresses.NETWORKS[:100]}
-    spec = ClusterSpec()
-    stopped = StoppedCluster(
-        original=spec, spec=spec, endpoints=endpoints, exited=[], token="", working_directory="/"
-    )
-    file = state_directory() / "placeholder" / STOPPED
-    file.parent.mkdir(parents=True)
-    file.write_bytes(encode_line(stopped))
-    yield
-    file.unlink()
-
-
 @pytest.mark.live
 def test_a_cluster_starts_from_a_list_again_after_a_stop() -> None:
-    with low_networks_taken():
+    with low_networks_taken(100):
         started = moot("cluster", "up", "4", "--start", "list", "--tag", "rack=7", "--clients", "1", "--detach")
     try:
         assert "(started from a list of members, without joins)" in started.stdout, started

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from moot.lab.cluster.processes import logs
-from moot.lab.cluster.processes.diagnosis import describe_command
+from moot.lab.cluster.processes.secrets import Secrets
 
 
 def test_a_reader_misses_and_repeats_nothing_while_a_log_is_shortened(
@@ -25,7 +25,22 @@ def test_a_reader_misses_and_repeats_nothing_while_a_log_is_shortened(
     assert path.read_text().startswith(f"[moot has dropped the first {oldest.skipped} bytes")
 
 
-def test_a_command_is_shown_without_its_secrets() -> None:
-    shown = describe_command(["my", "--token", "s3", "-encrypt=s3", "--db=sql://me:s3@db/x", "--port", "8080"])
-    assert "s3" not in shown
-    assert shown.endswith("--port 8080")
+@pytest.mark.parametrize(
+    "words",
+    [
+        ["--token", "s3 cret"],
+        ["-encrypt=s3 cret"],
+        ["--db=sql://me:s3cret@db/x"],
+        ["sh", "-c", "curl --password 's3 cret' && API_KEY=s3cret ./check"],
+        ["-H", "Authorization: Bearer s3cret"],
+        ["-H", "X-Nomad-Token: s3cret"],
+        ["GET /fail?token=s3cret&port=1 HTTP/1.1"],
+        ['{"password": "s3 cret"}'],
+        ["login", "from-the-environment"],
+    ],
+)
+def test_messages_show_no_secrets(words: list[str]) -> None:
+    secrets = Secrets([*words, "--auth=1"], {"API_TOKEN": "from-the-environment", "PORT": "8080"})
+    shown = secrets.hide(f"moot-1 at 127.0.0.1 8080: {' '.join(words)}")
+    assert shown.startswith("moot-1 at 127.0.0.1 8080: ")
+    assert not any(part in shown for part in ("s3", "cret", "environment"))

@@ -37,7 +37,7 @@ def test_other_faults_are_accepted(text: str) -> None:
 
 
 @pytest.mark.live
-@pytest.mark.usefixtures("own_runtime_dir", "serf_binary")
+@pytest.mark.usefixtures("own_state_folder", "serf_binary")
 def test_another_program_is_added_only_if_no_active_fault_involves_it() -> None:
     with run_cluster(size=2, pool="serf") as cluster:
         do(cluster, "delay 1ms 1>2")

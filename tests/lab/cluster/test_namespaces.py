@@ -7,6 +7,8 @@ import stat
 import subprocess
 import time
 from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import NamedTuple
 
@@ -51,7 +53,7 @@ class Pair(NamedTuple):
 @pytest.fixture(scope="module")
 def running_pair(user_namespaces: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("run")))
+        patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("run")))
         with (
             run_cluster("pair", size=2, network="namespaces") as cluster,
             HostSockets(cluster, "pair-1") as one,
@@ -74,6 +76,29 @@ def test_reject_refuses_tcp_and_udp(pair: Pair) -> None:
     sender.send(b"odd")
     with pytest.raises(ConnectionRefusedError):
         sender.recv(1)
+
+
+def test_a_forwarded_port_refuses_web_pages_and_closed_sockets(pair: Pair) -> None:
+    agent = pair.two.agent
+
+    def status(**headers: str) -> int:
+        connection.request("GET", "/v1/regions", headers=headers)
+        with connection.getresponse() as response:
+            assert (b"moot: requests from other sites" in response.read()) == (response.status == 403)
+            return response.status
+
+    with closing(HTTPConnection(f"::ffff:{agent.host}", agent.http_port)) as connection:
+        assert [status(), status(Origin="http://evil.example")] == [200, 403]
+
+    supervisor = pair.cluster.status().pid
+    os.kill(supervisor, signal.SIGSTOP)  # so that the socket is closed before the supervisor accepts it
+    try:
+        with socket.create_connection((agent.host, agent.http_port)) as anonymous:
+            anonymous.sendall(b"PUT /v1/agent/join?address=127.77.0.99:1 HTTP/1.1\r\nContent-Length: 0\r\n\r\n")
+    finally:
+        os.kill(supervisor, signal.SIGCONT)
+    time.sleep(SILENCE)
+    assert "127.77.0.99" not in (pair.cluster.folder / "pair-2.log").read_text()
 
 
 def test_mtu_drops_large_packets_silently(pair: Pair) -> None:
@@ -132,7 +157,7 @@ def test_exec_runs_without_capabilities_and_passes_on_signals(pair: Pair) -> Non
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("user_namespaces", "own_runtime_dir")
+@pytest.mark.usefixtures("user_namespaces", "own_state_folder")
 def test_a_dead_switch_ends_the_cluster_and_its_commands() -> None:
     script = "setsid sleep 600 & echo started; sleep 600"
     with (
@@ -144,13 +169,13 @@ def test_a_dead_switch_ends_the_cluster_and_its_commands() -> None:
         children = Path(f"/proc/{supervisor}/task/{supervisor}/children").read_text().split()
         (switch,) = [pid for pid in children if Path(f"/proc/{pid}/comm").read_text() == "moot-switch\n"]
         os.kill(int(switch), signal.SIGKILL)
-        with pytest.raises(ClusterError, match="has ended: the process moot-switch"):
+        with pytest.raises(ClusterError, match="has died, because the process moot-switch"):
             reach(cluster, "1 failed")
         assert command.wait(TIMEOUT) == 128 + signal.SIGKILL
         assert command.stdout.read() == ""  # no process has kept the pipe open
 
 
-@pytest.mark.usefixtures("user_namespaces", "own_runtime_dir")
+@pytest.mark.usefixtures("user_namespaces", "own_state_folder")
 def test_ports_close_with_their_agent_and_an_old_address_drops_packets() -> None:
     with run_cluster(pool="serf", size=2, network="namespaces") as cluster, HostSockets(cluster, "moot-1") as one:
         old = cluster.status().agents[1]
@@ -168,7 +193,7 @@ def test_ports_close_with_their_agent_and_an_old_address_drops_packets() -> None
         until(lambda: any(name.startswith("ghost") for name in cluster.status().views["moot-1"]), "forged members")
 
 
-@pytest.mark.usefixtures("user_namespaces", "own_runtime_dir")
+@pytest.mark.usefixtures("user_namespaces", "own_state_folder")
 def test_a_capture_has_every_packet_and_marks_the_dropped_ones(tmp_path: Path) -> None:
     path = tmp_path / "packets.pcap"
     path.touch(0o644)
@@ -207,7 +232,7 @@ def test_another_file_is_not_read_as_a_capture() -> None:
         list(read_packets(Path(__file__)))
 
 
-@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.usefixtures("own_state_folder")
 def test_the_loopback_network_refuses_exec_and_captures(tmp_path: Path) -> None:
     with pytest.raises(ClusterError, match="--network namespaces"):
         Cluster.start(ClusterSpec(size=1), "moot", capture=tmp_path / "packets.pcap")
@@ -218,7 +243,7 @@ def test_the_loopback_network_refuses_exec_and_captures(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("user_namespaces")
-def test_forbidden_namespaces_are_reported_with_the_remedy(own_runtime_dir: Path) -> None:
+def test_forbidden_namespaces_are_reported_with_the_remedy(own_state_folder: Path) -> None:
     forbid = 'echo 0 > /proc/sys/user/max_user_namespaces || exit 77; exec "$@"'
     up = [*MOOT, "cluster", "up", "1", "--network", "namespaces"]
     with Piped("unshare", "--map-root-user", "sh", "-c", forbid, "sh", *up) as command:
@@ -228,4 +253,4 @@ def test_forbidden_namespaces_are_reported_with_the_remedy(own_runtime_dir: Path
     assert code == 1
     for remedy in ("apparmor_restrict_unprivileged_userns=0", "seccomp=unconfined", "--network loopback"):
         assert remedy in errors
-    assert list(own_runtime_dir.iterdir()) == []
+    assert list(own_state_folder.iterdir()) == []

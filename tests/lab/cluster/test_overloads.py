@@ -69,7 +69,7 @@ def stopped(pid: int) -> Iterator[None]:
 
 
 @pytest.mark.live
-@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.usefixtures("own_state_folder")
 def test_the_history_has_a_stall_as_soon_as_it_is_over() -> None:
     with run_cluster(size=1) as cluster:
         status = cluster.status()
@@ -80,7 +80,7 @@ def test_the_history_has_a_stall_as_soon_as_it_is_over() -> None:
 
 
 @pytest.mark.live
-@pytest.mark.usefixtures("user_namespaces", "own_runtime_dir")
+@pytest.mark.usefixtures("user_namespaces", "own_state_folder")
 def test_the_switch_reports_only_the_drops_that_are_its_own_fault() -> None:
     with run_cluster(size=2, network="namespaces") as cluster, HostSockets(cluster, "moot-1") as one:
         sender = one.udp()

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab.cluster import directory
 from moot.lab.cluster.server import records
 from moot.lab.cluster.server.records import HistoryFile, RecentRecords
 from moot.lab.model.errors import ClusterError, Refused
+from moot.lab.model.goals import parse_goal
 from moot.lab.model.history import decode_record
 from moot.lab.model.history.records import Command, Life, Record, Sample
 from moot.lab.model.operations import Kill, Leave
@@ -20,7 +20,7 @@ from tests.cli.commands import moot
 from tests.support.agents import do, reach, run_cluster
 from tests.support.processes import Piped, until
 
-pytestmark = pytest.mark.usefixtures("own_runtime_dir")
+pytestmark = pytest.mark.usefixtures("own_state_folder")
 
 
 @pytest.mark.live
@@ -69,11 +69,10 @@ def test_a_member_whose_name_is_not_utf_8_is_shown_and_recorded(serf_binary: str
 def test_failed_requests_do_not_end_the_cluster() -> None:
     with run_cluster(size=2) as cluster:
         path = Path(cluster.status().directory)
-        with socket.socket(socket.AF_UNIX) as connection, directory.socket_path(path) as address:
-            connection.connect(address)
-            connection.sendall(b'\xff\n{"request": {"call": "Explode"}}\n')
-            with connection.makefile("rb") as responses:
-                assert all(b"invalid request" in responses.readline() for _ in range(2))
+        for request in (b"\xff\n", b'{"request": {"call": "Explode"}}\n'):
+            with cluster.connect() as connection, connection.makefile("rb") as response:
+                connection.sendall(request)
+                assert b"invalid request" in response.readline()
         (path / "moot-2.snapshot").unlink()
         (path / "moot-2.snapshot").mkdir()
         with pytest.raises(ClusterError, match=r"could not be started: .*Is a directory"):
@@ -82,6 +81,20 @@ def test_failed_requests_do_not_end_the_cluster() -> None:
         do(cluster, "start 2")
         reach(cluster, "agreed")
         assert [bool(command.error) for command in cluster.commands()] == [True, False]
+
+
+@pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces")
+def test_a_failed_start_holds_up_no_other_agent() -> None:
+    with run_cluster(size=3, network="namespaces") as cluster:
+        do(cluster, "kill 2,3")
+        reach(cluster, "2,3 failed")
+        third = cluster.status().agents[2]
+        with socket.create_server((third.host, third.http_port)), pytest.raises(ClusterError, match="in use"):
+            do(cluster, "start 2,3")
+        do(cluster, "add")
+        # An agent that is never allowed to join gives up waiting after 30 s.
+        assert cluster.wait(parse_goal("2,4 alive"), within=25) is not None
 
 
 async def test_the_history_file_keeps_the_records_that_the_page_drops(
@@ -94,14 +107,26 @@ async def test_the_history_file_keeps_the_records_that_the_page_drops(
         file.add(record)
         recent.add(record)
     assert len(recent.records) <= 100
-    assert await file.flush() == file.path.stat().st_size
+    await file.flush()
+    assert file.size == file.path.stat().st_size
     assert [decode_record(line) for line in file.path.read_text().splitlines()] == added
 
 
-async def test_a_history_that_has_lost_records_is_refused(tmp_path: Path) -> None:
+async def test_records_wait_for_a_full_disk_but_never_leave_a_gap(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(records, "UNWRITTEN_MAX", 3)
     file = HistoryFile(tmp_path / "missing" / "history.jsonl")
-    file.add(Sample(0.0, "a"))
-    for _ in range(2):
-        with pytest.raises(ClusterError, match="the history is incomplete"):
-            await file.flush()
-        file.path.parent.mkdir(exist_ok=True)
+    samples = [Sample(float(at), "a") for at in range(6)]
+    file.add(samples[0])
+    with pytest.raises(FileNotFoundError):
+        await file.flush()
+    file.path.parent.mkdir()
+    file.path.write_text('{"t": "half of a rec')
+    await file.flush()
+    for sample in samples[1:]:
+        file.add(sample)
+        if sample is samples[4] or sample is samples[5]:
+            with pytest.raises(OSError, match="the history has ended early"):
+                await file.flush()
+    assert [decode_record(line) for line in file.path.read_text().splitlines()] == samples[:4]

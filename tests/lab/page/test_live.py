@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 import trio
 
+from moot.cli.lab.options import open_in_browser
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.scenario import Step
 from moot.lab.runs.scenario_file import load
 from tests.lab.page.pages import ERROR_EVENTS, shows, text, until
@@ -21,7 +22,7 @@ pytestmark = pytest.mark.live
 
 
 @pytest.fixture
-def cluster(own_runtime_dir: Path) -> Iterator[Cluster]:
+def cluster(own_state_folder: Path) -> Iterator[Cluster]:
     with run_cluster(size=3, name="dash") as cluster:
         yield cluster
 
@@ -83,7 +84,7 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.usefixtures("own_state_folder")
 async def test_keys_join_separate_agents_and_a_running_member_refutes_a_force_leave(browser: Chromium) -> None:
     with run_cluster(size=1, name="dash") as cluster:
         await trio.to_thread.run_sync(cluster.do, parse_operation("add 1 alone"))
@@ -110,8 +111,29 @@ async def test_the_address_with_the_token_works_in_a_tab_that_was_refused(
     await shows(browser, ".verdict", "All 3 agents agree")
 
 
-@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.usefixtures("own_state_folder")
 async def test_a_client_has_no_view_to_disagree_with(browser: Chromium) -> None:
     with run_cluster(size=2, clients=1, name="dash") as cluster:
         await browser.open(cluster.page())
         await shows(browser, ".verdict", "Both agents agree")
+
+
+async def test_the_browser_gets_the_token_from_a_private_file_and_cannot_add_other_programs(
+    browser: Chromium, cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    opened: list[str] = []
+    monkeypatch.setattr("webbrowser.open", opened.append)
+    open_in_browser(cluster.page())
+    assert cluster.page().partition("#")[2] not in opened[0]
+    assert os.stat(opened[0].removeprefix("file://")).st_mode & 0o077 == 0
+    await browser.open(opened[0])
+    await shows(browser, ".verdict", "All 3 agents agree")
+
+    (tmp_path / "x.toml").write_text('command = "sleep 600"')
+    (tmp_path / "x.hcl").touch()
+    for operation in (f"add 1 {tmp_path}/x.toml", f"add 1 config {tmp_path}/x.hcl", "add 1 serf", "add 1 region eu"):
+        await browser.key("/")
+        await browser.run(f"document.querySelector('form').elements.operation.value = '{operation}'")
+        await browser.run("document.querySelector('form').requestSubmit()")
+    await shows(browser, ".verdict", "All 4 agents agree")
+    assert [format_operation(command.operation) for command in cluster.commands()] == ["add 1 region eu"]

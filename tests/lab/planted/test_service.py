@@ -17,7 +17,7 @@ from moot.lab.runs.results import Conclusion
 from tests.lab.planted import service
 from tests.support.processes import MOOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("user_namespaces", "own_runtime_dir")]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("user_namespaces", "own_state_folder")]
 JOBS = 12
 """How many clusters run at a time. They mostly wait."""
 ATTEMPTS = 3

@@ -15,7 +15,7 @@ from moot.testing import BlockingCluster
 from tests.cli.commands import moot
 from tests.conftest import require_tool
 
-pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_runtime_dir")]
+pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 SERVICE = """
 command = "$python -S $here/service.py $name $host $http $peer"
 ports = { http = 8080 }

@@ -16,7 +16,7 @@ from tests.support.processes import until
 
 @pytest.mark.slow
 @pytest.mark.live
-@pytest.mark.usefixtures("serf_binary", "own_runtime_dir")
+@pytest.mark.usefixtures("serf_binary", "own_state_folder")
 def test_a_list_that_hangs_is_a_gap(tmp_path: Path) -> None:
     records: list[Record] = []
 

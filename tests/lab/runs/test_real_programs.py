@@ -32,7 +32,7 @@ def test_the_findings_are_the_expected_ones(program: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.live
-@pytest.mark.usefixtures("own_runtime_dir", "user_namespaces", "serf_binary")
+@pytest.mark.usefixtures("own_state_folder", "user_namespaces", "serf_binary")
 def test_a_bug_in_a_real_program_fails_the_run() -> None:
     scenario = library.for_program(library.scenario("replaced-pod"), "serf", built_in=True)
     (result,) = run_on_agents([Trial(library.quick(scenario), 1)], 1, print)

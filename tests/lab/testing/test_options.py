@@ -18,7 +18,7 @@ class Started(Exception):
     """Carries the spec of a cluster instead of starting it."""
 
 
-@pytest.mark.usefixtures("own_runtime_dir")
+@pytest.mark.usefixtures("own_state_folder")
 @pytest.mark.parametrize(
     ("arguments", "size", "options"),
     [

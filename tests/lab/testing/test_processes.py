@@ -24,7 +24,7 @@ PAGE = Path(__file__).parents[3] / "docs" / "testing.md"
 def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BlockingCluster]:
     """Three agents. Each test leaves all running and without faults."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("testing")))
+        patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("testing")))
         with BlockingCluster(
             3, tags={"rack": "7"}, encrypt=True, region="eu", datacenter="fra", timeout=60
         ) as cluster:
@@ -110,7 +110,7 @@ async def test_a_cancelled_block_undoes_its_fault(three: BlockingCluster) -> Non
     assert three.cluster.status().faults == []
 
 
-async def test_faults_cannot_select_an_external_member(own_runtime_dir: Path) -> None:
+async def test_faults_cannot_select_an_external_member(own_state_folder: Path) -> None:
     async with (
         LocalCluster(1, timeout=60) as cluster,
         moot.member("api-1", join=[cluster.blocking.agent(1).gossip], pool="nomad"),
@@ -120,11 +120,11 @@ async def test_faults_cannot_select_an_external_member(own_runtime_dir: Path) ->
             await cluster.do("cut api-1")
 
 
-def test_a_cancelled_start_leaves_nothing(own_runtime_dir: Path) -> None:
+def test_a_cancelled_start_leaves_nothing(own_state_folder: Path) -> None:
     async def start() -> None:
         with trio.move_on_after(0.2):
             async with LocalCluster(3):
                 await trio.sleep_forever()
 
     trio.run(start)
-    assert list(own_runtime_dir.iterdir()) == []
+    assert list(own_state_folder.iterdir()) == []

@@ -44,7 +44,7 @@ def search_path() -> str:
 
 
 def _environment() -> dict[str, str]:
-    return {**os.environ, "PATH": search_path(), "XDG_RUNTIME_DIR": "/run"}
+    return {**os.environ, "PATH": search_path(), "XDG_STATE_HOME": "/run/state"}
 
 
 @dataclass(frozen=True)

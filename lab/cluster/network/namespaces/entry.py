@@ -22,8 +22,10 @@ def visiting(host: HostLocation, supervisor: socket.socket) -> Iterator[None]:
     is_over = threading.Event()
 
     def watch() -> None:
+        supervisor.settimeout(None)
         with suppress(OSError):
-            supervisor.recv(1)
+            while supervisor.recv(1):  # a heartbeat
+                continue
         if not is_over.is_set():
             _kill_visitors()
             with suppress(OSError):  # nobody may be reading

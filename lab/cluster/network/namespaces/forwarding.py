@@ -1,43 +1,60 @@
-"""Forwards TCP ports from the machine to an agent's host, so that curl and browsers reach it despite any faults."""
+"""Forwards TCP ports from the machine to an agent's host, so that curl and browsers reach it despite any faults.
+
+A program such as Nomad runs commands for anyone who connects, so only the cluster's owner may; see also `http_gate`.
+"""
 
 import socket
 import struct
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 import trio
 
+from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import HttpExchange
+from moot.lab.cluster.network.namespaces.http_gate import Forbidden, HttpGate, MemberPorts
 from moot.lab.cluster.network.namespaces.http_tap import HttpTap
+from moot.lab.cluster.network.namespaces.owner import OwnerCheck
 from moot.lab.model.backend import Scheduler
 
 ACCEPT_PAUSE: Final = 0.1
 """Seconds to wait after a connection could not be accepted."""
 LAST_DATA_TIMEOUT: Final = 1.0
 """Seconds for which connections can still deliver what an agent sent before it exited."""
+REFUSAL_TIMEOUT: Final = 1.0
+"""Seconds for which a client can read why its request was refused."""
 RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 """The value of SO_LINGER that makes `close` reset a connection."""
 
 
 class ForwardedPorts:
-    """Listens on the machine until `close`. `connect` opens a connection to a port on the host. Raises OSError."""
+    """Listens on the machine until `close`, on all ports of an agent except `gossip`. Raises OSError.
+
+    `connect` opens a connection to a port on the agent's host.
+    """
 
     def __init__(
         self,
-        address: str,
-        ports: Iterable[int],
+        agent: ClusterAgent,
         connect: Callable[[int], Awaitable[trio.SocketStream]],
+        owner: OwnerCheck,
+        members: Callable[[], MemberPorts],
         scheduler: Scheduler,
     ) -> None:
-        self.watchers: dict[int, Callable[[HttpExchange], None]] = {}
-        """The functions that learn of the HTTP requests to a port."""
+        self.agent = agent
+        self.ports = set(agent.ports.values()) - {agent.gossip_port}
+        self.http_watcher: Callable[[HttpExchange], None] | None = None
+        """The function that learns of the requests to the port `http`."""
+        self._owner = owner
+        self._members = members
         self._connect = connect
         self._serving: list[trio.CancelScope] = []
         self._listeners: dict[int, trio.SocketListener] = {}
         try:
-            for port in ports:
-                listening = socket.create_server((address, port), backlog=socket.SOMAXCONN)
+            for port in self.ports:
+                listening = socket.create_server((agent.host, port), backlog=socket.SOMAXCONN)
                 self._listeners[port] = trio.SocketListener(trio.socket.from_stdlib_socket(listening))
         except OSError:
             self.close()
@@ -68,22 +85,56 @@ class ForwardedPorts:
     async def _forward(self, client: trio.SocketStream, port: int) -> None:
         with client.socket:
             try:
+                if not self._owner.is_owner(client.socket.getpeername(), client.socket.getsockname()):
+                    raise ConnectionRefusedError
                 server = await self._connect(port)
-            except OSError:  # the program is not listening, and it is too late to refuse the connection
+            except OSError:  # it is too late to refuse the connection, also if the program is not listening
                 client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
                 return
-            tap = HttpTap(self.watchers[port]) if port in self.watchers else None
+            refusal = None
             with server.socket:
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(_copy, client, server, nursery.cancel_scope, tap.from_client if tap else None)
-                    nursery.start_soon(_copy, server, client, nursery.cancel_scope, tap.from_server if tap else None)
+                try:
+                    await self._exchange(client, server, is_http=port == self.agent.http_port)
+                except* Forbidden as errors:
+                    refusal = str(errors.exceptions[0])
+            if refusal is not None:
+                await _refuse(client, refusal)
+
+    async def _exchange(self, client: trio.SocketStream, server: trio.SocketStream, *, is_http: bool) -> None:
+        gate = HttpGate(self._members) if is_http else None
+        tap = HttpTap(self.http_watcher) if is_http and self.http_watcher is not None else None
+
+        def from_client(data: bytes) -> bytes:
+            admitted = data if gate is None else gate.admit(data)
+            if tap is not None:
+                tap.from_client(admitted)
+            return admitted
+
+        def from_server(data: bytes) -> bytes:
+            if tap is not None:
+                tap.from_server(data)
+            return data
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_copy, client, server, nursery.cancel_scope, from_client)
+            nursery.start_soon(_copy, server, client, nursery.cancel_scope, from_server)
+
+
+async def _refuse(client: trio.SocketStream, reason: str) -> None:
+    body = f"moot: {reason}\n"
+    head = f"HTTP/1.1 403 Forbidden\r\nContent-Type: text/plain\r\nContent-Length: {len(body)}\r\nConnection: close"
+    with suppress(trio.BrokenResourceError), trio.move_on_after(REFUSAL_TIMEOUT):
+        await client.send_all(f"{head}\r\n\r\n{body}".encode())
+        await client.send_eof()
+        while await client.receive_some():  # unread data would turn the close into a reset, which drops the response
+            continue
 
 
 async def _copy(
     source: trio.SocketStream,
     to: trio.SocketStream,
     connection: trio.CancelScope,
-    read: Callable[[bytes | bytearray], None] | None,
+    inspect: Callable[[bytes], bytes],
 ) -> None:
     """Pass on data, its end, and a reset. If `to` is broken, the other direction still delivers what it has sent."""
     while True:
@@ -97,8 +148,6 @@ async def _copy(
             if not data:
                 await to.send_eof()
                 return
-            if read is not None:
-                read(data)
-            await to.send_all(data)
+            await to.send_all(inspect(bytes(data)))
         except trio.BrokenResourceError:
             return

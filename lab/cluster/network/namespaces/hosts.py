@@ -8,10 +8,9 @@ import os
 import socket
 import subprocess
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
 import trio
@@ -21,6 +20,7 @@ from moot.lab.cluster.network.addresses import CLAIM_HOST
 from moot.lab.cluster.network.commands import start_command
 from moot.lab.cluster.network.namespaces import netlink
 from moot.lab.cluster.processes import linux
+from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.cluster.processes.linux import Namespace
 
 T = TypeVar("T")
@@ -67,7 +67,7 @@ class Hosts:
 
         return trio.socket.from_stdlib_socket(await self._call(open_on_host))
 
-    async def start_command(self, host: Host, command: Sequence[str], folder: Path) -> "subprocess.Popen[bytes]":
+    async def start_command(self, host: Host, command: Execute) -> "subprocess.Popen[bytes]":
         """All commands share a PID namespace, so that the kernel kills them when the supervisor exits."""
 
         def start_on_host() -> "subprocess.Popen[bytes]":
@@ -76,7 +76,7 @@ class Hosts:
                 linux.unshare(Namespace.PID)
                 init = [sys.executable, "-I", "-S", "-c", INIT]
                 self._init = subprocess.Popen(init, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
-            return start_command(command, folder)
+            return start_command(command)
 
         return await self._call(start_on_host)
 

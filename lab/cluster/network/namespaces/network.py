@@ -20,8 +20,12 @@ from moot.lab.cluster.network.feed import FaultFeed
 from moot.lab.cluster.network.flood import check_flood, flood
 from moot.lab.cluster.network.namespaces.forwarding import ForwardedPorts
 from moot.lab.cluster.network.namespaces.hosts import LINK_MTU, Host, Hosts
+from moot.lab.cluster.network.namespaces.http_gate import MemberPorts
+from moot.lab.cluster.network.namespaces.owner import OwnerCheck
+from moot.lab.cluster.network.namespaces.permission import enter_user_namespace
 from moot.lab.cluster.network.namespaces.switch import GetTraffic, Plug, ResetTraffic, SetFaults, TakeOverloads
 from moot.lab.cluster.network.namespaces.switch_process import SwitchProcess
+from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.model.backend import Scheduler
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.history.records import SAMPLE_INTERVAL, Overload, Sample
@@ -32,8 +36,20 @@ ATTACKER: Final = "the attacker"
 """The name of the host that floods come from. No agent can have it."""
 
 
+class NamespaceAccess:
+    """The parts of `Namespaces` that must exist before any thread starts. Raises ConfigError.
+
+    This moves the process into a user namespace. `capture` is the file for all packets, if there is one.
+    """
+
+    def __init__(self, capture: Path | None) -> None:
+        self.owner = OwnerCheck()
+        enter_user_namespace()
+        self.switch = SwitchProcess(capture)
+
+
 class Namespaces:
-    """Implements `Network`, in a process that has called `enter_user_namespace`. Raises ConfigError.
+    """Implements `Network`. Raises ConfigError.
 
     A host stays when its agent exits, so its kernel refuses packets. When the agent moves, its old host is removed,
     and packets to that address are dropped silently, like those to a pod that has been replaced.
@@ -41,8 +57,10 @@ class Namespaces:
 
     counts_traffic = True
 
-    def __init__(self, switch: SwitchProcess, addresses: AddressAllocator, scheduler: Scheduler) -> None:
-        self._switch = switch
+    def __init__(self, access: NamespaceAccess, addresses: AddressAllocator, scheduler: Scheduler) -> None:
+        self.capture_problem: str | None = None
+        self._switch = access.switch
+        self._owner = access.owner
         self._scheduler = scheduler
         self._addresses = addresses
         self._feed = FaultFeed(scheduler)
@@ -66,11 +84,14 @@ class Namespaces:
                     report(overload)
 
     async def take_overloads(self) -> list[Overload]:
-        return (await self._switch.ask(TakeOverloads())).overloads
+        answer = await self._switch.ask(TakeOverloads())
+        self.capture_problem = answer.capture_problem
+        return answer.overloads
 
     async def stop(self) -> None:
         self._sampling.cancel()
         await self._switch.stop()
+        self._owner.close()
 
     def check(self, fault: Fault, members: Sequence[ClusterAgent]) -> None:
         check_flood(fault, members)
@@ -88,8 +109,16 @@ class Namespaces:
     async def admit(self, agent: ClusterAgent) -> None:
         await self._switch.ask(ResetTraffic(agent.name))
         self.release(agent)
-        ports = set(agent.ports.values()) - {agent.gossip_port}
-        self._forwarded[agent.name] = ForwardedPorts(agent.host, ports, partial(self.connect, agent), self._scheduler)
+        self._forwarded[agent.name] = ForwardedPorts(
+            agent, partial(self.connect, agent), self._owner, self._forwarded_ports, self._scheduler
+        )
+
+    def _forwarded_ports(self) -> MemberPorts:
+        return {
+            name.lower(): forwarded.ports
+            for forwarded in self._forwarded.values()
+            for name in (forwarded.agent.name, forwarded.agent.member, forwarded.agent.host)
+        }
 
     def release(self, agent: ClusterAgent) -> None:
         if agent.name in self._forwarded:
@@ -113,7 +142,7 @@ class Namespaces:
 
     def watch_http(self, agent: ClusterAgent, report: Callable[[HttpExchange], None]) -> None:
         if agent.name in self._forwarded:  # otherwise the process has already exited
-            self._forwarded[agent.name].watchers[agent.http_port] = report
+            self._forwarded[agent.name].http_watcher = report
 
     async def connect(self, agent: ClusterAgent, port: int) -> trio.SocketStream:
         connection = await self._hosts.open_socket(self._host_of[agent.name], socket.SOCK_STREAM)
@@ -124,8 +153,8 @@ class Namespaces:
             raise
         return trio.SocketStream(connection)
 
-    async def run_command(self, agent: ClusterAgent, command: Sequence[str], folder: Path) -> CompletedProcess[bytes]:
-        return await finish_command(await self._hosts.start_command(self._host_of[agent.name], command, folder))
+    async def run_command(self, agent: ClusterAgent, command: Execute) -> CompletedProcess[bytes]:
+        return await finish_command(await self._hosts.start_command(self._host_of[agent.name], command))
 
     async def _add_host(self, name: str, endpoint: Endpoint) -> None:
         try:

@@ -32,26 +32,37 @@ class CapturedPacket(NamedTuple):
 
 
 class CaptureWriter:
-    """Replaces the file at `path` with one that only the user can read. All methods raise OSError."""
+    """Replaces the file at `path` with one that only the user can read. Raises OSError if that is not possible.
+
+    A later error only ends the capture, and `problem` then describes it.
+    """
 
     def __init__(self, path: Path) -> None:
+        self.problem: str | None = None
+        self._path = path
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        self._file = os.fdopen(descriptor, "wb")
+        self._file = os.fdopen(descriptor, "wb", buffering=0)
         if path.is_file():  # an existing file would keep its mode
             os.fchmod(descriptor, 0o600)
         self._file.write(FILE_HEADER)
-        self._file.flush()
+        self._unwritten = bytearray()
 
     def fileno(self) -> int:
         return self._file.fileno()
 
     def add(self, packet: bytes, *, is_lost: bool) -> None:
-        data = packet + LOST if is_lost else packet
-        seconds, microseconds = divmod(time.time_ns() // 1000, 1_000_000)
-        self._file.write(RECORD_HEADER.pack(seconds, microseconds, len(data), len(data)) + data)
+        if self.problem is None:
+            data = packet + LOST if is_lost else packet
+            seconds, microseconds = divmod(time.time_ns() // 1000, 1_000_000)
+            self._unwritten += RECORD_HEADER.pack(seconds, microseconds, len(data), len(data)) + data
 
     def flush(self) -> None:
-        self._file.flush()
+        try:
+            while self._unwritten:
+                del self._unwritten[: self._file.write(self._unwritten)]
+        except OSError as error:
+            self.problem = f"the capture {self._path} has ended early: {error.strerror}"
+            self._unwritten.clear()
 
     def close(self) -> None:
         self._file.close()

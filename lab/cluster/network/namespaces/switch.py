@@ -60,7 +60,7 @@ class GetTraffic(Struct, tag=True):
 
 
 class TakeOverloads(Struct, tag=True):
-    """The answer has the switch's own failures since the previous such request."""
+    """The answer has the switch's own failures since the previous such request, and that of the capture."""
 
 
 Request: TypeAlias = Plug | SetFaults | ResetTraffic | GetTraffic | TakeOverloads
@@ -81,6 +81,7 @@ class Traffic(Struct, array_like=True):
 class Answer(Struct):
     traffic: dict[str, Traffic] = {}
     overloads: list[Overload] = []
+    capture_problem: str | None = None
 
 
 @dataclass
@@ -161,7 +162,8 @@ class Switch:
                 return Answer(traffic={name: link.sent for name, link in self._by_name.items()})
             case TakeOverloads():
                 self._overloads.dropped += sum(take_drops(link.wire) for link in self._by_name.values())
-                return Answer(overloads=self._overloads.take(time.monotonic()))
+                capture_problem = None if self._capture is None else self._capture.problem
+                return Answer(overloads=self._overloads.take(time.monotonic()), capture_problem=capture_problem)
             case _:
                 assert_never(request)
         return Answer()

@@ -2,6 +2,7 @@
 
 import array
 import os
+import signal
 import socket
 import traceback
 from pathlib import Path
@@ -51,13 +52,14 @@ class SwitchProcess:
                     return decode_line(await self._receive(), Answer)
                 except OSError:
                     raise ClusterError("the process moot-switch, which carries all packets, has exited") from None
-            self._control.close()
+            os.kill(self._pid, signal.SIGKILL)  # or `stop` would wait for it
             raise ClusterError(f"the switch has not answered within {ANSWER_TIMEOUT:g} s")
 
     async def stop(self) -> None:
         """End the switch, and wait until it has completed the capture."""
         async with self._asking:
             self._control.close()
+            os.kill(self._pid, signal.SIGCONT)
             await trio.to_thread.run_sync(os.waitpid, self._pid, 0)
 
     async def _send(self, line: bytes, wire: socket.socket | None) -> None:

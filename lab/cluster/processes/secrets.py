@@ -1,0 +1,47 @@
+"""Keeps the secrets of a command or a request out of messages, which end up in histories and reports.
+
+A secret is recognised by its name, as in `--token=X`, `--password X`, `?api_key=X`, `Authorization: X` or
+`API_TOKEN=X`, or by its place in `scheme://user:X@host`.
+"""
+
+import re
+from collections.abc import Mapping, Sequence
+from itertools import pairwise
+from typing import Final
+
+from moot.gossip.credentials import HIDDEN
+
+_NAME: Final = r"[\w.-]{0,64}(?:token|secret|pass|password|passwd|key|encrypt|auth|authorization|credentials?|cookie)"
+_VALUE: Final = r"""(?:"([^"]+)"|'([^']+)'|([^\s"'&;]+))"""
+SECRET_NAME: Final = re.compile(_NAME, re.IGNORECASE)
+WITHIN_A_WORD: Final = [
+    re.compile(pattern, re.IGNORECASE)
+    for pattern in (
+        rf"^{_NAME}=(.+)",
+        rf"""{_NAME}(?:=|["']?:\s*(?:Bearer\s+|Basic\s+)?){_VALUE}""",
+        rf"(?:^|\s)-{_NAME}\s+(?!-){_VALUE}",
+        r"://([^/\s]+)@",
+    )
+]
+"""Their groups are secrets. A word can be a whole script, as after `sh -c`, or a line of an HTTP request."""
+
+
+class Secrets:
+    """The secrets in the words of a command, and in its additional environment variables."""
+
+    def __init__(self, words: Sequence[str], environment: Mapping[str, str]) -> None:
+        found = {
+            value
+            for option, value in pairwise(words)
+            if option.startswith("-") and SECRET_NAME.fullmatch(option) and not value.startswith("-")
+        }
+        for word in (*words, *(f"{name}={value}" for name, value in environment.items())):
+            for pattern in WITHIN_A_WORD:
+                found.update(group for match in pattern.finditer(word) for group in match.groups() if group)
+        self._values = sorted(filter(None, found), key=len, reverse=True)
+
+    def hide(self, text: str) -> str:
+        for value in self._values:
+            # A short value such as the `1` of `--auth=1` must not disappear from addresses and names.
+            text = re.sub(rf"(?<![\w.-]){re.escape(value)}(?![\w-]|\.\w)", HIDDEN, text)
+        return text

@@ -1,0 +1,91 @@
+"""Reads what a cluster that is not running has left in its folder. All functions block."""
+
+from pathlib import Path
+from typing import Final, TypeVar
+
+from moot.gossip.errors import ConfigError
+from moot.lab.cluster import directory
+from moot.lab.cluster.directory import PREVIOUS, RUN, RUNNING, STOPPED, Phase, name_suffix, phase_of
+from moot.lab.cluster.lines import decode_line
+from moot.lab.cluster.model import ClusterStatus, HistoryLocation, RunSummary, SavedCluster
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, Ended
+
+T = TypeVar("T")
+NO_REASON: Final = "its supervisor was killed, or the machine went down"
+
+
+class SavedRun:
+    """The run in a folder, with the reading methods of `Cluster`. Raises ConfigError if it cannot be read."""
+
+    def __init__(self, folder: Path) -> None:
+        self.name = folder.stem
+        self.folder = folder
+        self._summary = _read(folder / RUN, RunSummary)
+        self._summary.status.directory = str(folder)
+
+    @property
+    def cause_of_death(self) -> str | None:
+        """Why the cluster has died, or None if it was asked to end."""
+        if self._summary.has_ended:
+            return self._summary.cause_of_death
+        log = self.folder / directory.LOG
+        if log.is_file() and log.stat().st_size:
+            return f"its supervisor was killed, or has crashed; see {log}"
+        return NO_REASON
+
+    def status(self) -> ClusterStatus:
+        """The cluster just before its agents ended, without their views."""
+        return self._summary.status
+
+    def commands(self) -> list[Command]:
+        return self.history().of(Command)
+
+    def history(self) -> History:
+        """If the cluster has died, the history says that the run was aborted. Raises OSError."""
+        names = [agent.name for agent in self.status().members]
+        history = HistoryLocation(None, names, self._summary.began).read(self.folder)
+        if cause := self.cause_of_death:
+            end = history.records[-1].at if history.records else 0.0
+            history.add(Ended(end, f"the cluster died, because {cause}"))
+        return history
+
+
+def last_run(name: str | None) -> SavedRun | None:
+    """The latest run that is over, of one cluster or of any. Raises ConfigError."""
+    over = [folder for folder in directory.folders() if phase_of(folder) not in (None, Phase.RUNNING)]
+    superseded = [folder.with_suffix(PREVIOUS) for folder in over if folder.suffix != PREVIOUS]
+    runs = [folder for folder in over if name in (None, folder.stem) and folder not in superseded]
+    return SavedRun(directory.latest_first(runs)[0]) if runs else None
+
+
+def load_cluster(name: str) -> SavedCluster:
+    """The description of a stopped or dead cluster. Raises ConfigError if it cannot be read."""
+    folder = directory.state_folder() / name
+    return _read(folder / (STOPPED if (folder / STOPPED).exists() else RUNNING), SavedCluster)
+
+
+def describe_end(name: str) -> str:
+    """Say what has become of a cluster that is not running, and what to do next. Raises ConfigError."""
+    folder = directory.state_folder() / name
+    phase = phase_of(folder)
+    start = f"`moot cluster start{name_suffix(name)}` starts it again"
+    if phase is Phase.STOPPED:
+        return f"cluster {name} is stopped; {start}"
+    try:
+        cause = SavedRun(folder).cause_of_death
+    except ConfigError:
+        cause = None
+    ending = f"cluster {name} has ended" if cause is None else f"cluster {name} has died, because {cause}"
+    if phase is Phase.DEAD:
+        return f"{ending}; `moot cluster logs{name_suffix(name)}` shows its logs, and {start}"
+    return ending
+
+
+def _read(path: Path, kind: type[T]) -> T:
+    try:
+        return decode_line(path.read_bytes(), kind)
+    except OSError as error:
+        raise ConfigError(f"{path}: {error.strerror}") from None
+    except (ValueError, RecursionError):
+        raise ConfigError(f"{path} is damaged, or another version of moot wrote it; remove {path.parent}") from None
