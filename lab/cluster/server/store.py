@@ -83,7 +83,7 @@ class Store:
             run = replace(self._latest.run, has_ended=True, cause_of_death=cause_of_death)
             with suppress(OSError):
                 if await trio.to_thread.run_sync(lambda: self._folder.exists):
-                    await trio.to_thread.run_sync(self._write, RUN, encode_line(run))
+                    await trio.to_thread.run_sync(self._write_last_summary, run)
                     await self.history.flush()
 
     async def _save(self) -> None:
@@ -104,6 +104,14 @@ class Store:
             self._folder.mark_running()
         self._write(RUNNING, encode_line(checkpoint.cluster))
         self._write(RUN, encode_line(checkpoint.run))
+
+    def _write_last_summary(self, run: RunSummary) -> None:
+        try:
+            self._write(RUN, encode_line(run))
+        except OSError:  # on a full disk, there is still room in the file itself
+            with (self._folder.path / RUN).open("r+b") as file:
+                file.write(encode_line(run))
+                file.truncate()
 
     def _write(self, name: str, content: bytes) -> None:
         if content != self._written.get(name):

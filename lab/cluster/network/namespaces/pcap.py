@@ -65,6 +65,7 @@ class CaptureWriter:
             self._unwritten.clear()
 
     def close(self) -> None:
+        self.flush()
         self._file.close()
 
 
