@@ -13,7 +13,7 @@ import trio
 
 from bench.pictures import HEIGHT, IMAGES, WIDTH
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.programs.description import local_spec
 from tests.lab.page.pages import shows, until
 from tests.support.agents import do, reach
 from tests.support.chromium import chromium
@@ -67,7 +67,7 @@ async def photograph(url: str, times: list[float], folder: Path) -> None:
 
 
 def main() -> None:
-    spec = ClusterSpec(size=6, prefix="moot", join=False).for_interactive_use()
+    spec = local_spec(size=6, pool="serf", join=False)
     with tempfile.TemporaryDirectory() as folder:
         with Cluster.start(spec, "moot") as cluster:
             times = play(cluster)

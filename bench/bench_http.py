@@ -11,7 +11,7 @@ from bench.peer.table import summary
 from bench.sections import Table, write_option
 from moot.lab.cluster.client import Cluster
 from moot.lab.model.goals import Agreed
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 
 CONNECTIONS = 8
 ROUNDS = 1000
@@ -37,7 +37,7 @@ def responses_per_cpu_second(url: str, pid: int) -> float:
 @write_option
 def main(write: bool) -> None:
     table = Table("http", "|  | measured |\n| --- | ---: |")
-    with Cluster.start(ClusterSpec(size=100, pool="nomad", profile="lan"), "bench", numbered=True) as cluster:
+    with Cluster.start(build_spec(size=100, pool="nomad", profile="lan"), "bench", numbered=True) as cluster:
         cluster.start_agents()
         assert cluster.wait(Agreed(), 120.0) is not None
         time.sleep(5)  # wait until the gossip about the joins has ended

@@ -13,7 +13,7 @@ import click
 from bench.anomalies import CONFIGURATIONS, STOPS, Anomalies, AnomalyResult, config_of, run_anomalies
 from bench.peer.table import number
 from bench.sections import Table, write_option
-from moot.lab.runs.search import workers
+from moot.lab.runs.workers import workers
 
 COUNTS = (1, 4, 16, 32)
 DURATIONS = (8.192, 16.384, 32.768)

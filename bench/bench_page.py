@@ -18,9 +18,10 @@ from moot.lab.cluster.client import Cluster
 from moot.lab.model.goals import Agreed
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import Scenario, Step
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 from moot.lab.page.bundle import ASSETS, embedded_modules, one_file
-from moot.lab.runs.simulated import simulation
+from moot.lab.programs.description import local_spec
+from moot.lab.runs import simulated
 from tests.lab.page.pages import until
 from tests.support.chromium import Chromium, chromium
 
@@ -65,8 +66,8 @@ async def frame_ms(browser: Chromium) -> float:
 async def recorded_run(table: Table, file: Path) -> None:
     """Replay a partition of 100 members at triple speed."""
     split = Step(do=(parse_operation("partition 1-40"),), at=10.0, lasts=20.0)
-    scenario = Scenario(name="split", cluster=ClusterSpec(size=100), steps=(split,), settle=15.0)
-    history = simulation.run(scenario, 1).history
+    scenario = Scenario(name="split", cluster=build_spec(size=100), steps=(split,), settle=15.0)
+    history = simulated.run(scenario, 1).history
     await trio.Path(file).write_text(one_file(history.dump()))
     async with chromium("chromium", {}) as browser:
         table.add(
@@ -97,7 +98,7 @@ async def measure(table: Table) -> None:
     with tempfile.TemporaryDirectory() as folder:
         await recorded_run(table, Path(folder) / "run.html")
     for size in (5, 20, 100):
-        spec = ClusterSpec(size=size, pool="nomad").for_interactive_use()
+        spec = local_spec(size=size, pool="nomad")
         with Cluster.start(spec, "bench-page") as cluster:
             cluster.start_agents()
             cluster.wait(Agreed(), 120.0)

@@ -17,7 +17,7 @@ from moot.lab.cluster.client import Cluster
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Agreed
 from moot.lab.model.history.records import Life
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 from tests.support.namespaces import HostSockets, children_of
 
 NAME = "bench-programs"
@@ -52,7 +52,7 @@ def round_trip_ms(client: socket.socket, server: socket.socket) -> float:
 
 def measure_switch(table: Table) -> None:
     """Compare a round trip between two hosts with one that stays on a host."""
-    with Cluster.start(ClusterSpec(size=2, network="namespaces"), NAME) as cluster:
+    with Cluster.start(build_spec(size=2, network="namespaces"), NAME) as cluster:
         start_agents(cluster)
         with HostSockets(cluster, "moot-1") as one, HostSockets(cluster, "moot-2") as two:
             added = round_trip_ms(one.udp(), two.udp()) - round_trip_ms(one.udp(), one.udp())
@@ -64,14 +64,14 @@ def measure_start(table: Table) -> None:
     times = []
     for _ in range(STARTS):
         began = time.monotonic()
-        with Cluster.start(ClusterSpec(size=5, program="nomad"), NAME) as cluster:
+        with Cluster.start(build_spec(size=5, program="nomad"), NAME) as cluster:
             start_agents(cluster)
             times.append(time.monotonic() - began)
     table.add(f"five Nomad servers are ready, slowest of {STARTS} starts, s", number(max(times)))
 
 
 def measure_polling(table: Table) -> None:
-    with Cluster.start(ClusterSpec(size=30, program="consul"), NAME) as cluster:
+    with Cluster.start(build_spec(size=30, program="consul"), NAME) as cluster:
         start_agents(cluster)
         supervisor = cluster.status().pid
         (switch,) = [pid for pid in children_of(supervisor) if name_of(pid) == "moot-switch"]

@@ -22,7 +22,7 @@ from moot.lab.model.views import Status, Views, agreed, groups
 from moot.lab.runs.processes import RunOptions, run_on_agents
 from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.scenario_file import load
-from moot.lab.runs.simulated.simulation import run
+from moot.lab.runs.simulated import run
 
 SCENARIOS: Final = Path(__file__).parent / "truth"
 HEADER: Final = (

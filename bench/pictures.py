@@ -12,8 +12,8 @@ import trio
 
 from moot.lab.cluster.client import Cluster
 from moot.lab.page.report import write_report
+from moot.lab.runs import simulated
 from moot.lab.runs.scenario_file import load
-from moot.lab.runs.simulated import simulation
 from tests.lab.page.pages import shows, until
 from tests.support.agents import do, run_cluster
 from tests.support.chromium import Chromium, chromium
@@ -77,7 +77,7 @@ async def live_pictures(browser: Chromium) -> None:
 
 async def report_picture(browser: Chromium) -> None:
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
-        file = write_report([simulation.run(load(TWO_SITES), 1)], Path("report"))
+        file = write_report([simulated.run(load(TWO_SITES), 1)], Path("report"))
         await browser.open(file.absolute().as_uri())
         await shows(browser, ".verdict", "agents agree")
         await browser.run("page.seek(22)")

@@ -24,7 +24,7 @@ from moot.lab.cluster.network.shared_host import BLOCK_SIZE, PortAllocator
 from moot.lab.model.errors import Unsupported
 from moot.lab.model.history.records import EventDelivered
 from moot.lab.model.roster import Roster
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.output import Entry
 from moot.lab.programs.recipe.polling import KnownAgents
@@ -48,7 +48,7 @@ def test_windows_users_are_pointed_to_wsl(code: str) -> None:
 
 @only_macos
 def test_namespaces_are_not_the_default_and_are_refused() -> None:
-    assert ClusterSpec(serf=1).network_kind == "loopback"
+    assert build_spec(serf=1).network_kind == "loopback"
     assert "namespaces exist only on Linux" in moot("cluster", "up", "--network", "namespaces").stderr
 
 
@@ -77,7 +77,7 @@ def test_clusters_on_one_address_get_different_ports_and_regain_them() -> None:
 
 
 def test_a_sender_is_known_by_its_host_only_if_it_has_that_to_itself() -> None:
-    roster = Roster(ClusterSpec(size=3))
+    roster = Roster(build_spec(size=3))
     for name, address in ("moot-1", "127.0.0.1:1"), ("moot-2", "127.0.0.1:2"), ("moot-3", "127.77.0.3:1"):
         roster.place(name, address)
     senders = map(roster.sender_at, ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:50000", "127.77.0.3:50000"])

@@ -24,7 +24,7 @@ from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.model.goals import Agreed
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.programs.description import local_spec
 from tests.support.processes import GOSSIP_PORT, SERF_RPC_PORT
 
 PINGS = 20_000
@@ -49,7 +49,7 @@ def start(plan: Plan) -> Iterator[Row]:
 def cluster(plan: Plan) -> Iterator[Row]:
     """Compare `moot cluster up` with starting the same number of serf agents."""
     size = plan.size or 100
-    spec = ClusterSpec(size=size, profile="lan", pool="nomad").for_interactive_use()
+    spec = local_spec(size=size, profile="lan", pool="nomad")
     times, memory = [], []
     for _ in range(plan.repeats):
         with Cluster.start(spec, f"bench-{os.getpid()}") as moot:

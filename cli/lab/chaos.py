@@ -2,7 +2,6 @@
 
 import shlex
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
@@ -18,9 +17,9 @@ from moot.cli.lab.options import complete_agent, name_option
 from moot.gossip.errors import ConfigError
 from moot.gossip.system import open_descriptors, path_of
 from moot.lab.cluster.client import Cluster, find
-from moot.lab.cluster.model import OperationResult
 from moot.lab.model import operations as op
-from moot.lab.model.operations.syntax import ALIASES, VERBS, parse_operation
+from moot.lab.model.operations.result import OperationResult
+from moot.lab.model.operations.syntax import VERBS, parse_operation
 from moot.lab.model.selectors import Selector, parse_selector
 from moot.lab.model.spec_file import locate_recipe
 
@@ -48,16 +47,13 @@ def chaos() -> None:
     """
 
 
-def _add_verb(command_name: str) -> None:
-    verb = ALIASES.get(command_name, command_name)
+def _add_verb(verb: str) -> None:
     help_text = VERBS[verb].help
     settings: dict[str, Any] = {"ignore_unknown_options": True}
     if verb == "clock":
         settings["help_option_names"] = ["--help"]  # no -h, which would clash with `clock 3 -1h`
 
-    @chaos.command(
-        command_name, help=help_text, short_help=help_text, hidden=command_name in ALIASES, context_settings=settings
-    )
+    @chaos.command(verb, help=help_text, short_help=help_text, context_settings=settings)
     @click.argument(
         "arguments", nargs=-1, metavar=VERBS[verb].arguments, type=click.UNPROCESSED, shell_complete=complete_agent
     )
@@ -112,7 +108,7 @@ def _refuse_redirection(cluster: Cluster) -> None:
                 )
 
 
-for _name in (*VERBS, *ALIASES):
+for _name in VERBS:
     _add_verb(_name)
 
 
@@ -137,13 +133,12 @@ for _name in (*VERBS, *ALIASES):
 def random_faults(seed: int, lasts: float, every: float, faults: str, members: Selector, name: str | None) -> None:
     """Inject random faults for a while, one after the other.
 
-    At the end, even after Ctrl-C, all faults are cleared, and the agents that this command killed are restarted.
+    At the end, even after Ctrl-C, this command undoes its own faults, and starts the agents that it has ended.
     """
-    from moot.lab.model.history import History  # slow to import
     from moot.lab.model.scenario import RandomFaults, Scenario
-    from moot.lab.runs.nemesis import check_kinds
-    from moot.lab.runs.processes import ProcessDriver
-    from moot.lab.runs.runner import POLL_INTERVAL, ScenarioRunner
+    from moot.lab.runs.nemesis import check_kinds  # slow to import
+    from moot.lab.runs.play import Player
+    from moot.lab.session.processes import ProcessSession
 
     kinds = tuple(kind.strip() for kind in faults.split(","))
     with usage_errors():
@@ -154,29 +149,15 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: S
         chosen = tuple(agent.name for agent in cluster.status().select(members) if agent.is_member)
     if not chosen:
         raise click.UsageError("--members selects no member")
-    step = replace(step, members=chosen)
-    began = time.monotonic()
-    dead = _dead(cluster)
-
-    def report(line: str) -> None:
-        echo(f"{time.monotonic() - began:6.1f}s  {line}")
-
     stop = threading.Event()
-    driver = ProcessDriver(cluster, History(), stop=stop)
-    runner = ScenarioRunner(Scenario(name="random", steps=(step,)), seed, driver, report)
-    # in a thread, the current operation finishes despite a signal, so the cleanup can see and undo it
-    with exit_on_signal("all faults are cleared"), ThreadPoolExecutor() as threads:
+    session = ProcessSession(cluster, echo, stop=stop)
+    player = Player(Scenario(name="random", steps=(replace(step, members=chosen),)), seed, session)
+    # in a thread, a signal cannot come between a fault and the note of how to undo it
+    with exit_on_signal("the random faults are undone"), ThreadPoolExecutor() as threads:
         try:
-            threads.submit(runner.play).result()
+            threads.submit(player.play).result()
         finally:
             stop.set()
             threads.shutdown()
-            cluster.do(op.Clear())
-            while driver.busy:  # an agent may still be leaving
-                time.sleep(POLL_INTERVAL)
-            if killed := _dead(cluster) - dead:
-                cluster.do(op.Start(tuple(killed)))
-
-
-def _dead(cluster: Cluster) -> set[str]:
-    return {agent.name for agent in cluster.status().agents if agent.has_ended}
+            stop.clear()
+            session.finish(early=True)

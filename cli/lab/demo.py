@@ -16,7 +16,7 @@ from moot.lab.cluster.directory import Purpose
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.operations import Add, Kill
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.programs.description import local_spec
 
 AGENTS = 5
 TIMEOUT = 60.0
@@ -33,7 +33,7 @@ def demo() -> None:
     """
     began = time.monotonic()
     serf = 1 if shutil.which("serf") else 0
-    spec = ClusterSpec(size=AGENTS + serf, serf=serf, prefix="demo", network="loopback").for_interactive_use()
+    spec = local_spec(size=AGENTS + serf, serf=serf, prefix="demo", pool="serf", network="loopback")
     agents = f"{AGENTS} agents and a real serf agent" if serf else f"{AGENTS} agents"
     click.echo(f"starting {agents}, each with its own address")
     with (

@@ -14,6 +14,7 @@ from moot.gossip.errors import ConfigError
 from moot.lab.cluster.client import find
 from moot.lab.cluster.directory import Phase, check_name, clusters_in
 from moot.lab.model.errors import ClusterError
+from moot.lab.model.spec import PROCESSES_MAX
 from moot.lab.model.spec_file import locate_program
 
 
@@ -43,6 +44,9 @@ program_option = click.option(
     type=parsed_by(locate_program),
     shell_complete=_complete_program,
     help="The program to run: moot, serf, nomad, consul, alertmanager, or your own recipe (FILE.toml).",
+)
+serf_option = click.option(
+    "--serf", type=click.IntRange(0, PROCESSES_MAX), default=0, metavar="K", help="Let the last K members run serf."
 )
 network_option = click.option(
     "--network",

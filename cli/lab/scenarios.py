@@ -20,7 +20,7 @@ from moot.cli.console import (
     print_table,
     usage_errors,
 )
-from moot.cli.lab.options import network_option, program_option
+from moot.cli.lab.options import network_option, program_option, serf_option
 from moot.cli.lab.search import (
     CORES,
     all_option,
@@ -41,7 +41,7 @@ from moot.gossip.errors import ConfigError
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.model.history import Source
 from moot.lab.model.scenario import Expect, Scenario
-from moot.lab.model.spec import PROCESSES_MAX, SIZE_MAX, NetworkKind
+from moot.lab.model.spec import SIZE_MAX, NetworkKind, with_serf
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.applicability import skip_reasons
@@ -50,8 +50,8 @@ from moot.lab.runs.processes import RunOptions, run_on_agents
 from moot.lab.runs.remote import run_on_workers
 from moot.lab.runs.resize import resized
 from moot.lab.runs.results import Conclusion, Result, Trial, exit_code, not_started
-from moot.lab.runs.search import workers
-from moot.lab.runs.simulated.simulation import run_trial
+from moot.lab.runs.simulated import run_trial
+from moot.lab.runs.workers import workers
 
 EVIDENCE_MAX = 5
 COLOURS = {Outcome.HOLDS: "green", Outcome.VIOLATED: "red", Outcome.UNKNOWN: "yellow", Outcome.ERROR: "red"}
@@ -98,9 +98,7 @@ def lab() -> None:
     "--size", type=click.IntRange(1, SIZE_MAX), metavar="N", help="Use N members; steps keep their members."
 )
 @click.option("--sim", "simulated", is_flag=True, help="Simulate the agents, in virtual time.")
-@click.option(
-    "--serf", type=click.IntRange(0, PROCESSES_MAX), metavar="K", help="Replace K agents with real serf ones."
-)
+@serf_option
 @program_option
 @network_option
 @click.option("--capture", is_flag=True, help="Save all packets in the report, for `moot lab trace` and Wireshark.")
@@ -109,7 +107,7 @@ def lab() -> None:
     "--jobs",
     type=click.IntRange(1, 256),
     metavar="N",
-    help="Parallel runs.  [default: 4 per core, 1 per core with --sim]",
+    help="Parallel runs.  [default: 8 per core; 4 with recipes, and 1 with --sim]",
 )
 @dask_option
 @report_option
@@ -128,7 +126,7 @@ def run(
     repeat: int,
     size: int | None,
     simulated: bool,
-    serf: int | None,
+    serf: int,
     program: str | None,
     network: NetworkKind | None,
     capture: bool,
@@ -179,7 +177,9 @@ def _run_real(
     if dask:
         echo(f"sending {text.count(len(trials), 'run')} to {dask}; workers do not report single steps", err=True)
         return run_on_workers(trials, dask, options)
-    return run_on_agents(trials, jobs or 4 * CORES, partial(echo, err=True), options)
+    # agents mostly wait, but other programs can need much more memory and CPU time
+    per_core = 4 if any(library.recipes_of(trial.scenario) for trial in trials) else 8
+    return run_on_agents(trials, jobs or per_core * CORES, partial(echo, err=True), options)
 
 
 def _follow(
@@ -218,16 +218,14 @@ def _resize(scenario: Scenario, size: int) -> Scenario:
 
 
 def _adapt(
-    scenario: Scenario, is_built_in: bool, program: str | None, serf: int | None, network: NetworkKind | None
+    scenario: Scenario, is_built_in: bool, program: str | None, serf: int, network: NetworkKind | None
 ) -> Scenario:
     """Apply the options that change a scenario's cluster. Raises ConfigError."""
     if program is not None:
         scenario = library.for_program(scenario, program, built_in=is_built_in)
-    if serf is not None:
-        scenario = library.with_serf(scenario, serf)
-    if network is not None:
-        scenario = replace(scenario, cluster=replace(scenario.cluster, network=network))
-    return scenario
+    cluster = scenario.cluster
+    groups = with_serf(cluster.groups, min(serf, cluster.size))  # the scenarios of one command differ in size
+    return replace(scenario, cluster=replace(cluster, groups=groups, network=network or cluster.network))
 
 
 def _print_result(result: Result) -> None:

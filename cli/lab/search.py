@@ -18,11 +18,12 @@ from moot.gossip.system import usable_cores
 from moot.lab.model.scenario import Scenario, Step
 from moot.lab.model.spec import program_name
 from moot.lab.runs import library
+from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.results import Trial
 from moot.lab.runs.scenario_file import dump
-from moot.lab.runs.search import map_with_progress, workers
-from moot.lab.runs.shrink import Finding, findings, smaller_trials
-from moot.lab.runs.variations import expand_random_steps, randomize
+from moot.lab.runs.workers import map_with_progress, workers
+from moot.lab.search.shrink import Finding, findings, smaller_trials
+from moot.lab.search.variations import randomize
 
 
 def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:

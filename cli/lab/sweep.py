@@ -13,8 +13,8 @@ from moot.lab.model.operations import Delay, Loss
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Scenario, Step
 from moot.lab.programs.moot.settings import agent_block, as_hcl, format_setting
-from moot.lab.runs.search import map_with_progress, workers
-from moot.lab.runs.sweep import TYPES, Axis, Row, measure, parse_axis, plan, without_effect
+from moot.lab.runs.workers import map_with_progress, workers
+from moot.lab.search.sweep import TYPES, Axis, Row, measure, parse_axis, plan, without_effect
 
 WIDTH_MAX: Final = 120
 """A table with more characters per line is transposed, if that makes it narrower."""

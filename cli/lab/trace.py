@@ -40,7 +40,8 @@ from moot.lab.model.views import Status
 from moot.lab.page.recorded import find_histories
 from moot.lab.runs import library
 from moot.lab.runs.capture import Capture, Captured, OtherTraffic
-from moot.lab.runs.simulated.simulation import Simulation
+from moot.lab.runs.simulated import run_on
+from moot.lab.session.simulated import SimulatedSession
 
 ROWS_MAX: Final = 400
 WIDTH_IN_PIPES: Final = 160
@@ -176,10 +177,10 @@ def _simulate(name: str, seed: int, selection: _Selection) -> list[str]:
     """Add the rows of a simulated run to `selection`, and return the names of its agents."""
     scenario = scenario_of(name)
     selection.choose_members(scenario.cluster.names)
-    simulation = Simulation(scenario, seed)
-    simulation.cluster.network.trace = selection.add_message
-    selection.add_records(simulation.play(trusted=False).history.records)
-    return list(simulation.cluster.addresses)
+    session = SimulatedSession(scenario.cluster, seed)
+    session.simulator.cluster.network.trace = selection.add_message
+    selection.add_records(run_on(session, scenario, trusted=False).history.records)
+    return list(session.simulator.cluster.addresses)
 
 
 def _read_run(file: Path, packets: Path, selection: _Selection) -> list[str]:

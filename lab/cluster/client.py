@@ -16,14 +16,15 @@ from moot.lab.cluster import control, directory
 from moot.lab.cluster.control import Response
 from moot.lab.cluster.directory import Phase, Purpose
 from moot.lab.cluster.lines import decode_line, encode_line
-from moot.lab.cluster.model import ClusterStatus, HistoryLocation, OperationResult, SavedCluster
+from moot.lab.cluster.model import ClusterStatus, HistoryLocation, SavedCluster
 from moot.lab.cluster.saved import describe_end
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command
-from moot.lab.model.operations import Fault, Operation
-from moot.lab.model.operations.faults import ActiveFaults
+from moot.lab.model.operations import Operation
+from moot.lab.model.operations.faults import Change
+from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.scenario import Scenario, Step, Wait
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.symptoms import Obstacle
@@ -139,16 +140,9 @@ class Cluster:
         """Where an agent runs, for `enter_host`. Raises ClusterError on the loopback network."""
         return self._ask(control.GetHost(agent), control.HostLocation)
 
-    def do(self, operation: Operation) -> OperationResult:
-        """Run an operation, and return once it has finished. Raises Refused if nothing changed, or ClusterError."""
-        return self._ask(control.Do(operation), OperationResult)
-
-    def begin(self, operation: Operation, *, lenient: bool = False) -> list[str]:
-        """Like `do`, but a request such as `leave` continues in the background, while the status is `busy`.
-
-        Returns the operation's warnings. With `lenient`, a failure is recorded as excused.
-        """
-        return self._ask(control.Begin(operation, lenient), list[str])
+    def do(self, operation: Operation, *, lenient: bool = False, background: bool = False) -> OperationResult:
+        """Run an operation, as `Interpreter.run` describes. Raises Refused if nothing changed, or ClusterError."""
+        return self._ask(control.Do(operation, lenient, background), OperationResult)
 
     def check_scenario(self, scenario: Scenario) -> None:
         """Raises Unsupported if a scenario does not apply to this cluster's programs and network. Changes nothing.
@@ -171,8 +165,9 @@ class Cluster:
         """Why a goal is not reached. The list is empty if it is reached."""
         return self._ask(control.GetObstacles(goal), list[Obstacle])
 
-    def faults(self) -> ActiveFaults:
-        return tuple(self._ask(control.GetFaults(), list[Fault]))
+    def changes(self) -> list[Change]:
+        """The lasting changes that are in effect."""
+        return self._ask(control.GetChanges(), list[Change])
 
     def commands(self) -> list[Command]:
         """The records of all operations that have finished."""

@@ -61,11 +61,8 @@ class GetHost(_Request):
 
 class Do(_Request):
     operation: Operation
-
-
-class Begin(_Request):
-    operation: Operation
     lenient: bool = False
+    background: bool = False
 
 
 class CheckScenario(_Request):
@@ -85,7 +82,7 @@ class GetObstacles(_Request):
     goal: Goal
 
 
-class GetFaults(_Request): ...
+class GetChanges(_Request): ...
 
 
 class GetHistory(_Request): ...
@@ -120,11 +117,10 @@ Request: TypeAlias = (
     | GetToken
     | GetHost
     | Do
-    | Begin
     | CheckScenario
     | WaitFor
     | GetObstacles
-    | GetFaults
+    | GetChanges
     | GetHistory
     | GetCommands
     | OpenPage

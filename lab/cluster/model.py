@@ -1,8 +1,7 @@
 """The data that a supervisor and its clients exchange about a cluster."""
 
-from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple, Self
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -12,15 +11,9 @@ from moot.lab.model.backend import ProcessState
 from moot.lab.model.goals import Agreed, Goal, Groups
 from moot.lab.model.history import History, decode_record
 from moot.lab.model.history.records import Life
-from moot.lab.model.operations import Add, Leave, Operation, inverse
-from moot.lab.model.operations.keys import without_key
-from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import Selector, select, with_agent_names
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.views import Status
-
-if TYPE_CHECKING:  # commands that only talk to a supervisor do not load the interpreter
-    from moot.lab.model.interpreter import Outcome
 
 
 class Endpoint(NamedTuple):
@@ -201,32 +194,3 @@ class SavedCluster(Struct, kw_only=True):
     token: str
     working_directory: str
     """Configuration files may have relative paths."""
-
-
-class OperationResult(Struct, kw_only=True):
-    """The effect of an operation, as text for people."""
-
-    did: str
-    """The text of the operation."""
-    agents: list[str] = []
-    """The agents whose processes were affected."""
-    faults: list[str] = []
-    """All faults that are active now."""
-    result: str = ""
-    problem: str = ""
-    """Why a request that was carried out has missed its aim, as when a member refutes a force-leave."""
-    undo: str = ""
-    """The operation that reverts this one, if any."""
-    warnings: list[str] = []
-
-    @classmethod
-    def of(cls, operation: Operation, outcome: "Outcome", faults: list[str], warnings: Sequence[str] = ()) -> Self:
-        undo = Leave(outcome.agents) if isinstance(operation, Add) else inverse(operation)
-        return cls(
-            did=format_operation(without_key(operation)),
-            agents=list(outcome.agents),
-            faults=faults,
-            result="" if outcome.reply is None else str(outcome.reply),
-            undo="" if undo is None else format_operation(undo),
-            warnings=list(warnings),
-        )

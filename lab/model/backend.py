@@ -2,6 +2,7 @@
 
 import enum
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from math import inf
 from typing import Final, Protocol
 
 from msgspec import Struct
@@ -114,8 +115,8 @@ class Scheduler(Protocol):
     def spawn(self, task: Callable[[], Awaitable[None]]) -> None:
         """Run a task in the background."""
 
-    async def until(self, condition: Callable[[], bool]) -> None:
-        """Wait until a condition is true. It is checked again after each call to `notify`."""
+    async def until(self, condition: Callable[[], bool], within: float = inf) -> None:
+        """Wait until a condition is true, or for `within` seconds. It is checked again after each `notify`."""
 
     def notify(self) -> None:
         """Announce a change that may have made a condition true."""

@@ -19,6 +19,10 @@ class ClusterError(GossipError):
     """A cluster did not start, has ended, or could not carry out a request."""
 
 
+class Aborted(ClusterError):
+    """A run must end before its time, as after Ctrl-C or a timeout."""
+
+
 class Refused(ClusterError):
     """An operation was not started, so nothing has changed. For example, `kill` names a member that has exited."""
 

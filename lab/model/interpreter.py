@@ -4,14 +4,14 @@ Operations on the same member run one after another, in the order in which they 
 only waits its turn to begin, so that `kill` or `pause` can interrupt it.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
+from math import inf
 from typing import Final, assert_never
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError, GossipError
@@ -19,6 +19,7 @@ from moot.lab.model import operations as op
 from moot.lab.model.backend import Backend, ProcessState, Scheduler, Signal, Startup, first_startups, supported
 from moot.lab.model.coverage import Observable
 from moot.lab.model.errors import ClusterError, Refused
+from moot.lab.model.force_leave import PATIENCE, Removal, RemovalWatch, possible_senders
 from moot.lab.model.history.observer import CurrentViews
 from moot.lab.model.history.records import (
     Command,
@@ -34,12 +35,14 @@ from moot.lab.model.history.records import (
     Seen,
 )
 from moot.lab.model.operations import Operation, Reply
-from moot.lab.model.operations.faults import ActiveFaults, apply
+from moot.lab.model.operations.faults import ActiveFaults, Change, apply, fault_texts
 from moot.lab.model.operations.keys import without_key
+from moot.lab.model.operations.result import OperationResult
+from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.pools import Pools
 from moot.lab.model.preconditions import checked
 from moot.lab.model.roster import Roster
-from moot.lab.model.selectors import CLONE, original_of
+from moot.lab.model.selectors import ALL, CLONE, original_of
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.views import Views
 from moot.lab.model.waiting import ClusterState
@@ -51,28 +54,24 @@ _ROSTER: Final = "<roster>"
 """Besides members, operations take turns at the faults and at the roster. No member can have these names."""
 
 
-class Outcome(Struct, frozen=True):
-    """A finished operation, resolved and without keys. `agents` are those whose processes it changed."""
-
-    operation: Operation
-    agents: tuple[str, ...] = ()
-    reply: Reply = None
-
-
 @dataclass(eq=False)
 class _Job:
     """An operation in progress. `claims` is what it needs for itself while it has its turn."""
 
+    given: Operation
     operation: Operation
+    """Like `given`, but resolved."""
     claims: set[str]
+    is_lenient: bool
+    is_background: bool
     agents: tuple[str, ...] = ()
     replies: list[Reply] = field(default_factory=list)
     calls_left: int = 0
     has_begun: bool = False
     is_done: bool = False
     error: GossipError | None = None
-    is_lenient: bool = False
     is_interrupted: bool = False
+    watch: RemovalWatch | None = None
 
 
 class Interpreter:
@@ -94,6 +93,8 @@ class Interpreter:
         self._signalled: dict[str, float] = {}
         """The time at which each process was sent a signal that has not taken effect yet."""
         self._starts: Counter[str] = Counter()
+        self._ended_at: dict[str, float] = defaultdict(float)
+        self._moved_at: dict[str, float] = {}
         self._joining: dict[str, tuple[str, ...]] = {}
         """The members whose pool each agent that is about to start will join."""
         self._leaving: set[str] = set()
@@ -117,6 +118,16 @@ class Interpreter:
         """The views of all members that are running and not paused, if their programs reveal them."""
         running = self.in_state(ProcessState.RUNNING, self.roster.members)
         return {name: self.current.view(name) for name in running if self._has_view(name)}
+
+    def changes(self) -> list[Change]:
+        """The active faults, a pause for each paused agent, and a kill for each one that is down or leaving."""
+        changes: list[Change] = list(self.faults)
+        for name in self.roster.names:
+            if self._backend.state(name) is ProcessState.PAUSED:
+                changes.append(op.Pause((name,)))
+            elif name in self._leaving or self._has_ended(name):
+                changes.append(op.Kill((name,)))
+        return changes
 
     def state(self) -> ClusterState:
         """The current state, which says whether a goal is reached."""
@@ -181,6 +192,7 @@ class Interpreter:
                 event = LifeEvent.ENDED
         if self._has_ended(name):
             self._leaving.discard(name)
+            self._ended_at[name] = self._scheduler.now
         # A process may be affected as soon as the signal is sent, but is certain to run only once that is reported.
         at = self._scheduler.now if signalled_at is None or event is LifeEvent.RESUMED else signalled_at
         is_unasked = by_signal and signalled_at is None and name not in self._left
@@ -194,6 +206,10 @@ class Interpreter:
             record = replace(record, subject=agent_name(record.subject), accuser=agent_name(record.accuser))
             if record.subject in self.roster.agents:
                 self.pools.merge(record.observer, record.subject)
+            for job in self._jobs:
+                if job.watch is not None:
+                    job.watch.observe(record)
+                    self._scheduler.notify()
         elif isinstance(record, Introduced):
             record = replace(record, members={agent_name(name): at for name, at in record.members.items()})
         elif isinstance(record, Refuted):
@@ -229,40 +245,50 @@ class Interpreter:
         startups += [Startup(name, servers) for name in self.in_state(ProcessState.NEW, clients)]
         await self._start(startups)
 
-    async def run(self, operation: Operation) -> Outcome:
-        """Run an operation, and wait until it has finished.
+    async def run(self, operation: Operation, *, lenient: bool = False, background: bool = False) -> OperationResult:
+        """Run an operation, and wait until it has finished. For a force-leave or prune, also wait for its effect.
 
         Raises Refused if nothing has changed, and another GossipError if the operation failed after it had begun.
-        Only the latter is recorded. The operation continues if the caller is cancelled.
+        Only the latter is recorded, with `lenient` as excused. With `background`, this returns once a request has
+        been sent, and its result is only recorded. The operation continues if the caller is cancelled.
         """
-        job = self._submit(operation)
-        await self._scheduler.until(lambda: job.is_done)
-        if job.error is not None:
+        resolved = self._resolve(operation)
+        job = _Job(operation, resolved, self._claims(resolved), lenient, background)
+        self._jobs.append(job)
+        self._scheduler.spawn(partial(self._run_job, job))
+        await self._scheduler.until(lambda: job.is_done or (background and job.has_begun))
+        if job.error is not None and not (background and job.has_begun):
             raise job.error
-        return Outcome(without_key(job.operation), job.agents, op.combine_replies(job.replies))
+        return self._result(job)
 
-    async def begin(self, operation: Operation, *, lenient: bool = False) -> None:
-        """Like `run`, but leave a request in the background once it has been sent. Its result is only recorded."""
-        job = self._submit(operation)
-        job.is_lenient = lenient
-        await self._scheduler.until(lambda: job.has_begun or job.is_done)
-        if job.error is not None and not job.has_begun:
-            raise job.error
-
-    def resolve(self, operation: Operation) -> Operation:
+    def _resolve(self, operation: Operation) -> Operation:
         """Resolve an operation's selectors. Raises Refused if that fails, or if the backend does not support it."""
         try:
             resolved = self.roster.resolve(operation)
         except ConfigError as error:
+            strangers = self.current.ever_listed.difference(self.roster.names).intersection(op.names_in(operation))
+            if strangers:
+                problem = f"{min(strangers)} was not started by this cluster, so `{operation.verb}` cannot select it"
+                raise Refused(problem) from None
             raise Refused(str(error)) from None
         return supported(resolved, self._backend.check)
 
-    def _submit(self, operation: Operation) -> _Job:
-        resolved = self.resolve(operation)
-        job = _Job(resolved, self._claims(resolved))
-        self._jobs.append(job)
-        self._scheduler.spawn(partial(self._run_job, job))
-        return job
+    def _result(self, job: _Job) -> OperationResult:
+        undo = op.Leave(job.agents) if isinstance(job.given, op.Add) else op.inverse(job.given)
+        reply = op.combine_replies(job.replies)
+        result = OperationResult(
+            operation=without_key(job.operation),
+            did=format_operation(without_key(job.given)),
+            agents=list(job.agents),
+            faults=fault_texts(self.changes()),
+            result="" if reply is None else str(reply),
+            undo="" if undo is None else format_operation(undo),
+        )
+        if job.watch is not None:
+            return replace(result, result=job.watch.summary, problem=job.watch.problem)
+        if isinstance(job.operation, Removal):
+            return replace(result, result=f"{result.did}: sent, but no member list shows its effect")
+        return result
 
     def _claims(self, operation: Operation) -> set[str]:
         match operation:
@@ -299,6 +325,10 @@ class Interpreter:
             if isinstance(job.operation, op.Fault | op.Add):
                 self._backend.check(job.operation)  # the members or the faults may have changed while it waited
             job.operation = checked(job.operation, self._backend.state, self._leaving)
+            if isinstance(job.operation, Removal):
+                self._choose_sender(job, job.operation)
+            elif isinstance(job.operation, op.PoolRequest):
+                job.operation = replace(job.operation, by=job.operation.by[:1])
             began = self._scheduler.now
             try:
                 await self._dispatch(job)
@@ -313,6 +343,18 @@ class Interpreter:
         is_excused = job.error is not None and (job.is_lenient or job.is_interrupted)
         reply = op.combine_replies(job.replies)
         self._record(Command(now, without_key(job.operation), now - began, error_text, reply, is_excused))
+        if job.watch is not None and job.error is None:
+            lag = self._backend.coverage(job.watch.sender).interval  # of a view that is polled
+            await self._scheduler.until(job.watch.has_settled, PATIENCE + lag)
+
+    def _choose_sender(self, job: _Job, request: Removal) -> None:
+        """Narrow `by` to a member that can force the other one out, and follow its view. Raises Refused."""
+        views = self.views()
+        is_chosen = isinstance(job.given, Removal) and job.given.by != ALL
+        sender, *_ = possible_senders(request, views, is_chosen=is_chosen)
+        job.operation = replace(request, by=(sender,))
+        if sender in views and not job.is_background:
+            job.watch = RemovalWatch(job.operation, views)
 
     @asynccontextmanager
     async def _turn(self, job: _Job) -> AsyncIterator[None]:
@@ -405,19 +447,24 @@ class Interpreter:
         if isinstance(operation, op.Move):
             for name in names:
                 await self._backend.attach(self.roster.agents[name])
+                self._moved_at[name] = self._scheduler.now
         fresh = operation.fresh or not self._spec.snapshots
         startups = []
         for name in names:
-            needs_peers = operation.via or fresh or self._spec.join_on_restart or not self._remembers_peers(name)
+            needs_peers = operation.via or fresh or not self._remembers_peer(name, names)
             peers = self._peers(name, names, operation.via)
             startups.append(
                 Startup(name, peers if needs_peers else (), fresh, wipe=operation.fresh, fallback_peers=peers)
             )
         await self._start(startups)
 
-    def _remembers_peers(self, name: str) -> bool:
-        """Whether the snapshot of a member's last process lists any other member."""
-        return name not in self._left and len(self.current.view(name)) > 1
+    def _remembers_peer(self, name: str, starting: Collection[str]) -> bool:
+        """Whether a member's snapshot has the current address of another member that runs, or starts with it."""
+        known = [peer for peer in self.current.view(name) if peer != name and peer in self.roster.agents]
+        present = [peer for peer in known if peer in starting or not self._has_ended(peer)]
+        return name not in self._left and any(
+            self._moved_at.get(peer, -inf) < self._ended_at[name] for peer in present
+        )
 
     async def _create(self, job: _Job, operation: op.Add | op.Clone) -> None:
         agents = self.roster.new_agents(operation)

@@ -13,7 +13,7 @@ StateOf: TypeAlias = Callable[[str], ProcessState]
 
 
 def checked(operation: op.Operation, state_of: StateOf, leaving: Set[str]) -> op.Operation:
-    """Raises Refused if a member is in the wrong state. Narrows `by` to the member that will get the request."""
+    """Raises Refused if a member is in the wrong state. Narrows `by` to the running members, leaving ones last."""
     match operation:
         case op.Kill(members) | op.Pause(members) | op.Resume(members):
             _require(members, state_of, ProcessState.RUNNING, ProcessState.PAUSED)
@@ -27,7 +27,7 @@ def checked(operation: op.Operation, state_of: StateOf, leaving: Set[str]) -> op
             running = [name for name in operation.by if state_of(name) is ProcessState.RUNNING]
             if not running:
                 raise Refused("none of the selected agents is running")
-            return replace(operation, by=(min(running, key=lambda name: name in leaving),))
+            return replace(operation, by=tuple(sorted(running, key=lambda name: name in leaving)))
     return operation
 
 

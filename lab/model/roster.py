@@ -22,7 +22,7 @@ from moot.lab.model.selectors import (
     select_one,
     with_agent_names,
 )
-from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
+from moot.lab.model.spec import SERF_PROGRAMS, AgentSpec, ClusterSpec, Group
 
 
 class Roster:
@@ -89,11 +89,11 @@ class Roster:
 
     def _find_group(self, program: str | None) -> Group:
         """A program that no group runs gets a group with the first one's name."""
-        groups = self._spec.all_groups
+        groups = self._spec.groups
         if program is None:
             return groups[0]
         matches = [group for group in groups if group.program == program]
-        if not matches and self._spec.groups:
+        if not matches and program not in SERF_PROGRAMS:
             matches = [group for group in groups if group.name == program]
         return matches[0] if matches else Group(name=groups[0].name, program=program)
 
@@ -108,11 +108,6 @@ class Roster:
         return replace(
             self._spec,
             groups=tuple(replace(group, size=len(list(run))) for group, run in runs),
-            program="moot",
-            region=None,
-            datacenter=None,
-            config=None,
-            serf=0,
             join=join,
             start=self._spec.start if self._spec.start == "joins" or is_all_moot else None,
             islands=tuple(islands) if join and (labels or len(islands) > 1) else (),

@@ -36,7 +36,10 @@ from moot.lab.model.errors import InvalidField
 from moot.lab.model.goals import Goal
 from moot.lab.model.operations import Operation
 from moot.lab.model.selectors import ALL, Selector
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import ClusterSpec, build_spec
+
+TIME_DIGITS: Final = 6
+"""Times are rounded to this many decimal places, so that a sum of delays does not depend on their order."""
 
 
 class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -54,12 +57,16 @@ class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         """The value of `at` or `after`, whichever is set."""
         return self.after if self.at is None else self.at
 
+    def due(self, began: float, previous: float) -> float:
+        """The step's start, if the first step could start at `began`, and the previous one ended at `previous`."""
+        return round(previous + self.after if self.at is None else max(previous, began + self.at), TIME_DIGITS)
+
     def with_delay(self, seconds: float) -> Self:
         return replace(self, after=seconds) if self.at is None else replace(self, at=seconds)
 
 
 class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
-    """Run operations. If `lasts` is set, undo them after that many seconds.
+    """Run operations, one after the other. If `lasts` is set, undo each after that many seconds.
 
     An operation that fails or is refused fails the run, unless the step is `lenient`. If the programs or the
     network do not support an operation, the scenario is skipped, unless the step is `optional`.
@@ -90,6 +97,8 @@ class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
         super().__post_init__()
         if not self.every:
             raise InvalidField("every", "must be above zero")
+        if not self.lasts:
+            raise InvalidField("for", "must be above zero")
 
 
 AnyStep: TypeAlias = Step | Wait | RandomFaults
@@ -126,7 +135,7 @@ EXPECT_KEYS: Final = ("check", "on", "verdict")
 
 
 class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The contents of a scenario file. The run continues for `settle` seconds after the last step.
+    """The contents of a scenario file. The run continues for `settle` seconds after the last step and undo.
 
     The members have `start_within` seconds to start and agree. A real run is aborted after `timeout` seconds. It is
     skipped if the programs lack one of the `needs`, because the scenario would then test nothing.
@@ -139,10 +148,19 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     settle: Seconds = 0.0
     start_within: Seconds = 120.0
     timeout: Seconds = 600.0
-    cluster: ClusterSpec = ClusterSpec()
+    cluster: ClusterSpec = field(default_factory=build_spec)
     steps: tuple[AnyStep, ...] = field(default=(), name="step")
     expects: tuple[Expect, ...] = field(default=(), name="expect")
 
     def __post_init__(self) -> None:
         if not self.name or self.name.strip() != self.name or "\n" in self.name:
             raise InvalidField("name", "must be one non-empty line without surrounding spaces")
+
+    @property
+    def least_seconds(self) -> float:
+        """How long the run takes if each operation finishes, and each goal is reached, at once."""
+        now = end = 0.0
+        for step in self.steps:
+            now = step.due(0.0, now) + (step.lasts if isinstance(step, RandomFaults) else 0.0)
+            end = max(end, now + (step.lasts or 0.0) if isinstance(step, Step) else now)
+        return end + self.settle

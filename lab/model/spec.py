@@ -3,12 +3,12 @@
 import dataclasses
 import sys
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import PurePath
 from typing import Annotated, Any, Final, Literal, TypeAlias
 
 from msgspec import Meta, Struct, field
-from msgspec.structs import force_setattr, replace
+from msgspec.structs import replace
 
 from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
 from moot.gossip.errors import ConfigError
@@ -32,14 +32,14 @@ SETTING_TYPES: Final[dict[str, Any]] = {
 """The type of each key in `ClusterSpec.settings`."""
 SERF_PROGRAMS: Final = ("moot", "serf")
 """The programs that the lab runs as Serf agents. Every other program needs a recipe."""
+SHORT_FORM: Final = ("size", "prefix", "program", "region", "datacenter", "config")
+"""The keys that describe the only group of a cluster. They are fields of `Group`, where `prefix` is the `name`."""
 SIZE_MAX: Final = 10_000
 PROCESSES_MAX: Final = 500
 """The maximum number of members in a cluster of processes."""
 CLIENTS_MAX: Final = 50
 JOINS_MAX: Final = 30
 """Larger clusters of moot agents start from a list of members, unless they ask for joins."""
-DEFAULT_SIZE: Final = 3
-"""The number of members in `moot cluster up` and `moot.testing`."""
 LOCAL_SIZE_MAX: Final = 200
 """More agents than this would starve each other on a small machine, if they had the timing of the profile `local`."""
 LOCAL_SETTINGS: Final[Mapping[str, Setting]] = {"retransmit_mult": 4, "push_pull_interval": 5.0}
@@ -86,16 +86,6 @@ def program_name(program: str) -> str:
     return PurePath(program).stem
 
 
-def default_pool(programs: Iterable[str]) -> PoolKind:
-    """The kind of pool for `moot cluster up` and `moot.testing`: `nomad`, unless other programs take part."""
-    return "nomad" if all(program == "moot" for program in programs) else "serf"
-
-
-def default_profile(size: int) -> Profile:
-    """The profile for `moot cluster up` and `moot.testing` with this many members."""
-    return "local" if size <= LOCAL_SIZE_MAX else "wan"
-
-
 def is_recipe_file(program: str) -> bool:
     return program.endswith(".toml")
 
@@ -103,26 +93,16 @@ def is_recipe_file(program: str) -> bool:
 class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A cluster, as in the `[cluster]` table of a scenario. Raises ConfigError if it is inconsistent.
 
-    `size`, `prefix`, `program`, `region`, `datacenter`, `config` and `serf` are a short form of `groups`. If there
-    are groups, `size` is their sum.
+    `build_spec` makes one from the short form of the table, and fills in the defaults.
     """
 
-    size: Annotated[int, Meta(ge=1, le=SIZE_MAX)] = 5
-    prefix: Name = "moot"
-    """Members are named `PREFIX-1`, `PREFIX-2` and so on."""
-    program: str = "moot"
-    region: Name | None = None
-    datacenter: Name | None = None
-    config: str | None = None
-    groups: tuple[Group, ...] = field(default=(), name="group")
+    groups: tuple[Group, ...] = field(name="group")
     network: NetworkKind | None = None
     """None selects the loopback network if all members are moot agents, and otherwise namespaces."""
     profile: Profile = "local"
     pool: PoolKind = "serf"
     keys: tuple[str, ...] = ()
     """Gossip keys, the primary one first; see `key_of`. With keys, real agents also require an access token."""
-    serf: Annotated[int, Meta(ge=0)] = 0
-    """How many members are real serf agents. They get the highest numbers. The simulator runs moot in their place."""
     clients: Annotated[int, Meta(ge=0, le=CLIENTS_MAX)] = 0
     """The number of additional client-only agents."""
     label: str = ""
@@ -137,23 +117,18 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     labels: tuple[str, ...] = ()
     """The label of each island, in place of `label`."""
     snapshots: bool = False
-    """Whether a restarted member finds the pool through its snapshot. Otherwise it joins running members."""
-    join_on_restart: bool = False
-    """Whether a restarted member joins running members even if it has a snapshot."""
+    """Whether a restarted member keeps its snapshot, and finds the pool through it.
+
+    Without a snapshot that lists a running member at its current address, it joins running members.
+    """
     settings: Mapping[str, Setting] = field(default_factory=dict)
     """Overrides for fields of SwimConfig and SerfConfig."""
 
     def __post_init__(self) -> None:
-        if self.groups:
-            if self.serf or self.program != "moot":
-                raise InvalidField("group", "cannot be combined with `program` or `serf`; give each group a program")
-            if self.region or self.datacenter or self.config:
-                raise InvalidField("group", "each group has its own `region`, `datacenter` and `config`")
-            force_setattr(self, "size", sum(group.size for group in self.groups))
+        if not self.groups:
+            raise InvalidField("group", "needs at least one group")
         if self.size > SIZE_MAX:
             raise InvalidField("size", f"a cluster can have at most {SIZE_MAX} members")
-        if self.serf > self.size:
-            raise InvalidField("serf", f"must be at most the cluster size ({self.size})")
         if self.clients and self.pool != "nomad":
             raise InvalidField("clients", "only nomad pools have clients")
         if self.islands and not self.join:
@@ -170,25 +145,14 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         self.apply_settings(PROFILES[self.profile], SerfConfig())
 
     @property
-    def all_groups(self) -> tuple[Group, ...]:
-        """The groups, also if the short form describes them."""
-        if self.groups:
-            return self.groups
-        main = Group(
-            name=self.prefix,
-            size=self.size - self.serf,
-            program=self.program,
-            region=self.region,
-            datacenter=self.datacenter,
-            config=self.config,
-        )
-        serf = Group(name=self.prefix, size=self.serf, program="serf")
-        return tuple(group for group in (main, serf) if group.size)
+    def size(self) -> int:
+        """The number of initial members."""
+        return sum(group.size for group in self.groups)
 
     @property
     def programs(self) -> list[str]:
         """The programs of the initial members, each once."""
-        return list(dict.fromkeys(group.program for group in self.all_groups))
+        return list(dict.fromkeys(group.program for group in self.groups))
 
     @property
     def network_kind(self) -> NetworkKind:
@@ -202,7 +166,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     def _numbered(self) -> Iterator[tuple[Group, int]]:
         """Yield the group and the number of each initial member."""
         counts: Counter[str] = Counter()
-        for group in self.all_groups:
+        for group in self.groups:
             for _ in range(group.size):
                 counts[group.name] += 1
                 yield group, counts[group.name]
@@ -242,9 +206,9 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         }
         members = [self.agent(group, number) for group, number in self._numbered()]
         members = [replace(member, label=labels.get(member.name) or member.label) for member in members]
-        first = self.all_groups[0]
+        first = self.groups[0]
         clients = Group(
-            name=f"{self.prefix}-client",
+            name=f"{first.name}-client",
             size=self.clients,
             program="client",
             region=first.region,
@@ -286,7 +250,45 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         if "serf" in self.programs and (self.pool != "serf" or self.label or self.labels):
             raise UnsupportedOption("real serf agents need a serf pool without labels (--pool serf)")
 
-    def for_interactive_use(self) -> "ClusterSpec":
-        """A copy whose members agree quickly on one machine, and always find the pool again after a restart."""
-        defaults = LOCAL_SETTINGS if self.profile == "local" else {}
-        return replace(self, snapshots=True, join_on_restart=True, settings={**defaults, **self.settings})
+    def with_size(self, size: int) -> "ClusterSpec":
+        """A copy of a cluster that has one group, with this many members."""
+        (group,) = self.groups
+        return replace(self, groups=(replace(group, size=size),))
+
+
+def build_spec(*, in_scenario: bool = True, serf: int = 0, **given: Any) -> ClusterSpec:
+    """Describe a cluster by the keys of a `[cluster]` table, and fill in the defaults. Raises ConfigError.
+
+    The keys are the fields of `ClusterSpec`, or in place of `groups`, those of `SHORT_FORM`. `serf` is as for
+    `with_serf`. Every cluster is described here, so no other defaults differ.
+
+    A scenario reproduces incidents, so it has the protocol's own timing, and runs unchanged on other programs. Any
+    other cluster stands in for Nomad, and should agree quickly on one machine.
+    """
+    short = {key: given.pop(key) for key in SHORT_FORM if key in given}
+    if short and "groups" in given:
+        raise InvalidField(next(iter(short)), "cannot be combined with groups; each group has its own")
+    if "groups" not in given:
+        short.setdefault("size", 5 if in_scenario else 3)
+        given["groups"] = (Group(name=short.pop("prefix", "moot"), **short),)
+    groups = given["groups"] = with_serf(given["groups"], serf)
+    if not in_scenario:
+        given.setdefault("pool", "nomad" if all(group.program == "moot" for group in groups) else "serf")
+        given.setdefault("profile", "local" if sum(group.size for group in groups) <= LOCAL_SIZE_MAX else "wan")
+        given.setdefault("snapshots", True)
+        if given["profile"] == "local":
+            given["settings"] = {**LOCAL_SETTINGS, **given.get("settings", {})}
+    return ClusterSpec(**given)
+
+
+def with_serf(groups: tuple[Group, ...], count: int) -> tuple[Group, ...]:
+    """Let the last `count` members of the only group run serf, under the same names. Raises ConfigError."""
+    if not count:
+        return groups
+    if len(groups) > 1:
+        raise ConfigError('--serf cannot be combined with groups; give a group `program = "serf"`')
+    (group,) = groups
+    if count > group.size:
+        raise ConfigError(f"--serf cannot be larger than the number of members ({group.size})")
+    parts = replace(group, size=group.size - count), Group(name=group.name, size=count, program="serf")
+    return tuple(part for part in parts if part.size)

@@ -17,60 +17,66 @@ program = "ring.toml"    # relative to this file
 ```
 """
 
+from collections.abc import Callable
 from pathlib import Path
+from typing import TypeAlias
 
-from msgspec.structs import replace
+from msgspec.structs import fields, replace
 
 from moot.lab.model.operations import Add, Operation
 from moot.lab.model.selectors import format_selector, parse_selector
-from moot.lab.model.spec import SETTING_TYPES, ClusterSpec, Group, default_pool, default_profile, is_recipe_file
-from moot.lab.model.tables import Mistake, TomlValue, each, parsed, read_file, read_strings, table_of
+from moot.lab.model.spec import SETTING_TYPES, ClusterSpec, Group, build_spec, is_recipe_file
+from moot.lab.model.tables import (
+    Mistake,
+    Reader,
+    TomlValue,
+    each,
+    errors_at,
+    parsed,
+    read_file,
+    read_strings,
+    table_of,
+)
 
-SHORT_FORM = ("size", "program", "region", "datacenter", "config", "serf")
-"""The keys that describe the members of a cluster without groups."""
+Build: TypeAlias = Callable[..., ClusterSpec]
+"""`build_spec`, or a function that calls it."""
 
 
-def load_cluster(text: str, path: str) -> ClusterSpec:
-    """Parse the `[cluster]` table of a cluster file or a scenario. Raises ConfigError.
-
-    A cluster file has the same default pool and profile as the command line. A scenario keeps its own.
-    """
+def load_cluster(text: str, path: str, build: Build) -> ClusterSpec:
+    """Parse the `[cluster]` table of a cluster file, or of a scenario, which keeps its defaults. Raises ConfigError."""
 
     def read(file: TomlValue) -> ClusterSpec:
         tables = file.table()
         if "cluster" not in tables:
             raise Mistake((), "needs a [cluster] table")
-        spec = read_cluster(tables["cluster"], Path(path).parent)
-        if "step" in tables:
-            return spec
-        given = tables["cluster"].table()
-        if "pool" not in given:
-            spec = replace(spec, pool=default_pool(spec.programs))
-        if "profile" not in given:
-            spec = replace(spec, profile=default_profile(spec.size))
-        return spec
+        is_scenario = "name" in tables
+        return read_cluster(tables["cluster"], Path(path).parent, build_spec if is_scenario else build)
 
     return read_file(text, path, read)
 
 
-def read_cluster(table: TomlValue, folder: Path) -> ClusterSpec:
+def read_cluster(table: TomlValue, folder: Path, build: Build = build_spec) -> ClusterSpec:
     """Read a `[cluster]` table, whose paths are relative to `folder`. Raises Mistake."""
-    keys = table.table()
-    for key in SHORT_FORM:
-        if key in keys and "group" in keys:
-            raise Mistake(keys[key].place, "cannot be combined with groups; each group has its own")
-    read_program = parsed(lambda program: locate_program(program, folder))
-    read_config = parsed(lambda path: str((folder / path).absolute()))
-    return table.struct(
-        ClusterSpec,
-        program=read_program,
-        config=read_config,
-        group=each(lambda group: group.struct(Group, program=read_program, config=read_config)),
-        keys=read_strings,
-        islands=each(parsed(parse_selector)),
-        labels=read_strings,
-        settings=lambda settings: settings.typed_table(SETTING_TYPES),
-    )
+    paths = {
+        "program": parsed(lambda program: locate_program(program, folder)),
+        "config": parsed(lambda path: str((folder / path).absolute())),
+    }
+    readers: dict[str, Reader] = {
+        **paths,
+        "group": each(lambda group: group.struct(Group, **paths)),
+        "keys": read_strings,
+        "islands": each(parsed(parse_selector)),
+        "labels": read_strings,
+        "settings": lambda settings: settings.typed_table(SETTING_TYPES),
+    }
+    types = {info.encode_name: info.type for info in (*fields(Group), *fields(ClusterSpec))}
+    types["prefix"] = types.pop("name")
+    given = {
+        "groups" if key == "group" else key: readers[key](value) if key in readers else value.convert(types[key])
+        for key, value in table.table(types).items()
+    }
+    with errors_at(table.place):
+        return build(**given)
 
 
 def locate_program(program: str, folder: Path = Path()) -> str:
@@ -90,11 +96,16 @@ def locate_recipe(operation: Operation, folder: Path = Path()) -> Operation:
 
 
 def cluster_table(spec: ClusterSpec) -> dict[str, object]:
-    """The inverse of `read_cluster`. Keys with default values are omitted."""
+    """The inverse of `read_cluster`. Keys with a scenario's default values are omitted."""
     table = table_of(spec)
     if spec.islands:
         table["islands"] = [format_selector(island) for island in spec.islands]
-    if spec.groups:
-        table.pop("size", None)
-        table["group"] = [table_of(group) for group in spec.groups]
-    return table
+    del table["group"]
+    first, *others = spec.groups
+    if others or first.tags:
+        return {**table, "group": [table_of(group) for group in spec.groups]}
+    short = {"size": first.size, "prefix": first.name, **table_of(first)}
+    del short["name"]
+    if first.name == "moot":
+        del short["prefix"]
+    return short | table

@@ -14,9 +14,7 @@ from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import MOOT, Coverage, Observable
 from moot.lab.model.errors import Unsupported
 from moot.lab.model.goals import NO_VIEWS, Agreed, Goal, Groups, HasStatus
-from moot.lab.model.operations import Pause
 from moot.lab.model.operations.faults import ActiveFaults
-from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import original_of, select_with_external, with_agent_names
 from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
 from moot.lab.model.views import Status, Views, agreed, alive_in, groups
@@ -61,12 +59,6 @@ class ClusterState:
     transports: Mapping[str, Sequence[Transport]] = field(default_factory=dict)
     agent_names: Mapping[str, str] = field(default_factory=dict)
     """The agent for each name in the pool, such as `moot-3.global`."""
-
-    @property
-    def fault_texts(self) -> list[str]:
-        """The active faults and pauses, written as operations."""
-        pauses = [Pause((name,)) for name, state in self.processes.items() if state is ProcessState.PAUSED]
-        return [format_operation(fault) for fault in (*self.faults, *pauses)]
 
     def is_reached(self, goal: Goal) -> bool:
         """Whether all agents have started, all lists can be read, and the goal holds in them."""

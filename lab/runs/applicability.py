@@ -6,11 +6,11 @@ from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.directory import Purpose
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import SERF_PROGRAMS, ClusterSpec
+from moot.lab.model.spec import SERF_PROGRAMS, build_spec
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.requirements import check_recipe
 from moot.lab.runs.library import for_program, recipes_of
-from moot.lab.runs.variations import expand_random_steps
+from moot.lab.runs.nemesis import expand_random_steps
 
 
 def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:
@@ -18,7 +18,7 @@ def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:
 
     Unless the program speaks memberlist, two members run for a moment, so that their sockets show the transports.
     """
-    spec = ClusterSpec(size=2, program=program)
+    spec = build_spec(size=2, program=program)
     with Cluster.start(spec, "lab", Purpose.EXPERIMENT, numbered=True) as cluster:
         if program not in SERF_PROGRAMS and not load_recipe(program).speaks_memberlist:
             cluster.start_agents()

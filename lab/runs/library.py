@@ -24,11 +24,10 @@ from moot.lab.model import history
 from moot.lab.model.history import History
 from moot.lab.model.operations import Add
 from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import AnyStep, Expect, RandomFaults, Scenario, Step, Wait
+from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.spec import SERF_PROGRAMS
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.results import Result, result_of
-from moot.lab.runs.runner import TIME_DIGITS
 from moot.lab.runs.scenario_file import load
 
 SCENARIOS: Final = files("moot.lab.runs") / "scenarios"
@@ -92,9 +91,10 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
 
     Built-in scenarios are timed for moot, so the recipe's `pace` stretches them. Raises ConfigError.
     """
-    if scenario.cluster.groups:
+    first, *others = scenario.cluster.groups
+    if others:
         raise ConfigError(f"{scenario.name} has groups; set their programs in the file")
-    changed = replace(scenario, cluster=replace(scenario.cluster, program=program))
+    changed = replace(scenario, cluster=replace(scenario.cluster, groups=(replace(first, program=program),)))
     if program in SERF_PROGRAMS:
         return changed
     pace = load_recipe(program).pace
@@ -124,11 +124,6 @@ def check_value_names(scenario: Scenario) -> None:
                 f"{scenario.name}: same-value: no recipe defines the value `{checker.name}`; "
                 f"the values are: {', '.join(defined) or 'none'}"
             )
-
-
-def with_serf(scenario: Scenario, count: int) -> Scenario:
-    """A copy in which up to `count` members are real serf agents. Raises ConfigError."""
-    return replace(scenario, cluster=replace(scenario.cluster, serf=min(count, scenario.cluster.size)))
 
 
 def _stretched(scenario: Scenario, pace: float) -> Scenario:

@@ -1,15 +1,18 @@
 """Generates random faults, like Jepsen's nemesis. The seed determines them all before the run begins."""
 
 from collections.abc import Callable, Sequence
+from math import ceil
 from random import Random
 from typing import Final, TypeAlias
+
+from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.model import Clock
 from moot.lab.model import operations as op
 from moot.lab.model.operations import Links, Operation
-from moot.lab.model.operations.syntax import ALIASES
-from moot.lab.model.selectors import ALL, Selector
+from moot.lab.model.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step
+from moot.lab.model.selectors import ALL, Selector, select
 
 FaultGenerator: TypeAlias = Callable[[Random, Sequence[str]], Operation]
 
@@ -63,18 +66,34 @@ def check_kinds(kinds: Sequence[str]) -> None:
     if not kinds:
         raise ConfigError(f"name at least one kind of fault; choose from {choices}")
     for kind in kinds:
-        if ALIASES.get(kind, kind) not in FAULT_GENERATORS:
+        if kind not in FAULT_GENERATORS:
             raise ConfigError(f"{kind!r} is not a random fault; choose from {choices}")
 
 
-def draw(
-    seed: int, kinds: Sequence[str], names: Sequence[str], lasts: float, every: float
-) -> list[tuple[float, Operation]]:
-    """Generate random faults of the given kinds for the named members, as (start in seconds, operation) pairs."""
+def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()) -> Scenario:
+    """Replace a scenario's random faults with the concrete steps that the seed generates.
+
+    If `names` is given, the faults target these members instead of the scenario's own.
+    """
     rng = Random(f"monkey/{seed}")  # with another prefix, each seed would give different faults
-    faults = []
-    for number in range(int(lasts / every)):
-        kind = rng.choice(kinds)
-        generate = FAULT_GENERATORS[ALIASES.get(kind, kind)]
-        faults.append((number * every, generate(rng, names)))
-    return faults
+    steps: list[AnyStep] = []
+    remaining = 0.0  # of a random step's last fault, from whose end the next step counts
+    for step in scenario.steps:
+        delayed = step.with_delay(step.after + remaining) if step.at is None else step
+        remaining = 0.0
+        if isinstance(delayed, RandomFaults):
+            drawn = _draw(delayed, rng, select(delayed.members, names or scenario.cluster.names))
+            steps += drawn
+            remaining = drawn[-1].lasts or 0.0
+        else:
+            steps.append(delayed)
+    return replace(scenario, steps=tuple(steps))
+
+
+def _draw(random: RandomFaults, rng: Random, members: Sequence[str]) -> list[Step]:
+    steps = []
+    for number in range(max(1, ceil(round(random.lasts / random.every, TIME_DIGITS)))):
+        fault = FAULT_GENERATORS[rng.choice(random.faults)](rng, members)
+        lasts = min(random.every, round(random.lasts - number * random.every, TIME_DIGITS))
+        steps.append(Step(do=(fault,), after=random.every, lasts=lasts, lenient=True))
+    return [replace(steps[0], at=random.at, after=random.after), *steps[1:]]

@@ -16,7 +16,7 @@ from moot.gossip.errors import ConfigError
 from moot.lab.runs.library import run_names
 from moot.lab.runs.processes import RunOptions, run_trial_on_agents
 from moot.lab.runs.results import Result, Trial
-from moot.lab.runs.search import workers
+from moot.lab.runs.workers import workers
 
 CANCEL_INTERVAL: Final = 0.5
 """Seconds between checks of whether a run has been cancelled."""

@@ -24,25 +24,23 @@ def resized(scenario: Scenario, size: int) -> tuple[Scenario, list[str]]:
     if size == cluster.size:
         return scenario, []
     _check_cluster(cluster, size)
-    resizer = _Resizer(cluster, replace(cluster, size=size))
+    resizer = _Resizer(cluster, cluster.with_size(size))
     steps = []
     for number, step in enumerate(scenario.steps, 1):
         try:
             steps.append(resizer.step(step, number))
         except ConfigError as error:
             raise ConfigError(f"cannot resize to {count(size, 'member')}: step {number}: {error}") from None
-    return replace(scenario, cluster=replace(cluster, size=size), steps=tuple(steps)), resizer.notes
+    return replace(scenario, cluster=cluster.with_size(size), steps=tuple(steps)), resizer.notes
 
 
 def _check_cluster(cluster: ClusterSpec, size: int) -> None:
     if not 1 <= size <= SIZE_MAX:
         raise ConfigError(f"choose a size between 1 and {SIZE_MAX}")
-    if cluster.groups:
+    if len(cluster.groups) > 1:
         raise ConfigError("cannot resize a scenario with groups; change their sizes in the file")
     if cluster.islands:
         raise ConfigError("cannot resize a scenario with islands; change `size` and `islands` in the file")
-    if cluster.serf > size:
-        raise ConfigError(f"cannot resize to {count(size, 'member')}: the scenario has `serf = {cluster.serf}`")
 
 
 class _Resizer:

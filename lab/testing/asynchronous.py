@@ -1,25 +1,24 @@
 """A test cluster of real agents for trio and asyncio."""
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
+from importlib.util import find_spec
 from typing import ParamSpec, Self, TypeVar, Unpack, overload
-
-try:
-    import anyio
-    from anyio import to_thread
-except ModuleNotFoundError as error:
-    raise ModuleNotFoundError("moot.testing needs anyio: pip install 'moot[testing]'", name=error.name) from None
 
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.own import OwnChecker
 from moot.lab.checks.verdicts import Verdict
-from moot.lab.cluster.model import OperationResult
 from moot.lab.model.history import History
+from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.views import Views
 from moot.lab.testing.base import WITHIN, Condition
 from moot.lab.testing.options import ClusterOptions
 from moot.lab.testing.processes import BlockingCluster
+
+with suppress(ModuleNotFoundError):  # the other clusters of `moot.testing` work without it
+    import anyio
+    from anyio import to_thread
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -32,11 +31,13 @@ class LocalCluster:
     """
 
     def __init__(self, size: int | None = None, **options: Unpack[ClusterOptions]) -> None:
+        _require_anyio()
         self.blocking = BlockingCluster(size, **options)
 
     @classmethod
     def of(cls, blocking: BlockingCluster) -> "LocalCluster":
         """Wrap a cluster that has started."""
+        _require_anyio()
         cluster = cls.__new__(cls)
         cluster.blocking = blocking
         return cluster
@@ -88,6 +89,11 @@ class LocalCluster:
         __tracebackhide__ = True
         check: Callable[..., Verdict] = self.blocking.check
         return await to_thread.run_sync(partial(check, checker, *args, **kwargs), abandon_on_cancel=True)
+
+
+def _require_anyio() -> None:
+    if find_spec("anyio") is None:
+        raise ModuleNotFoundError("LocalCluster needs anyio: pip install 'moot[testing]'", name="anyio")
 
 
 async def _shielded(function: Callable[[], T]) -> T:

@@ -1,18 +1,15 @@
 """The keyword arguments of test clusters. They have the names and the defaults of `moot cluster up`."""
 
-import base64
-import secrets
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Literal, Required, TypeAlias, TypedDict
 
-from msgspec.structs import replace
-
 from moot.gossip.serf.pools import PoolKind
-from moot.lab.model.spec import DEFAULT_SIZE, ClusterSpec, NetworkKind, Profile, Start, default_pool, default_profile
+from moot.lab.model.spec import ClusterSpec, NetworkKind, Profile, Start
 from moot.lab.model.spec_file import read_cluster
 from moot.lab.model.tables import TomlValue, suggestion
-from moot.lab.programs.moot.group_file import GroupFile, check_group
+from moot.lab.programs.description import local_spec
 
 Duration: TypeAlias = float | str
 """A number of seconds, or text such as `200ms`."""
@@ -103,6 +100,8 @@ class _CommonOptions(TypedDict, total=False):
     datacenter: str
     label: str
     tags: Mapping[str, str]
+    snapshots: bool
+    """If false, a restarted member loses its snapshot, as in a scenario. The default is true."""
     settings: Settings
     timeout: float
     """The seconds that the agents have to start and agree. The default is 30, plus 1 for each member."""
@@ -126,8 +125,6 @@ class ClusterOptions(_CommonOptions, total=False):
     """`moot` (the default), `serf`, a built-in recipe such as `consul`, or the path of a recipe."""
     network: NetworkKind
     """The default is `loopback` if all members are moot agents, and otherwise `namespaces`."""
-    real_serf: int
-    """How many of the agents, counted from the end, run the serf binary."""
 
 
 def check_names(owner: str, options: Collection[str], known: Collection[str]) -> None:
@@ -143,25 +140,10 @@ def check_names(owner: str, options: Collection[str], known: Collection[str]) ->
 def spec_of(size: int | None, options: ClusterOptions | SimulatedOptions) -> ClusterSpec:
     """The cluster that the arguments describe. Raises ConfigError."""
     table = {key: _plain(value) for key, value in options.items() if key != "timeout"}
-    if size is not None or "group" not in table:
-        table["size"] = DEFAULT_SIZE if size is None else size
-    if table.pop("encrypt", False):
-        table["keys"] = [base64.b64encode(secrets.token_bytes(32)).decode()]
-    if "real_serf" in table:
-        table["serf"] = table.pop("real_serf")
-    spec = read_cluster(TomlValue(table), Path())
-    defaults = replace(spec, pool=default_pool(spec.programs), profile=default_profile(spec.size))
-    if spec.config is not None and spec.program == "moot":
-        defaults = GroupFile(spec.config).as_defaults_of(defaults)
-    given = {key: getattr(spec, key) for key in ("pool", "profile", "label") if key in options}
-    return replace(defaults, **given).for_interactive_use()
-
-
-def config_warnings(spec: ClusterSpec) -> Iterator[str]:
-    """Name the settings in configuration files that will have no effect. Raises ConfigError for an invalid file."""
-    for group in spec.all_groups:
-        if group.config is not None and group.program == "moot":
-            yield from check_group(spec, GroupFile(group.config).complete(group))
+    if size is not None:
+        table["size"] = size
+    encrypt = bool(table.pop("encrypt", False))
+    return read_cluster(TomlValue(table), Path(), partial(local_spec, encrypt=encrypt))
 
 
 def _plain(value: object) -> object:

@@ -1,8 +1,7 @@
 """A test cluster of real agents. They are processes, which never outlive the test process."""
 
-import time
 import warnings
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Unpack
 
@@ -10,18 +9,13 @@ from moot.gossip.errors import ConfigError
 from moot.http.client.api import ApiClient
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.directory import Purpose
-from moot.lab.cluster.model import ClusterAgent, OperationResult
-from moot.lab.model.backend import ProcessState
+from moot.lab.cluster.model import ClusterAgent
 from moot.lab.model.errors import ClusterError
-from moot.lab.model.goals import Goal
-from moot.lab.model.history import History
-from moot.lab.model.operations import Operation
-from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.selectors import parse_selector, select, with_agent_names
-from moot.lab.model.symptoms import Obstacle
-from moot.lab.model.views import Views
+from moot.lab.programs.description import config_warnings
+from moot.lab.session.processes import ProcessSession
 from moot.lab.testing.base import BaseCluster
-from moot.lab.testing.options import ClusterOptions, check_names, config_warnings, spec_of
+from moot.lab.testing.options import ClusterOptions, check_names, spec_of
 
 
 class BlockingCluster(BaseCluster):
@@ -34,16 +28,17 @@ class BlockingCluster(BaseCluster):
         check_names("a cluster of real agents", options, ClusterOptions.__annotations__)
         super().__init__(spec_of(size, options), options.get("timeout"))
         self._spec.check_for_processes()
-        for warning in config_warnings(self._spec):
-            warnings.warn(warning, stacklevel=2)
-        self._started: Cluster | None = None
+        for group in self._spec.groups:
+            for warning in config_warnings(self._spec, group):
+                warnings.warn(warning, stacklevel=2)
+        self._cluster: Cluster | None = None
 
     @property
     def cluster(self) -> Cluster:
         """The connection to the supervisor. Its `name` selects this cluster in commands such as `moot ui`."""
-        if self._started is None:
+        if self._cluster is None:
             raise ClusterError("the cluster is not running; use it inside a `with` block")
-        return self._started
+        return self._cluster
 
     @property
     def agents(self) -> Sequence[ClusterAgent]:
@@ -75,45 +70,14 @@ class BlockingCluster(BaseCluster):
         path = Path(self.cluster.status().directory) / f"{self.agent(member).name}.log"
         return path.read_text(errors="replace")
 
-    @property
-    def now(self) -> float:
-        return self.cluster.status().age
-
-    def sleep(self, seconds: float) -> None:
-        time.sleep(seconds)
-
-    def views(self) -> Views:
-        return self.cluster.status().views
-
-    def _start(self) -> None:
-        self._started = Cluster.start(self._spec, "testing", Purpose.EXPERIMENT, numbered=True, measure_http=True)
-        self._started.start_agents(self._timeout)
+    def _open(self) -> ProcessSession:
+        self._cluster = Cluster.start(self._spec, "testing", Purpose.EXPERIMENT, numbered=True, measure_http=True)
+        return ProcessSession(self._cluster)
 
     def _end(self) -> None:
-        if self._started is not None:
-            self._started.end()
-            self._started = None
-
-    def _await_formed(self, within: float) -> bool:
-        return self.cluster.wait(self._spec.formed, within, starting=True) is not None
-
-    def _await(self, goal: Goal, within: float) -> bool:
-        return self.cluster.wait(goal, within) is not None
-
-    def _obstacles(self, goal: Goal) -> Sequence[Obstacle]:
-        return self.cluster.obstacles(goal)
-
-    def _run(self, operation: Operation) -> OperationResult:
-        return self.cluster.do(operation)
-
-    def _faults(self) -> ActiveFaults:
-        return self.cluster.faults()
-
-    def _processes(self) -> Mapping[str, ProcessState]:
-        return {agent.name: agent.state for agent in self.agents}
-
-    def _history(self) -> History:
-        return self.cluster.history()
+        if self._cluster is not None:
+            self._cluster.end()
+            self._cluster = None
 
     def _notes(self) -> list[str]:
         unobservable = self.cluster.status().unobservable

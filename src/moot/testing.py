@@ -1,6 +1,6 @@
 """Run clusters of real or simulated agents in your own tests, and judge what happened with the lab's checkers.
 
-Requires the `testing` extra; see docs/testing.md for examples.
+`LocalCluster` requires the `testing` extra. See docs/testing.md for examples.
 """
 
 from moot.gossip.errors import ConfigError, GossipError
@@ -13,7 +13,7 @@ from moot.lab.checks.services import Answered, Commands, Delivery, Exits, KeyCov
 from moot.lab.checks.traffic import Quiet
 from moot.lab.checks.values import SameValue
 from moot.lab.checks.verdicts import Verdict
-from moot.lab.cluster.model import OperationResult
+from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history import History
 from moot.lab.model.views import Views

@@ -10,7 +10,7 @@ from bench.bench_truth import SCENARIOS, first, measure, scenarios
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import MemberGone, MemberJoined
 from moot.lab.model.history import History
-from moot.lab.runs.simulated.simulation import run
+from moot.lab.runs.simulated import run
 from tests.support.runs import life, saw
 
 # the anomalies of the Lifeguard paper: members whose messages wait while their clocks go on

@@ -25,15 +25,15 @@ from moot.lab.model.history.records import (
 )
 from moot.lab.model.operations.syntax import VERBS, parse_operation
 from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import ClusterSpec, build_spec
 from moot.lab.runs.processes import ProcessDriver
 from moot.lab.runs.runner import Driver
-from moot.lab.runs.simulated.simulation import Simulation
+from moot.lab.runs.simulated import Simulation
 from tests.support.processes import TIMEOUT
 
 pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 
-SPEC = ClusterSpec(size=3, keys=("first",), snapshots=True)
+SPEC = build_spec(size=3, keys=("first",), snapshots=True)
 OPERATIONS = """
     query uptime by 3; query uptime; key list by 3; key install second by 3; key remove first; event deploy v1 by 3
     join 3 1; join 1 3; join 1 1; join all 2; force-leave 2 by 3; force-leave 3; force-leave nobody; force-leave 9
@@ -154,7 +154,7 @@ def test_both_backends_agree_on_every_operation(state: ProcessState) -> None:
 
 @pytest.mark.parametrize("start", [simulated, real])
 def test_both_backends_start_from_a_list(start: Callable[[ClusterSpec], AbstractContextManager[Backend]]) -> None:
-    spec = ClusterSpec(size=5, islands=(("1-3",),), start="list", pool="nomad", region="eu", keys=("first",))
+    spec = build_spec(size=5, islands=(("1-3",),), start="list", pool="nomad", region="eu", keys=("first",))
     with start(spec) as backend:
         driver = backend.driver
         history = backend.history()

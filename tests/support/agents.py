@@ -15,10 +15,10 @@ from typing import Any
 from moot.gossip.serf.pools import PoolKind
 from moot.http.client.api import ApiClient
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.model import OperationResult
 from moot.lab.model.goals import Agreed, parse_goal
+from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.operations.syntax import parse_operation
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.programs.description import local_spec
 from tests.http.servers import HttpResponse
 from tests.support.processes import MOOT, TIMEOUT, Net, start, until
 
@@ -154,7 +154,7 @@ def run_pool(size: int, *options: str) -> Iterator[list[Agent]]:
 @contextmanager
 def run_cluster(name: str = "moot", pool: PoolKind = "nomad", **spec: Any) -> Iterator[Cluster]:
     """Run a local cluster whose agents all see each other, as `moot cluster up` does."""
-    with Cluster.start(ClusterSpec(prefix=name, pool=pool, **spec).for_interactive_use(), name) as cluster:
+    with Cluster.start(local_spec(prefix=name, pool=pool, **spec), name) as cluster:
         cluster.start_agents()
         assert cluster.wait(Agreed(), TIMEOUT, starting=True) is not None
         yield cluster

@@ -8,7 +8,7 @@ import json
 from pathlib import Path
 
 from moot.lab.runs import library
-from moot.lab.runs.simulated.simulation import run
+from moot.lab.runs.simulated import run
 
 FILE = Path(__file__).parents[1] / "fixtures" / "lab" / "digests.json"
 SEEDS = (1, 2, 3)

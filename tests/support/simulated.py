@@ -8,7 +8,7 @@ from moot.gossip.sim import SimCluster
 from moot.lab.model.goals import parse_goal
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step, Wait
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 
 
 def settled(n: int = 5, seed: int = 1, swim: SwimConfig = LAN) -> SimCluster:
@@ -44,4 +44,4 @@ def wait(goal: str, *, after: float = 0.0, within: float = 60.0) -> Wait:
 def scenario_of(*steps: AnyStep, settle: float = 0.0, expects: tuple[Expect, ...] = (), **cluster: Any) -> Scenario:
     """A scenario with four members, unless `cluster` has another size."""
     cluster.setdefault("size", 4)
-    return Scenario(name="test", cluster=ClusterSpec(**cluster), steps=steps, settle=settle, expects=expects)
+    return Scenario(name="test", cluster=build_spec(**cluster), steps=steps, settle=settle, expects=expects)

@@ -8,7 +8,7 @@ from moot.lab.cluster.folder import create_state_folder
 from moot.lab.cluster.lines import encode_line
 from moot.lab.cluster.model import Endpoint, SavedCluster
 from moot.lab.cluster.network import addresses
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 
 
 @contextmanager
@@ -18,7 +18,7 @@ def low_networks_taken(count: int) -> Iterator[None]:
     Each test needs its own `count`.
     """
     endpoints = {network: Endpoint(f"{network}.1", {}) for network in addresses.NETWORKS[:count]}
-    spec = ClusterSpec()
+    spec = build_spec()
     saved = SavedCluster(original=spec, spec=spec, endpoints=endpoints, exited=[], token="", working_directory="/")
     folder = create_state_folder() / "placeholder"
     folder.mkdir()

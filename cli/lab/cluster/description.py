@@ -1,7 +1,7 @@
 """The options that describe a cluster or its new agents, and the `ClusterSpec` that they result in."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import asdict, dataclass, fields
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
@@ -11,8 +11,7 @@ from click.core import ParameterSource
 from msgspec.structs import replace
 
 from moot.cli.console import echo, pairs_of, parsed_by, usage_errors
-from moot.cli.lab.options import network_option, program_option
-from moot.cli.pool.keys import new_key
+from moot.cli.lab.options import network_option, program_option, serf_option
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.pools import PoolKind
 from moot.lab.model.operations import Add
@@ -20,7 +19,6 @@ from moot.lab.model.roster import Roster
 from moot.lab.model.selectors import check_name
 from moot.lab.model.spec import (
     CLIENTS_MAX,
-    DEFAULT_SIZE,
     JOINS_MAX,
     LOCAL_SIZE_MAX,
     PROCESSES_MAX,
@@ -29,10 +27,9 @@ from moot.lab.model.spec import (
     NetworkKind,
     Profile,
     Start,
-    default_pool,
-    default_profile,
 )
 from moot.lab.model.spec_file import load_cluster
+from moot.lab.programs.description import config_warnings, local_spec
 
 Command = TypeVar("Command", bound=Callable[..., object])
 _WITH_A_FILE: Final = ("network", "no_join", "start")
@@ -111,7 +108,7 @@ cluster_options = _together(
         type=click.Choice(["nomad", "serf"]),
         help="`nomad` uses Nomad's naming; `serf` lets serf agents join.  [default: nomad; serf with other programs]",
     ),
-    click.option("--with-serf", type=click.IntRange(min=0), default=0, metavar="K", help="Add K real serf agents."),
+    serf_option,
     click.option(
         "--clients", type=click.IntRange(0, CLIENTS_MAX), default=0, metavar="K", help="Add K client agents."
     ),
@@ -134,7 +131,7 @@ class Description:
     start: Start | None
     profile: Profile | None
     pool: PoolKind | None
-    with_serf: int
+    serf: int
     clients: int
     encrypt: bool
     label: str | None
@@ -143,10 +140,13 @@ class Description:
         """The cluster with this many members, or the one in a file. Raises UsageError or ConfigError."""
         if isinstance(members, Path):
             _refuse_options()
-            spec = load_cluster(members.read_text(errors="replace"), str(members))
+            spec = load_cluster(members.read_text(errors="replace"), str(members), local_spec)
         else:
             with usage_errors():
-                spec = self._of_size(members or DEFAULT_SIZE, prefix)
+                given = {key: value for key, value in asdict(self).items() if key not in _WITH_A_FILE} | {
+                    "size": members
+                }
+                spec = local_spec(prefix=prefix, **{key: value for key, value in given.items() if value is not None})
                 spec.check_for_processes()
         if self.start and self.no_join:
             raise click.UsageError("--start cannot be combined with --no-join")
@@ -155,34 +155,9 @@ class Description:
             spec = replace(
                 spec, network=self.network or spec.network, join=spec.join and not self.no_join, start=start
             )
-        for group in spec.all_groups:
+        for group in spec.groups:
             _warn_about_config(spec, group)
-        return spec.for_interactive_use()
-
-    def _of_size(self, size: int, prefix: str) -> ClusterSpec:
-        program = self.program or "moot"
-        pool = default_pool([program, "serf"] if self.with_serf else [program])
-        spec = ClusterSpec(pool=pool, profile=default_profile(size + self.with_serf))
-        if self.config is not None and program == "moot":
-            from moot.lab.programs.moot.group_file import GroupFile  # slow to import
-
-            spec = GroupFile(self.config).as_defaults_of(spec)
-        return replace(
-            spec,
-            size=size + self.with_serf,
-            prefix=prefix,
-            program=program,
-            config=self.config,
-            region=self.region,
-            datacenter=self.datacenter,
-            tags=self.tags,
-            profile=self.profile or spec.profile,
-            pool=self.pool or spec.pool,
-            serf=self.with_serf,
-            clients=self.clients,
-            keys=spec.keys or ((new_key(),) if self.encrypt else ()),
-            label=spec.label if self.label is None else self.label,
-        )
+        return spec
 
 
 def with_config_file(operation: Add, spec: ClusterSpec) -> Add:
@@ -201,12 +176,7 @@ def with_config_file(operation: Add, spec: ClusterSpec) -> Add:
 
 
 def _warn_about_config(spec: ClusterSpec, group: Group) -> None:
-    """Name the settings in a group's configuration file that will have no effect. Raises ConfigError."""
-    if group.config is None or group.program != "moot":
-        return
-    from moot.lab.programs.moot.group_file import GroupFile, check_group  # slow to import
-
-    for warning in check_group(spec, GroupFile(group.config).complete(group)):
+    for warning in config_warnings(spec, group):
         echo(f"warning: {warning}", err=True)
 
 

@@ -242,7 +242,6 @@ def _report_changes(cluster: Cluster, initial: ClusterStatus, *, quiet: bool) ->
 @click.command("add")
 @click.argument("count", type=click.IntRange(1, 100), metavar="[N]", default=1)
 @agent_options
-@click.option("--serf", "program", flag_value="serf", help="Short for --program serf.")
 @name_option
 def add(
     *,

@@ -62,19 +62,16 @@ class ControlServer:
                 return supervisor.token_for(address)
             case control.GetHost(agent):
                 return supervisor.host_of(agent)
-            case control.Do(operation):
-                return await supervisor.do(operation)
-            case control.Begin(operation, lenient):
-                await supervisor.interpreter.begin(operation, lenient=lenient)
-                return supervisor.warnings(operation)
+            case control.Do(operation, lenient, background):
+                return await supervisor.do(operation, lenient=lenient, background=background)
             case control.CheckScenario():
                 supervisor.check_scenario(request)
             case control.WaitFor(goal, within, starting):
                 return await supervisor.wait(goal, within, starting=starting)
             case control.GetObstacles(goal):
                 return supervisor.interpreter.state().obstacles(goal)
-            case control.GetFaults():
-                return supervisor.interpreter.faults
+            case control.GetChanges():
+                return supervisor.interpreter.changes()
             case control.GetHistory():
                 return await supervisor.flush_history()
             case control.GetCommands():

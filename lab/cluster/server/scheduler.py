@@ -3,6 +3,7 @@
 import time
 import traceback
 from collections.abc import Awaitable, Callable
+from math import inf
 
 import trio
 
@@ -24,9 +25,10 @@ class TrioScheduler:
         """Run a task in the background. If it fails, the error goes to the log, and the cluster keeps running."""
         self._nursery.start_soon(_log_errors, task)
 
-    async def until(self, condition: Callable[[], bool]) -> None:
-        while not condition():
-            await self._changed.wait()
+    async def until(self, condition: Callable[[], bool], within: float = inf) -> None:
+        with trio.move_on_after(within):
+            while not condition():
+                await self._changed.wait()
 
     def notify(self) -> None:
         self._changed.set()

@@ -16,13 +16,13 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.control import CheckScenario, HostLocation, NewCluster
+from moot.lab.cluster.directory import Purpose
 from moot.lab.cluster.folder import ClusterFolder
 from moot.lab.cluster.model import (
     ClusterAgent,
     ClusterStatus,
     Endpoint,
     HistoryLocation,
-    OperationResult,
     RunSummary,
     SavedCluster,
 )
@@ -30,7 +30,6 @@ from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes.fork_server import ProcessChange
 from moot.lab.cluster.processes.sockets import bound_transports
 from moot.lab.cluster.program import Program
-from moot.lab.cluster.server.force_leave import PATIENCE, ForceLeaveWatch
 from moot.lab.cluster.server.launcher import Launcher
 from moot.lab.cluster.server.records import RecentRecords
 from moot.lab.cluster.server.scheduler import TrioScheduler
@@ -45,9 +44,9 @@ from moot.lab.model.goals import Goal, HasStatus
 from moot.lab.model.history.records import Command, Overload, Record, Sample, Sockets
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations import Operation, Reply, Request
-from moot.lab.model.operations.faults import ActiveFaults
+from moot.lab.model.operations.faults import ActiveFaults, fault_texts
 from moot.lab.model.operations.keys import key_name
-from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.selectors import CLONE
 from moot.lab.model.spec import USE_NAMESPACES, AgentSpec
 from moot.lab.model.views import alive_in
@@ -82,6 +81,7 @@ class Supervisor:
         self.store = Store(folder, self._checkpoint)
         self.commands: list[Command] = []
         self._spec = spec
+        self._is_experiment = request.purpose is Purpose.EXPERIMENT
         self._programs = programs
         self._network = network
         self._scheduler = scheduler
@@ -160,7 +160,7 @@ class Supervisor:
             pid=os.getpid(),
             directory=str(self.directory),
             agents=[replace(agent) for agent in self._attached(interpreter.roster.names)],
-            faults=interpreter.state().fault_texts,
+            faults=fault_texts(interpreter.changes()),
             pools=interpreter.pools.split(interpreter.roster.members),
             not_started=self._not_started,
         )
@@ -227,42 +227,16 @@ class Supervisor:
         if scope.cancelled_caught:
             raise await self.launcher.not_ready(self._started(), within)
 
-    async def do(self, operation: Operation) -> OperationResult:
-        """Run an operation, and wait until it has finished and is on the disk. Raises GossipError."""
+    async def do(self, operation: Operation, *, lenient: bool = False, background: bool = False) -> OperationResult:
+        """Run an operation as `Interpreter.run` does, and wait until it is on the disk. Raises GossipError."""
         try:
-            return await self._do(operation)
+            result = await self.interpreter.run(operation, lenient=lenient, background=background)
+            return replace(result, warnings=self._warnings(operation))
         finally:
-            await self.store.try_to_save()
+            if not self._is_experiment:  # there, the wait would delay the next operation
+                await self.store.try_to_save()
 
-    async def _do(self, operation: Operation) -> OperationResult:
-        if isinstance(operation, op.ForceLeave | op.Prune):
-            return await self._force_leave(operation)
-        external = self.interpreter.state().strangers & set(op.names_in(operation))
-        if external and not isinstance(operation, op.Join):
-            raise Refused(f"{min(external)} was not started by this cluster, so `{operation.verb}` cannot select it")
-        outcome = await self.interpreter.run(operation)
-        return OperationResult.of(operation, outcome, self.interpreter.state().fault_texts, self.warnings(operation))
-
-    async def _force_leave(self, operation: op.ForceLeave | op.Prune) -> OperationResult:
-        """Also waits for the effect, because a live member refutes the request."""
-        interpreter = self.interpreter
-        request = interpreter.resolve(operation)
-        assert isinstance(request, op.ForceLeave | op.Prune)
-        if interpreter.views().keys().isdisjoint(request.by):
-            await interpreter.run(request)
-            did = format_operation(operation)
-            result = f"{did}: sent, but no member list shows its effect"
-            return OperationResult(did=did, faults=interpreter.state().fault_texts, result=result)
-        watch = ForceLeaveWatch(request, interpreter)
-        position = self.recent.position
-        await interpreter.run(watch.request)
-        with trio.move_on_after(PATIENCE + self.coverage(watch.request.by[0]).interval):  # a polled view lags
-            while not watch.has_settled(self.recent.since(position)):
-                position = self.recent.position
-                await self.recent.wait(position)
-        return watch.result(operation, interpreter.state().fault_texts)
-
-    def warnings(self, operation: Operation) -> list[str]:
+    def _warnings(self, operation: Operation) -> list[str]:
         """Why an operation may have less effect than expected."""
         if not isinstance(operation, op.LinkOperation | op.Partition):
             return []

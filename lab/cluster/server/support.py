@@ -60,7 +60,7 @@ class Support:
 
     def check_groups(self) -> None:
         """Raises ConfigError if a program cannot honor the description of its initial members."""
-        for group in self._spec.all_groups:
+        for group in self._spec.groups:
             self._programs(group.program).check_group(group)
 
     def check(self, operation: Operation, roster: Roster, active: ActiveFaults = ()) -> None:

@@ -3,8 +3,7 @@
 A member fault is listed once for each member, so that it can end for each of them separately.
 """
 
-from collections.abc import Collection, Hashable, Iterable
-from functools import reduce
+from collections.abc import Hashable, Iterable, Sequence
 from typing import Final, TypeAlias, assert_never
 
 from msgspec.structs import replace
@@ -19,46 +18,47 @@ from moot.lab.model.selectors import ALL, Selector
 from moot.lab.model.spec import USE_NAMESPACES
 
 ActiveFaults: TypeAlias = tuple[Fault, ...]
+Change: TypeAlias = Fault | op.Pause | op.Kill
+"""What lasts until it is undone: an active fault, or one member that is paused, or that is down or leaving."""
 _TRANSPORTS: Final[dict[Protocol | None, Transport | None]] = {"udp": "packet", "tcp": "stream", None: None}
 
 
 def apply(active: ActiveFaults, operation: Fault | op.Heal | op.Clear) -> ActiveFaults:
     """The faults that are active after a resolved operation."""
-    places = {_place(fault): fault for fault in active}
+    places = {place_of(fault): fault for fault in active}
     match operation:
         case op.Clear():
             return ()
         case op.Heal():
             return tuple(fault for fault in active if not _heals(operation, fault))
         case op.LinkOperation() | op.Partition():
-            places[_place(operation)] = operation
+            places[place_of(operation)] = operation
         case op.MemberOperation(members):
             for name in members:
                 fault = replace(operation, members=(name,))
                 if inverse(fault) is None:  # this is the form that ends the fault, such as `slow 3 off`
-                    places.pop(_place(fault), None)
+                    places.pop(place_of(fault), None)
                 else:
-                    places[_place(fault)] = fault
+                    places[place_of(fault)] = fault
         case _:
             assert_never(operation)
     return tuple(places.values())
 
 
-def steps_to_end(active: ActiveFaults, own: Collection[Fault], replaced: Iterable[Fault]) -> list[Fault | op.Heal]:
-    """The operations that end those of `own` that are still active, and no other fault.
+def changes_of(operation: op.Operation) -> Sequence[Change]:
+    """The lasting changes that a resolved operation makes."""
+    match operation:
+        case op.Pause(members):
+            return [op.Pause((name,)) for name in members]
+        case op.Kill(members) | op.Leave(members):
+            return [op.Kill((name,)) for name in members]
+        case _:
+            return apply((), operation) if isinstance(operation, Fault) else ()
 
-    If one of them took the place of a fault in `replaced`, that fault returns.
-    """
-    earlier = {_place(fault): fault for fault in replaced}
-    steps: list[Fault | op.Heal] = []
-    for fault in active:
-        if fault in own:
-            step = earlier.get(_place(fault)) or inverse(fault)
-            assert isinstance(step, Fault | op.Heal)
-            steps.append(step)
-    remaining = reduce(apply, steps, active)
-    # `heal cut` also ends a total loss on the same links
-    return steps + [fault for fault in active if fault not in own and fault not in remaining]
+
+def fault_texts(changes: Iterable[Change]) -> list[str]:
+    """The faults and pauses, written as operations."""
+    return [format_operation(change) for change in changes if not isinstance(change, op.Kill)]
 
 
 def effects(active: Iterable[Fault]) -> Faults:
@@ -111,8 +111,8 @@ def _end(selector: Selector) -> frozenset[str] | None:
     return None if selector == ALL else frozenset(selector)
 
 
-def _place(fault: Fault) -> Hashable:
-    """A key that two faults share if the later one replaces the earlier one."""
+def place_of(fault: Change) -> Hashable:
+    """A key that two changes share if the later one replaces the earlier one."""
     match fault:
         case op.LinkOperation(links=links):
             return fault.verb, _directions(links), links.protocol, links.port

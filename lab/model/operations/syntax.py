@@ -26,8 +26,6 @@ Word = TypeVar("Word", bound=str)
 S = TypeVar("S", bound=op.StartOperation)
 PROTOCOLS: Final[tuple[Protocol, ...]] = ("udp", "tcp")
 _LINKS: Final = "[WAY] [udp|tcp] [port NAME]"
-ALIASES: Final = {"stop": "pause", "cont": "resume"}
-"""Other names for verbs, after the signals that they send."""
 _NEEDED_LINKS: Final = "WAY [udp|tcp] [port NAME]"
 _ADD_WORDS: Final = ("region", "dc", "config", "tag", "alone")
 _ARROW: Final = re.compile("(<>|>|↔|→)")
@@ -332,7 +330,6 @@ VERBS: Final[dict[str, Verb]] = {
 def parse_operation(text: str) -> Operation:
     """Parse an operation. Raises ConfigError, with the correct form, if the text is invalid."""
     name, *words = text.split() or [""]
-    name = ALIASES.get(name, name)
     if name not in VERBS:
         raise ConfigError(f"there is no operation {name!r}; choose from {', '.join(sorted(VERBS))}")
     args = _Arguments(words)

@@ -56,16 +56,13 @@ class GroupFile:
         self.values: Mapping[str, Any] = read_files([Path(path)])
         """The values that it sets, by dotted key."""
 
-    def as_defaults_of(self, spec: ClusterSpec) -> ClusterSpec:
-        """Give a cluster the file's pool, profile, label and gossip key."""
-        key = self.values.get("server.encrypt")
-        return replace(
-            spec,
-            pool=self.values.get("moot.pool", spec.pool),
-            profile=self.values.get("moot.profile", spec.profile),
-            label=self.values.get("moot.label", spec.label),
-            keys=(b64encode(key).decode(),) if key else spec.keys,
-        )
+    def cluster_defaults(self) -> dict[str, Any]:
+        """The file's pool, profile, label and gossip key, as fields of `ClusterSpec`."""
+        names = [name for name in ("pool", "profile", "label") if f"moot.{name}" in self.values]
+        defaults = {name: self.values[f"moot.{name}"] for name in names}
+        if key := self.values.get("server.encrypt"):
+            defaults["keys"] = (b64encode(key).decode(),)
+        return defaults
 
     def complete(self, group: Group) -> Group:
         """Give a group the file's region and datacenter, unless it has its own. Raises ConfigError."""
@@ -100,11 +97,9 @@ def with_group_files(spec: ClusterSpec) -> ClusterSpec:
     """Complete the groups of moot agents from their configuration files. Raises ConfigError."""
     groups = [
         GroupFile(group.config).complete(group) if group.config and group.program == "moot" else group
-        for group in spec.all_groups
+        for group in spec.groups
     ]
-    if spec.groups:
-        return replace(spec, groups=tuple(groups))
-    return replace(spec, region=groups[0].region, datacenter=groups[0].datacenter)
+    return replace(spec, groups=tuple(groups))
 
 
 def check_group(spec: ClusterSpec, group: Group) -> list[str]:

@@ -55,7 +55,7 @@ def protocol_of(spec: ClusterSpec, config: Config | None = None) -> tuple[SwimCo
 
     `config` defaults to that of an agent without a file. Raises ConfigError.
     """
-    config = config or load(options=pool_options(spec, spec.all_groups[0]))
+    config = config or load(options=pool_options(spec, spec.groups[0]))
     settings = {
         name: value for name, value in spec.settings.items() if getattr(config.moot.timing, name, None) is None
     }

@@ -10,7 +10,7 @@ from typing import Final
 import trio
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.net.disk.files import replace_file
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import Network
@@ -60,6 +60,9 @@ class SerfProgram:
         self._scheduler = scheduler
         self._token = token
         self._config_file = files.directory / "serf.json"
+        self._joins: dict[str, tuple[ClusterAgent, op.Join]] = {}
+        """The join with which each agent has last started."""
+        self._have_all_joined = False
 
     def member_name(self, agent: AgentSpec) -> str:
         return self._spec.member_name(agent)
@@ -74,12 +77,14 @@ class SerfProgram:
         op.check_not_custom(operation, "serf")
         if isinstance(operation, op.Add):
             serf_path()
-            replace(self._spec, groups=(), program="serf").check_for_processes()
+            replace(self._spec, groups=(Group(name="serf", program="serf"),)).check_for_processes()
 
     async def launch(
         self, agent: ClusterAgent, spec: AgentSpec, startup: Startup, peers: Sequence[ClusterAgent]
     ) -> Launch:
         command = self._command(agent, peers)
+        if peers:
+            self._joins[agent.name] = agent, op.Join((agent.name,), tuple(peer.gossip for peer in peers))
         command += [f"-tag={name}={value}" for name, value in {**self._spec.tags, **spec.group.tags}.items()]
         if spec.group.config is not None:
             command.append(f"-config-file={spec.group.config}")
@@ -97,7 +102,20 @@ class SerfProgram:
             await trio.sleep(READY_POLL_INTERVAL)
 
     async def serving(self, agent: ClusterAgent) -> None:
-        """An agent serves as soon as it listens."""
+        """Join a second time, once the agent's peer knows all members, and so get the complete list from it.
+
+        Serf's gossip often misses a member, which would then have to wait for the periodic push/pull.
+        """
+        if not self._have_all_joined:
+            self._have_all_joined = True
+            for name in list(self._joins):  # an agent listens before it has joined
+                await self._join(name)
+        if agent.name in self._joins:
+            await self._join(agent.name)
+
+    async def _join(self, name: str) -> None:
+        with suppress(GossipError, OSError):  # the agent also retries by itself
+            await self.call(*self._joins[name])
 
     async def observe(self, agent: ClusterAgent, report: Report) -> None:
         def report_unless_ended(record: Record) -> None:

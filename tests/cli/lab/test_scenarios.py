@@ -30,7 +30,7 @@ from moot.lab.runs import library, search
 from moot.lab.runs.library import run_names
 from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.scenario_file import load
-from moot.lab.runs.simulated.simulation import run, run_trial
+from moot.lab.runs.simulated import run, run_trial
 from tests.cli.commands import moot
 from tests.support.processes import MOOT, TIMEOUT, Child, Piped, is_running, start, until
 

@@ -10,7 +10,7 @@ from moot.agent.config.files import load
 from moot.lab.model.spec import Setting
 from moot.lab.programs.moot.settings import CONFIG_KEYS, protocol_of
 from moot.lab.runs import library, search
-from moot.lab.runs.sweep import Measurement, Setup, measure, parse_axis, plan
+from moot.lab.search.sweep import Measurement, Setup, measure, parse_axis, plan
 from tests.cli.commands import moot
 
 CRASH = """

@@ -9,9 +9,8 @@ from msgspec.structs import replace
 from moot.lab.model import history
 from moot.lab.model.operations import Add
 from moot.lab.model.scenario import AnyStep, RandomFaults, Scenario, Step, Wait
-from moot.lab.runs import library, scenario_file
+from moot.lab.runs import library, scenario_file, simulated
 from moot.lab.runs.library import SCENARIOS
-from moot.lab.runs.simulated import simulation
 from tests.fuzz import inputs, mutations
 from tests.fuzz.commands import run_command
 from tests.fuzz.sandbox import sandbox
@@ -43,7 +42,7 @@ def check(data: bytes) -> None:
     text = scenario_file.dump(loaded)
     assert scenario_file.dump(scenario_file.load(text)) == text, "the scenario changes when it is saved"
     if _is_cheap(loaded):
-        recorded = simulation.run(shortened(loaded)).history
+        recorded = simulated.run(shortened(loaded)).history
         history.load(recorded.dump())
 
 

@@ -11,11 +11,12 @@ from moot.lab.model.goals import Agreed
 from moot.lab.model.history.records import Command, Life, LifeEvent, Listing, Record, Value, Waited
 from moot.lab.model.operations import Custom
 from moot.lab.model.scenario import Expect, Scenario, Step
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
+from moot.lab.programs.description import local_spec
 from moot.lab.runs import replay
 from moot.lab.runs.results import Result, judge
-from moot.lab.runs.shrink import NOT_RUN, findings
-from moot.lab.runs.simulated.simulation import run as simulate
+from moot.lab.runs.simulated import run as simulate
+from moot.lab.search.shrink import NOT_RUN, findings
 from tests.cli.commands import moot
 from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, life, outcome, saw, verdict
 from tests.support.simulated import do, scenario_of, wait
@@ -116,7 +117,7 @@ def test_a_goal_that_was_reached_does_not_replace_the_stated_expectations() -> N
 
 
 def test_a_run_that_cannot_be_simulated_is_a_finding() -> None:
-    scenario = Scenario(name="real", cluster=ClusterSpec(program="consul"))
+    scenario = Scenario(name="real", cluster=build_spec(program="consul"))
     assert [finding.check for finding in findings(scenario, 1)] == [NOT_RUN]
 
 
@@ -138,7 +139,7 @@ def test_scenarios_that_cannot_be_judged_are_refused(tmp_path: Path, command: li
 
 
 def test_a_saved_scenario_expects_only_what_its_run_can_show() -> None:
-    spec = ClusterSpec(program="consul").for_interactive_use()
+    spec = local_spec(program="consul")
     agents = [ClusterAgent(name, name, "consul", "", {}) for name in ("a", "b")]
     status = ClusterStatus(
         name="saved",

@@ -18,7 +18,7 @@ from moot.lab.model.history.records import Life, Record, Refuted, Seen
 from moot.lab.model.symptoms import Claim
 from moot.lab.model.views import Status
 from moot.lab.runs import library
-from moot.lab.runs.simulated.simulation import run as simulate
+from moot.lab.runs.simulated import run as simulate
 from tests.support.engine_bugs import ENGINE_BUGS
 from tests.support.runs import fault, pause
 

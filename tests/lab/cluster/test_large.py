@@ -12,7 +12,7 @@ from moot.lab.cluster.client import Cluster, find
 from moot.lab.cluster.network import addresses
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.model.history.records import Introduced
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 from moot.lab.programs.moot.introduction import forget_members
 from tests.cli.commands import moot
 from tests.support.agents import do, reach
@@ -46,7 +46,7 @@ def test_addresses_continue_in_another_network_also_after_a_stop(monkeypatch: py
 def test_a_cluster_that_would_run_out_of_files_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda _: (1024, 1024))
     with pytest.raises(ConfigError, match="needs 1564 open files, but `ulimit -Hn` allows only 1024"):
-        Cluster.start(ClusterSpec(size=500), "large")
+        Cluster.start(build_spec(size=500), "large")
 
 
 def test_a_snapshot_keeps_its_clocks_and_the_members_of_others(tmp_path: Path) -> None:

@@ -19,7 +19,7 @@ from moot.http.client.api import ApiClient
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.network.namespaces.pcap import CaptureWriter, read_packets
 from moot.lab.model.errors import ClusterError, Refused
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 from tests.cli.commands import moot
 from tests.conftest import require_tool
 from tests.support.agents import do, reach, run_cluster
@@ -198,7 +198,7 @@ def test_a_capture_has_every_packet_and_marks_the_dropped_ones(tmp_path: Path) -
     path = tmp_path / "packets.pcap"
     path.touch(0o644)
     began = time.time()
-    with Cluster.start(ClusterSpec(size=2, network="namespaces"), "moot", capture=path) as cluster:
+    with Cluster.start(build_spec(size=2, network="namespaces"), "moot", capture=path) as cluster:
         cluster.start_agents()
         with HostSockets(cluster, "moot-1") as one:
             target = (cluster.status().agents[1].host, 9)
@@ -235,7 +235,7 @@ def test_another_file_is_not_read_as_a_capture() -> None:
 @pytest.mark.usefixtures("own_state_folder")
 def test_the_loopback_network_refuses_exec_and_captures(tmp_path: Path) -> None:
     with pytest.raises(ClusterError, match="--network namespaces"):
-        Cluster.start(ClusterSpec(size=1), "moot", capture=tmp_path / "packets.pcap")
+        Cluster.start(build_spec(size=1), "moot", capture=tmp_path / "packets.pcap")
     with run_cluster(size=1):
         done = moot("cluster", "exec", "1", "--", "true")
     assert done.returncode == 1

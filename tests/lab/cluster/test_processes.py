@@ -14,7 +14,7 @@ from moot.lab.cluster.client import Cluster
 from moot.lab.model.coverage import Observable
 from moot.lab.model.errors import Refused
 from moot.lab.model.history.records import Life, Sample
-from moot.lab.model.spec import ClusterSpec, NetworkKind
+from moot.lab.model.spec import NetworkKind, build_spec
 from tests.support.agents import do
 from tests.support.namespaces import HostSockets, children_of
 from tests.support.processes import is_running, until
@@ -36,7 +36,7 @@ def run_wrapper(folder: Path, network: NetworkKind, size: int = 1) -> Iterator[C
     """Each member is a shell with two children. In namespaces, one of them leaves the process group."""
     recipe = folder / "wrapper.toml"
     recipe.write_text(RECIPE.format(prefix="setsid" if network == "namespaces" else ""))
-    with Cluster.start(ClusterSpec(size=size, program=str(recipe), network=network), "moot") as cluster:
+    with Cluster.start(build_spec(size=size, program=str(recipe), network=network), "moot") as cluster:
         cluster.start_agents()
         yield cluster
 

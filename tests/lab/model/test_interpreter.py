@@ -7,7 +7,7 @@ import pytest
 from moot.lab.model.goals import Agreed, Groups
 from moot.lab.model.history.records import Command, Life, Seen
 from moot.lab.model.operations.syntax import parse_operation
-from moot.lab.runs.simulated.simulation import Simulation
+from moot.lab.runs.simulated import Simulation
 from tests.support.simulated import scenario_of
 
 

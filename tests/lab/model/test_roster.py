@@ -7,9 +7,9 @@ from moot.lab.model.errors import Refused
 from moot.lab.model.operations import Add, Clone
 from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.roster import Roster
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 
-SPEC = ClusterSpec(size=3, prefix="m", pool="nomad", clients=1)
+SPEC = build_spec(size=3, prefix="m", pool="nomad", clients=1)
 
 
 @pytest.mark.parametrize(

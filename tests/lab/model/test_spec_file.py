@@ -6,7 +6,7 @@ import tomli_w
 from moot.gossip.errors import ConfigError
 from moot.lab.model.operations import Add
 from moot.lab.model.roster import Roster
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import ClusterSpec, build_spec
 from moot.lab.model.spec_file import cluster_table, load_cluster
 
 MIXED = """
@@ -33,9 +33,9 @@ def test_groups_name_their_members_and_their_paths_are_relative_to_the_file() ->
 
 @pytest.mark.linux
 def test_only_clusters_of_moot_agents_default_to_the_loopback_network() -> None:
-    kinds = [spec.network_kind for spec in (ClusterSpec(), ClusterSpec(serf=1), ClusterSpec(program="nomad"), SPEC)]
+    kinds = [spec.network_kind for spec in (build_spec(), build_spec(serf=1), build_spec(program="nomad"), SPEC)]
     assert kinds == ["loopback", "namespaces", "namespaces", "namespaces"]
-    assert ClusterSpec(serf=1, network="loopback").network_kind == "loopback"
+    assert build_spec(serf=1, network="loopback").network_kind == "loopback"
 
 
 @pytest.mark.parametrize(
@@ -44,8 +44,8 @@ def test_only_clusters_of_moot_agents_default_to_the_loopback_network() -> None:
         (SPEC, None, ("eu-3", "moot")),
         (SPEC, "ring", ("ring-2", "/clusters/ring.toml")),
         (SPEC, "serf", ("eu-3", "serf")),
-        (ClusterSpec(size=3, serf=1), None, ("moot-4", "moot")),
-        (ClusterSpec(size=3, program="consul"), None, ("moot-4", "consul")),
+        (build_spec(size=3, serf=1), None, ("moot-4", "moot")),
+        (build_spec(size=3, program="consul"), None, ("moot-4", "consul")),
     ],
 )
 def test_a_new_member_continues_its_group(spec: ClusterSpec, added: str | None, expected: tuple[str, str]) -> None:

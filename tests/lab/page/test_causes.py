@@ -7,8 +7,8 @@ from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, Overload, Record, Seen, Sockets
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import Scenario, Step
-from moot.lab.model.spec import ClusterSpec
-from moot.lab.runs.simulated import simulation
+from moot.lab.model.spec import build_spec
+from moot.lab.runs.simulated import run
 from tests.lab.page.pages import recorded, shows, text, until
 from tests.support.chromium import Chromium
 from tests.support.runs import crash, fault, history, life, saw
@@ -28,7 +28,7 @@ return sections.map(({ cause, rows }) => `${title(cause)}: ${rows.map(describe).
 def simulated(*operations: str, size: int = 4) -> History:
     """A run with 20 s between the operations."""
     steps = tuple(Step(at=20.0 * index, do=(parse_operation(text),)) for index, text in enumerate(operations))
-    result = simulation.run(Scenario(name="causes", cluster=ClusterSpec(size=size), steps=steps, settle=40.0), 1)
+    result = run(Scenario(name="causes", cluster=build_spec(size=size), steps=steps, settle=40.0), 1)
     assert not result.error
     return result.history
 

@@ -15,8 +15,7 @@ from moot.lab.model.operations import Fault, Links, Loss
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.views import groups
 from moot.lab.page.bundle import one_file
-from moot.lab.runs import library
-from moot.lab.runs.simulated import simulation
+from moot.lab.runs import library, simulated
 from tests.support.chromium import Chromium
 from tests.support.runs import life, saw
 
@@ -94,9 +93,9 @@ def pool_at(timeline: Timeline, names: list[str], at: float) -> dict[str, object
 def histories() -> Iterator[History]:
     """Simulated runs, then random ones."""
     for name in ("random-faults", "rolling-restart", "one-name-twice"):
-        yield simulation.run(library.scenario(name), 1).history
+        yield simulated.run(library.scenario(name), 1).history
     scenario = library.scenario("rolling-restart")
-    yield simulation.run(replace(scenario, cluster=replace(scenario.cluster, start="list")), 1).history
+    yield simulated.run(replace(scenario, cluster=replace(scenario.cluster, start="list")), 1).history
     for seed in range(5):
         yield random_history(Random(seed))
 

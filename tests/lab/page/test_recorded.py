@@ -18,8 +18,7 @@ from moot.lab.model.scenario import Expect
 from moot.lab.model.views import Status
 from moot.lab.page.bundle import asset_files
 from moot.lab.page.report import write_report
-from moot.lab.runs import library
-from moot.lab.runs.simulated import simulation
+from moot.lab.runs import library, simulated
 from tests.cli.responses import event
 from tests.lab.page.pages import ERROR_EVENTS, recorded, shows, text, until
 from tests.support.chromium import Chromium
@@ -41,7 +40,7 @@ def began(at: float, text: str) -> FaultBegan:
 
 async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium, tmp_path: Path) -> None:
     scenario = library.scenario("partition-heals")
-    file = write_report([simulation.run(scenario, 1)], tmp_path)
+    file = write_report([simulated.run(scenario, 1)], tmp_path)
     await browser.size(400, 800)
     await browser.open(file.as_uri())
     await until(browser, "document.querySelector('.verdict')")
@@ -72,7 +71,7 @@ async def test_the_verdict_is_the_headline_even_if_the_agents_agree(browser: Chr
     scenario = replace(
         library.scenario("partition-heals"), expects=(Expect(check="convergence", bounds={"within": 0.001}),)
     )
-    file = write_report([simulation.run(scenario, 1)], tmp_path)
+    file = write_report([simulated.run(scenario, 1)], tmp_path)
     await browser.open(file.as_uri())
     await shows(browser, ".verdict", "All 6 agents agree")
     header = await text(browser, "header")

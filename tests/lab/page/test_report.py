@@ -11,7 +11,7 @@ from moot.cli.main import cli
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Ended, EventSent
 from moot.lab.model.scenario import Expect, Scenario
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.results import Crash, Result, judge
@@ -22,7 +22,7 @@ HOSTILE = "</script><img src=x onerror=alert(1)>\x1b[31m"
 
 def ran(run: History, *expects: Expect, name: str = "by hand") -> Result:
     scenario = Scenario(
-        name=name, story="Two lines,\nand <b>no</b> more.", cluster=ClusterSpec(size=3), expects=expects
+        name=name, story="Two lines,\nand <b>no</b> more.", cluster=build_spec(size=3), expects=expects
     )
     run.scenario, run.seed, run.source = name, 1, "processes"
     return Result(scenario, run, judge(scenario, run))

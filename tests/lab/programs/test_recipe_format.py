@@ -10,7 +10,7 @@ from moot.cli import main
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.model.backend import ProcessState
-from moot.lab.model.spec import ClusterSpec, Group
+from moot.lab.model.spec import Group, build_spec
 from moot.lab.programs.recipe.file import built_in_recipes, load_recipe
 from moot.lab.programs.recipe.model import MemberList, Recipe, ValueSource
 from moot.lab.programs.recipe.output import TEXT_MAX, Entry, Mismatch, parse_members, parse_value
@@ -77,7 +77,7 @@ def test_a_cluster_that_cannot_work_is_refused(
     tmp_path: Path, text: str, options: dict[str, Any], message: str
 ) -> None:
     with pytest.raises(ConfigError, match=re.escape(message)):
-        check_recipe(recipe_of(tmp_path, text), ClusterSpec(**options))
+        check_recipe(recipe_of(tmp_path, text), build_spec(**options))
 
 
 @pytest.mark.parametrize(
@@ -102,7 +102,7 @@ def test_real_nomad_never_runs_with_moot_agents(tmp_path: Path) -> None:
 
 def test_variables_describe_the_agent_its_peers_and_the_initial_members(tmp_path: Path) -> None:
     recipe = recipe_of(tmp_path, COMMAND + '[lists]\nserver = { each = "$number=$name@$host:$http" }')
-    spec = ClusterSpec(size=3, program="my")
+    spec = build_spec(size=3, program="my")
     members = {
         agent.name: (agent, ClusterAgent(agent.name, agent.name, "my", f"10.0.0.{agent.number}", {"http": 8080}))
         for agent in spec.agents()

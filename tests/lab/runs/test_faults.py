@@ -16,8 +16,8 @@ from moot.gossip.swim.events import JoinDone, PushPullFailed
 from moot.gossip.wire.packet import PacketCodec
 from moot.lab.model.history.records import Seen
 from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import ClusterSpec
-from moot.lab.runs.simulated.simulation import Simulation
+from moot.lab.model.spec import ClusterSpec, build_spec
+from moot.lab.runs.simulated import Simulation
 from tests.support.simulated import do, failures, joined, settled
 
 # members
@@ -175,7 +175,7 @@ def played(cluster: ClusterSpec, *operations: str, after: float = 0.0, settle: f
 
 
 def test_a_member_that_leaves_records_it_first_if_its_disk_has_room() -> None:
-    cluster = ClusterSpec(size=3, snapshots=True)
+    cluster = build_spec(size=3, snapshots=True)
     lab = played(cluster, "leave 2", "kill 2", after=0.05)
     assert lab.cluster.disks["moot-2"].content.endswith(b"\nleave\n")
     lab = played(cluster, "disk-full 2", "leave 2", after=5.0)
@@ -185,10 +185,10 @@ def test_a_member_that_leaves_records_it_first_if_its_disk_has_room() -> None:
 @pytest.mark.parametrize(
     ("cluster", "operations", "arrives"),
     [
-        (ClusterSpec(size=2), ("flood 1",), True),
-        (ClusterSpec(size=2), ("loss 100%", "flood 1"), False),
-        (ClusterSpec(size=2), ("partition 1 2", "flood 1"), False),
-        (ClusterSpec(size=2, islands=(("1-2",),), labels=("east",)), ("flood 1",), True),
+        (build_spec(size=2), ("flood 1",), True),
+        (build_spec(size=2), ("loss 100%", "flood 1"), False),
+        (build_spec(size=2), ("partition 1 2", "flood 1"), False),
+        (build_spec(size=2, islands=(("1-2",),), labels=("east",)), ("flood 1",), True),
     ],
     ids=["open", "loss", "partition", "label"],
 )
@@ -200,5 +200,5 @@ def test_a_flood_reaches_the_members_that_its_packets_reach(
 
 
 def test_the_members_of_a_nomad_pool_have_its_default_label_unless_they_have_another() -> None:
-    cluster = ClusterSpec(size=2, pool="nomad", islands=(("1",),), labels=("east",))
+    cluster = build_spec(size=2, pool="nomad", islands=(("1",),), labels=("east",))
     assert [host.label for host in played(cluster).cluster.hosts.values()] == [b"east", b"moot"]

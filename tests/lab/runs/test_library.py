@@ -11,7 +11,7 @@ from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs import library
 from moot.lab.runs.results import Conclusion
 from moot.lab.runs.scenario_file import dump, load
-from moot.lab.runs.simulated.simulation import run
+from moot.lab.runs.simulated import run
 from tests.support import digests
 
 ROOT = Path(__file__).resolve().parents[3]

@@ -7,10 +7,9 @@ from moot.gossip.errors import ConfigError
 from moot.lab.checks.run import Run
 from moot.lab.model.history import History, load
 from moot.lab.model.history.records import Introduced, Seen
-from moot.lab.model.spec import JOINS_MAX, ClusterSpec
-from moot.lab.runs import library
+from moot.lab.model.spec import JOINS_MAX, ClusterSpec, build_spec
+from moot.lab.runs import library, simulated
 from moot.lab.runs.results import judge
-from moot.lab.runs.simulated import simulation
 
 
 def with_pairs(history: History) -> History:
@@ -28,12 +27,12 @@ def with_pairs(history: History) -> History:
 @pytest.mark.parametrize(
     ("spec", "expected"),
     [
-        (ClusterSpec(size=JOINS_MAX), False),
-        (ClusterSpec(size=JOINS_MAX + 1), True),
-        (ClusterSpec(size=3, start="list"), True),
-        (ClusterSpec(size=500, start="joins"), False),
-        (ClusterSpec(size=500, join=False), False),
-        (ClusterSpec(size=500, serf=1), False),
+        (build_spec(size=JOINS_MAX), False),
+        (build_spec(size=JOINS_MAX + 1), True),
+        (build_spec(size=3, start="list"), True),
+        (build_spec(size=500, start="joins"), False),
+        (build_spec(size=500, join=False), False),
+        (build_spec(size=500, serf=1), False),
     ],
 )
 def test_large_clusters_of_moot_agents_start_from_a_list_by_default(spec: ClusterSpec, expected: bool) -> None:
@@ -42,9 +41,9 @@ def test_large_clusters_of_moot_agents_start_from_a_list_by_default(spec: Cluste
 
 def test_a_list_that_cannot_be_used_is_refused() -> None:
     with pytest.raises(ConfigError, match="other programs must join"):
-        ClusterSpec(serf=1, start="list")
+        build_spec(serf=1, start="list")
     with pytest.raises(ConfigError, match="has no effect"):
-        ClusterSpec(join=False, start="list")
+        build_spec(join=False, start="list")
 
 
 @pytest.mark.parametrize(
@@ -53,7 +52,7 @@ def test_a_list_that_cannot_be_used_is_refused() -> None:
 def test_a_list_means_the_same_as_a_record_for_each_pair(name: str) -> None:
     scenario = library.scenario(name)
     scenario = replace(scenario, cluster=replace(scenario.cluster, start="list"))
-    result = simulation.run(scenario, seed=1)
+    result = simulated.run(scenario, seed=1)
     assert result.as_expected
 
     history = load(result.history.dump())

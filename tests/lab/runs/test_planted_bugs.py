@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.runs import library
-from moot.lab.runs.simulated.simulation import run
+from moot.lab.runs.simulated import run
 from tests.support.digests import SEEDS
 from tests.support.engine_bugs import ENGINE_BUGS, push_pull_ignores_the_dead
 from tests.support.simulated import do, scenario_of

@@ -17,11 +17,11 @@ from moot.lab.model.goals import Agreed
 from moot.lab.model.history.records import Life
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step, Wait
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 from moot.lab.runs.results import judge
 from moot.lab.runs.runner import ScenarioRunner
 from moot.lab.runs.scenario_file import dump
-from moot.lab.runs.simulated.simulation import Simulation
+from moot.lab.runs.simulated import Simulation
 
 EXAMPLES = int(os.environ.get("MOOT_EXAMPLES", "75"))
 SIZE_MAX = 5
@@ -52,7 +52,7 @@ class PoolMachine(RuleBasedStateMachine):
         seed=st.integers(0, 999), size=st.integers(2, SIZE_MAX), snapshots=st.booleans(), encrypted=st.booleans()
     )
     def begin(self, seed: int, size: int, snapshots: bool, encrypted: bool) -> None:
-        cluster = ClusterSpec(size=size, snapshots=snapshots, keys=("first",) if encrypted else ())
+        cluster = build_spec(size=size, snapshots=snapshots, keys=("first",) if encrypted else ())
         self.scenario = Scenario(name="found-by-hypothesis", cluster=cluster, expects=INVARIANTS)
         self.seed = seed
         self.steps: list[AnyStep] = []

@@ -5,9 +5,9 @@ import pytest
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.history.records import Command
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.programs.description import local_spec
 from moot.lab.runs.replay import scenario_of
-from moot.lab.runs.simulated.simulation import run
+from moot.lab.runs.simulated import run
 from tests.support.simulated import do
 
 NAMES = ("moot-1", "moot-2", "moot-3")
@@ -30,7 +30,7 @@ def test_a_saved_scenario_passes(
     state = ProcessState.ENDED if KILL_ALL in operations else ProcessState.RUNNING
     status = ClusterStatus(
         name="saved",
-        spec=ClusterSpec(size=3, join=join).for_interactive_use(),
+        spec=local_spec(size=3, join=join),
         pid=1,
         directory="",
         agents=[ClusterAgent(name, name, "moot", "", {}, state=state) for name in NAMES],

@@ -13,7 +13,7 @@ from moot.lab.model.symptoms import Obstacle
 from moot.lab.runs.nemesis import FAULT_GENERATORS, draw
 from moot.lab.runs.results import judge
 from moot.lab.runs.runner import ScenarioRunner
-from moot.lab.runs.simulated.simulation import Simulation, run
+from moot.lab.runs.simulated import Simulation, run
 from tests.support.simulated import do, scenario_of, wait
 
 

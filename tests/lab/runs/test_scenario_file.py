@@ -10,7 +10,7 @@ from moot.gossip.errors import ConfigError
 from moot.lab.model.goals import HasStatus
 from moot.lab.model.operations import Loss, Partition
 from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 from moot.lab.model.views import Status
 from moot.lab.runs.scenario_file import dump, load
 
@@ -65,7 +65,7 @@ def test_a_scenario_is_read_and_written() -> None:
         story="two\nlines",
         source=("a report 🐛",),
         settle=60.0,
-        cluster=ClusterSpec(
+        cluster=build_spec(
             size=6,
             profile="lan",
             keys=("first",),

@@ -11,7 +11,7 @@ from moot.gossip.sim.trace import Sent
 from moot.lab.model.history.records import EventDelivered, Seen
 from moot.lab.model.views import Status
 from moot.lab.runs.scenario_file import load
-from moot.lab.runs.simulated.simulation import Simulation
+from moot.lab.runs.simulated import Simulation
 
 SCENARIO = """
 name = "senders"

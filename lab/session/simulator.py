@@ -31,7 +31,7 @@ from moot.lab.model.operations.keys import key_of
 from moot.lab.model.spec import SERF_PROGRAMS, AgentSpec, ClusterSpec, Group, program_name
 from moot.lab.model.views import Status
 from moot.lab.programs.moot.settings import protocol_of
-from moot.lab.runs.simulated.virtual_time import VirtualScheduler
+from moot.lab.session.virtual_time import VirtualScheduler
 
 BOOT_SPREAD: Final = 1.0
 """The first processes start at random times within this many seconds."""

@@ -16,8 +16,8 @@ from moot.lab.model.history.records import Command, Waited
 from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step
 from moot.lab.runs import scenario_file
 from moot.lab.runs.results import Trial
-from moot.lab.runs.simulated.simulation import run_trial
-from moot.lab.runs.variations import renumber
+from moot.lab.runs.simulated import run_trial
+from moot.lab.search.variations import renumber
 
 SEEDS: Final = 3
 """Shrinking changes how a run unfolds, so each candidate is tried with this many seeds."""
@@ -152,7 +152,7 @@ def fewer_steps(scenario: Scenario) -> Iterator[Scenario]:
 
 def fewer_members(scenario: Scenario) -> Iterator[Scenario]:
     """Remove some members, starting with the highest numbers, because the lowest are used as join targets."""
-    if scenario.cluster.groups:
+    if len(scenario.cluster.groups) > 1:
         return  # the members' names and programs depend on their groups
     size = scenario.cluster.size
     for first, last in _chunks(size):

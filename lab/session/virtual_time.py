@@ -1,6 +1,7 @@
 """Runs the interpreter's tasks in the simulator, where there is no event loop."""
 
 from collections.abc import Awaitable, Callable, Coroutine, Generator
+from math import inf
 from typing import TypeAlias
 
 from moot.gossip.sim.event_queue import EventQueue
@@ -39,9 +40,10 @@ class VirtualScheduler:
 
         self._waiting[run()] = lambda: True
 
-    async def until(self, condition: Condition) -> None:
+    async def until(self, condition: Condition, within: float = inf) -> None:
+        deadline = self.now + within
         if not condition():
-            await _Suspend(condition)
+            await _Suspend(lambda: condition() or self.now >= deadline)
 
     def notify(self) -> None:
         """`run_ready` checks all conditions anyway."""

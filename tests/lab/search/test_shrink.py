@@ -10,13 +10,14 @@ from moot.lab.model.goals import format_goal
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.selectors import numbered
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 from moot.lab.runs import library
+from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.results import Trial
 from moot.lab.runs.scenario_file import dump, load
-from moot.lab.runs.shrink import findings, smaller_trials
-from moot.lab.runs.simulated.simulation import run
-from moot.lab.runs.variations import expand_random_steps, randomize, renumber
+from moot.lab.runs.simulated import run
+from moot.lab.search.shrink import findings, smaller_trials
+from moot.lab.search.variations import randomize, renumber
 from tests.support.simulated import do, scenario_of, wait
 
 
@@ -107,7 +108,7 @@ def test_operations_on_removed_members_are_removed() -> None:
 
 def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
     many = Scenario(
-        name="many", cluster=ClusterSpec(size=2000), steps=(RandomFaults(faults=("partition",), lasts=20.0),)
+        name="many", cluster=build_spec(size=2000), steps=(RandomFaults(faults=("partition",), lasts=20.0),)
     )
     assert load(dump(expand_random_steps(many, 1))).steps == expand_random_steps(many, 1).steps
     expects = (Expect(check="commands"),)

@@ -1,6 +1,6 @@
-"""Rewrites scenarios for searches: renumbers or removes members, shifts steps, and expands random faults."""
+"""Rewrites scenarios for searches: renumbers or removes members, and shifts steps."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from random import Random
 from typing import Final, TypeAlias
 
@@ -11,15 +11,15 @@ from moot.lab.model import operations as op
 from moot.lab.model.goals import HasStatus
 from moot.lab.model.operations import Operation, map_selectors
 from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import AnyStep, RandomFaults, Scenario, Step, Wait
+from moot.lab.model.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.selectors import ALL, CLONE, Selector, numbered, original_of, select
 from moot.lab.model.spec import ClusterSpec
-from moot.lab.runs.nemesis import draw
+from moot.lab.runs.nemesis import expand_random_steps
 
 JITTER: Final = 0.25
-"""A step's delay becomes longer or shorter by up to this fraction."""
+"""The time between two events becomes longer or shorter by up to this fraction."""
 SHIFT: Final = 0.2
-"""The maximum random delay added to every step, in seconds. This is one gossip round in the lan profile."""
+"""The maximum random delay added to it, in seconds. This is one gossip round in the lan profile."""
 Renumbering: TypeAlias = Mapping[int, int]
 """Maps old member numbers to new ones, counting from 1. Members that are not listed are removed."""
 
@@ -29,52 +29,45 @@ def randomize(scenario: Scenario, seed: int) -> Scenario:
     rng = Random(f"{seed}/schedule")
     numbers = range(1, scenario.cluster.size + 1)
     shuffled = renumber(scenario, dict(zip(numbers, rng.sample(numbers, len(numbers)), strict=True)))
-    steps: list[AnyStep] = [_shifted(step, rng) for step in shuffled.steps]
-    return expand_random_steps(replace(shuffled, steps=tuple(steps)), seed)
+    expanded = expand_random_steps(shuffled, seed)
+    return replace(expanded, steps=tuple(_shifted(expanded.steps, rng)))
 
 
-def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()) -> Scenario:
-    """Replace a scenario's random faults with the concrete steps that the seed generates.
+def _shifted(steps: Sequence[AnyStep], rng: Random) -> Iterator[AnyStep]:
+    """Vary the times of steps, but keep the order of all steps and undos, and the duration of each fault.
 
-    If `names` is given, the faults target these members instead of the scenario's own.
+    So only the time in which no undo is pending varies. A step that varies takes all later ones with it.
     """
-    steps: list[AnyStep] = []
-    for step in scenario.steps:
-        if isinstance(step, RandomFaults):
-            steps += _drawn(step, seed, names or scenario.cluster.names)
+    previous = last_undo = shift = 0.0  # the first two assume that nothing has to wait
+    has_waited = False
+    for step in steps:
+        due = step.due(0.0, previous)
+        idle = due - max(previous, last_undo)
+        change = 0.0
+        # After a wait, it is unknown how much of the time until `at` is idle.
+        if idle >= 0 and not (has_waited and step.at is not None):
+            change = round(idle * JITTER * (2 * rng.random() - 1) + SHIFT * rng.random(), 3)
+        shift += change
+        yield step.with_delay(max(0.0, round(step.delay + (change if step.at is None else shift), TIME_DIGITS)))
+        previous = due
+        if isinstance(step, Step):
+            last_undo = max(last_undo, round(due + (step.lasts or 0.0), TIME_DIGITS))
+            has_waited |= any(isinstance(operation, op.Request) for operation in step.do[:-1])
         else:
-            steps.append(step)
-    return replace(scenario, steps=tuple(steps))
-
-
-def _shifted(step: AnyStep, rng: Random) -> AnyStep:
-    factor = 1 + JITTER * (2 * rng.random() - 1)
-    shift = SHIFT * rng.random()
-    return step.with_delay(round(step.delay * factor + shift, 3))
-
-
-def _drawn(spec: RandomFaults, seed: int, names: Sequence[str]) -> list[AnyStep]:
-    members = select(spec.members, names)
-    faults = draw(seed, spec.faults, members, spec.lasts, spec.every)
-    steps: list[AnyStep] = []
-    previous = 0.0
-    for offset, fault in faults:
-        steps.append(Step(do=(fault,), after=offset - previous, lasts=spec.every, lenient=True))
-        previous = offset
-    steps.append(Step(do=(op.Clear(),), after=spec.lasts + spec.every - previous))
-    first = replace(steps[0], at=spec.at, after=0.0).with_delay(spec.delay + steps[0].after)
-    return [first, *steps[1:]]
+            has_waited = True
 
 
 def renumber(scenario: Scenario, mapping: Renumbering) -> Scenario:
-    """Renumber a scenario's members, and drop steps that involve only removed members."""
+    """Renumber a scenario's members, and drop steps that involve only removed members.
+
+    Members can be removed only from a cluster that has one group.
+    """
     cluster = scenario.cluster
     renumberer = _Renumberer(cluster, mapping)
     islands = [renumberer.selector(island) for island in cluster.islands]
     smaller = replace(
         cluster,
-        size=len(mapping),
-        serf=min(cluster.serf, len(mapping) - 1),
+        groups=cluster.groups if len(mapping) == cluster.size else (replace(cluster.groups[0], size=len(mapping)),),
         islands=tuple(island for island in islands if island),
         labels=tuple(label for label, island in zip(cluster.labels, islands, strict=False) if island),
     )
@@ -86,7 +79,6 @@ class _Renumberer:
     """Renumbers the steps of one scenario, which must be passed in order, because steps can create members."""
 
     def __init__(self, cluster: ClusterSpec, mapping: Renumbering) -> None:
-        self._prefix = cluster.prefix
         self._roster = Roster(cluster)
         self._numbers = {self._roster.members[old - 1]: new for old, new in mapping.items()}
         """The new number of each member that is kept, keyed by its old name."""
@@ -120,7 +112,7 @@ class _Renumberer:
         for name in selected:
             number = self._numbers.get(original_of(name))
             if number is not None and CLONE in name:
-                clones.append(f"{self._prefix}-{number}{name.removeprefix(original_of(name))}")
+                clones.append(self._roster.members[number - 1] + name.removeprefix(original_of(name)))
             elif number is not None:
                 numbers.append(number)
         return (*numbered(sorted(numbers)), *clones)

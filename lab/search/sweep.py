@@ -24,7 +24,7 @@ from moot.lab.model.tables import suggestion
 from moot.lab.programs.moot.settings import protocol_of
 from moot.lab.runs.resize import resized
 from moot.lab.runs.results import INCONCLUSIVE, Result, Trial
-from moot.lab.runs.simulated.simulation import run_trial
+from moot.lab.runs.simulated import run_trial
 
 DERIVED: Final = ("packet_overhead", "validate_addresses")
 """Each member computes these settings from its label and its keys."""

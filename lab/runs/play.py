@@ -1,0 +1,84 @@
+"""Plays a scenario as calls of a session, on real agents or simulated ones."""
+
+from msgspec.structs import replace
+
+from moot.gossip.durations import format_duration
+from moot.gossip.errors import GossipError
+from moot.lab.model.errors import Aborted, Refused, Unsupported
+from moot.lab.model.history import History
+from moot.lab.model.operations import Operation, Request, inverse
+from moot.lab.model.operations.keys import without_key
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.scenario import Scenario, Step, Wait
+from moot.lab.runs.nemesis import expand_random_steps
+from moot.lab.runs.results import Result, judge
+from moot.lab.session.session import Session
+
+
+class Player:
+    """Plays a scenario once, on a session whose agents have started. `seed` draws the random faults."""
+
+    def __init__(self, scenario: Scenario, seed: int, session: Session) -> None:
+        self._scenario = scenario
+        self._seed = seed
+        self._session = session
+        self.omitted: list[str] = []
+        """The operations of optional steps that were not supported, each with the reason."""
+
+    def play(self) -> None:
+        """Run all steps, wait for the last undo and the last request, and then let the cluster settle."""
+        session = self._session
+        began = session.now
+        for step in expand_random_steps(self._scenario, self._seed, list(session.members())).steps:
+            due = step.due(began, session.now)
+            session.sleep_until(due)
+            if isinstance(step, Wait):
+                session.until(step.until, step.within)
+            elif isinstance(step, Step):
+                self._run_step(step, due)
+        session.finish()
+        if self._scenario.settle:
+            session.report(f"observing for {format_duration(self._scenario.settle)}")
+            session.sleep_until(session.now + self._scenario.settle)
+
+    def result(self, within: float, *, trusted: bool = True) -> Result:
+        """Judge the run, which goes on for up to `within` seconds if it is undecided. `trusted` is as for `judge`."""
+        history, verdicts = self._session.decide(
+            lambda history: judge(self._scenario, self.labelled(history), trusted=trusted), within
+        )
+        return Result(self._scenario, self.labelled(history), tuple(verdicts), omitted=tuple(self.omitted))
+
+    def labelled(self, history: History) -> History:
+        """A copy of the session's history that names the scenario and the seed."""
+        return replace(history, scenario=self._scenario.name, seed=self._seed)
+
+    def _run_step(self, step: Step, due: float) -> None:
+        """Run the operations in order. The last stays in the background, where a later step can interrupt it."""
+        for number, operation in enumerate(step.do, 1):
+            # count from `due`, not from now, so that the undo precedes a step that is due at the same time
+            undo_at = None if step.lasts is None or inverse(operation) is None else due + step.lasts
+            self._run(operation, step, undo_at, background=number == len(step.do))
+            if isinstance(operation, Request):
+                due = self._session.now
+
+    def _run(self, operation: Operation, step: Step, undo_at: float | None, *, background: bool) -> None:
+        session = self._session
+        text = format_operation(without_key(operation))
+        try:
+            if undo_at is not None:
+                session.inject(operation, undo_at=undo_at, lenient=step.lenient, background=background)
+            elif background:
+                session.begin(operation, lenient=step.lenient)
+            else:
+                session.do(operation, lenient=step.lenient)
+        except Refused as error:
+            session.report(f"{text}: {error}")
+            if step.optional and isinstance(error, Unsupported):
+                self.omitted.append(f"{text}: {error}")
+            elif not step.lenient:
+                session.record_refusal(operation, str(error))
+        except Aborted:
+            raise
+        except GossipError as error:  # the interpreter has recorded this
+            if not isinstance(operation, Request):  # the session reports those, also from the background
+                session.report(f"{text}: {error}")

@@ -1,0 +1,42 @@
+"""Runs scenarios on simulated members in virtual time. The same seed gives the same history."""
+
+import traceback
+from typing import Final
+
+from moot.gossip.errors import GossipError
+from moot.gossip.faults.model import LinkFault
+from moot.lab.model.history import History
+from moot.lab.model.scenario import Scenario
+from moot.lab.runs.play import Player
+from moot.lab.runs.results import Crash, Result, Trial
+from moot.lab.session.simulated import SimulatedSession
+
+ENGINE_BUGS: Final = (AssertionError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
+
+
+def run(scenario: Scenario, seed: int = 0, *, wire: bool = False) -> Result:
+    """Simulate a scenario and judge the run. `Simulator` describes `wire`. Raises GossipError."""
+    return run_on(SimulatedSession(scenario.cluster, seed, wire=wire), scenario)
+
+
+def run_on(session: SimulatedSession, scenario: Scenario, *, trusted: bool = True) -> Result:
+    """Like `run`, on a new session for the scenario's cluster. Unless it is `trusted`, no own checker is imported."""
+    player = Player(scenario, session.seed, session)
+    session.start(scenario.start_within)  # if no pool forms, the protocol is at fault, and `reached` says so
+    player.play()
+    result = player.result(scenario.timeout, trusted=trusted)
+    session.end()
+    return result
+
+
+def run_trial(trial: Trial, baseline: LinkFault | None = None) -> Result:
+    """Like `run`, but catch exceptions from the engine and report them in the Result."""
+    try:
+        return run_on(SimulatedSession(trial.scenario.cluster, trial.seed, baseline=baseline), trial.scenario)
+    except GossipError as error:
+        return Result(trial.scenario, History(seed=trial.seed), error=str(error))
+    except ENGINE_BUGS as error:
+        function = traceback.extract_tb(error.__traceback__)[-1].name
+        crash = Crash(f"{type(error).__name__} in {function}", str(error))
+        text = f"{crash}\n{traceback.format_exc()}"
+        return Result(trial.scenario, History(seed=trial.seed), error=text, crash=crash)

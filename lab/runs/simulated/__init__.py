@@ -1,1 +1,0 @@
-"""Runs scenarios on simulated members, in virtual time."""

@@ -1,0 +1,136 @@
+"""A session on real agents: the machine's clock, and the supervisor's control socket."""
+
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future, wait
+from functools import partial
+from math import inf
+from typing import Any, Final, TypeVar
+
+from msgspec.structs import replace
+
+from moot.lab.cluster.client import Cluster
+from moot.lab.model.errors import Aborted
+from moot.lab.model.goals import Goal
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Overload, Record
+from moot.lab.model.operations import Operation, Request
+from moot.lab.model.operations.faults import Change
+from moot.lab.model.operations.result import OperationResult
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.symptoms import Obstacle
+from moot.lab.model.views import Views
+from moot.lab.session.session import POLL_INTERVAL, Session
+
+T = TypeVar("T")
+DRAIN_TIME: Final = 0.5
+"""How long to wait for the agents' latest records, in seconds."""
+
+
+class ProcessSession(Session):
+    """A session on a cluster whose supervisor is running. It neither launches nor ends the supervisor.
+
+    Its waits raise Aborted once the event `stop` is set, or the cluster is older than `timeout` seconds.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        progress: Callable[[str], None] | None = None,
+        *,
+        timeout: float = inf,
+        stop: threading.Event | None = None,
+    ) -> None:
+        asked_at = time.monotonic()  # taken first, so that `now` is never behind the time of a record
+        status = cluster.status()
+        super().__init__(status.spec, progress)
+        self.cluster = cluster
+        self._began = asked_at - status.age
+        self._timeout = timeout
+        self._stop = stop or threading.Event()
+        self._own_records: list[Record] = []
+        self._has_open_requests = False
+        self._reported_until = status.age
+
+    @property
+    def now(self) -> float:
+        return time.monotonic() - self._began
+
+    def members(self) -> Mapping[str, str]:
+        return {agent.name: agent.member for agent in self.cluster.status().members}
+
+    def views(self) -> Views:
+        return self.cluster.status().views
+
+    def changes(self) -> Sequence[Change]:
+        return self.cluster.changes()
+
+    def _start_agents(self, within: float) -> None:
+        started = _in_thread(partial(self.cluster.start_agents, within))
+        while not started.done():
+            self._pass_time(inf, started)
+        started.result()
+
+    def _submit(self, operation: Operation, *, lenient: bool, background: bool) -> Future[OperationResult]:
+        self._has_open_requests |= isinstance(operation, Request) and self._progress is not None
+        return _in_thread(partial(self.cluster.do, operation, lenient=lenient, background=background))
+
+    def _pass_time(self, until: float, pending: Future[Any] | None) -> None:
+        seconds = max(0.0, min(until - self.now, POLL_INTERVAL))
+        if pending is None:
+            time.sleep(seconds)
+            self._report_failed_requests()
+        else:
+            wait([pending], seconds)
+        if self._stop.is_set():
+            raise Aborted("the run was interrupted")
+        if self.now >= self._timeout:
+            raise Aborted("the run took longer than --timeout")
+
+    def _report_failed_requests(self) -> None:
+        """Requests may finish in the background, where no caller gets their errors."""
+        if not self._has_open_requests:
+            return
+        self._has_open_requests = self._is_busy()
+        finished = [command for command in self.cluster.commands() if command.at > self._reported_until]
+        for command in finished:
+            self._reported_until = max(self._reported_until, command.at)
+            if command.error and isinstance(command.operation, Request):
+                self.report(f"{format_operation(command.operation)} failed: {command.error}")
+
+    def _is_busy(self) -> bool:
+        return self.cluster.status().busy
+
+    def _is_reached(self, goal: Goal, *, is_startup: bool) -> bool:
+        return self.cluster.wait(goal, 0.0, starting=is_startup) is not None
+
+    def _obstacles(self, goal: Goal) -> Sequence[Obstacle]:
+        return self.cluster.obstacles(goal)
+
+    def _record(self, record: Record) -> None:
+        self._own_records.append(record)
+
+    def _history_until(self, end: float) -> History:
+        self._report_failed_requests()
+        time.sleep(DRAIN_TIME)
+        history = self.cluster.history()
+        records = [record for record in (*self._own_records, *history.records) if record.at <= end]
+        # After a stall, this process may wake up before the supervisor does.
+        ongoing = [overload for overload in history.of(Overload) if overload.began < end < overload.at]
+        records += [replace(overload, at=end, seconds=end - overload.began) for overload in ongoing]
+        return replace(history, records=sorted(records, key=lambda record: record.at))
+
+
+def _in_thread(call: Callable[[], T]) -> Future[T]:
+    """Make a call that may be abandoned. Unlike an executor's thread, this one does not delay the process's exit."""
+    future: Future[T] = Future()
+
+    def run() -> None:
+        try:
+            future.set_result(call())
+        except Exception as error:  # `result` raises it
+            future.set_exception(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    return future

@@ -1,0 +1,263 @@
+"""A session carries out an experiment on a cluster: it acts, waits, undoes, and goes on until there is a verdict.
+
+The interpreter gives each operation one meaning. A session does the same for what lies between the operations, so
+that a scenario (`moot.lab.runs.play`), a test (`moot.testing`) and `moot chaos random` are only lists of its calls.
+These rules hold for all of them:
+
+1. An operation has finished when `do` returns. Only `begin` leaves a request, such as `leave`, in the background.
+2. An undo takes back what its own operation did, if that is still in effect, and nothing else; see `injections`.
+3. Time passes only inside the session's methods. Whichever of them is waiting also runs the undos that fall due.
+4. A run does not end while a checker says that more time would decide it.
+
+The two subclasses supply a clock and a way to reach the interpreter: `ProcessSession` for real agents, and
+`SimulatedSession` for simulated ones. All times are seconds since the cluster started, as in its history.
+"""
+
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
+from math import ceil, inf
+from typing import Any, Final, TypeAlias
+
+from msgspec.structs import replace
+
+from moot.gossip.durations import format_duration
+from moot.gossip.errors import GossipError
+from moot.lab.checks.verdicts import Verdict
+from moot.lab.model import operations as op
+from moot.lab.model.errors import Aborted
+from moot.lab.model.goals import Goal, HasStatus, format_goal
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, Ended, Record, Waited
+from moot.lab.model.operations import Operation
+from moot.lab.model.operations.faults import Change
+from moot.lab.model.operations.keys import without_key
+from moot.lab.model.operations.result import OperationResult
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.scenario import TIME_DIGITS, Expect
+from moot.lab.model.selectors import select_with_external, with_agent_names
+from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.symptoms import Obstacle
+from moot.lab.model.views import Views
+from moot.lab.session.injections import Injection, Injections
+
+POLL_INTERVAL: Final = 0.1
+"""Seconds between checks of a condition."""
+JUDGE_INTERVAL: Final = 1.0
+"""The shortest time between attempts to judge a run that continues for an undecided checker, in seconds."""
+Verdicts: TypeAlias = Sequence[tuple[Expect, Verdict]]
+
+
+class Session(ABC):
+    """An experiment on the cluster that `spec` describes. `progress` receives a line of text for each action.
+
+    Methods that run an operation raise Refused if nothing has changed, and another GossipError if it failed after
+    it had begun. With `lenient`, such a failure is recorded as excused.
+    """
+
+    def __init__(self, spec: ClusterSpec, progress: Callable[[str], None] | None = None) -> None:
+        self.spec = spec
+        self._progress = progress
+        self._injections = Injections()
+        self._injecting = threading.RLock()
+        """Async tests call from several threads, whose changes must not be confused."""
+        self._undo_times: dict[Injection, float] = {}
+
+    def report(self, line: str) -> None:
+        """Pass a line to `progress`, along with the time."""
+        if self._progress is not None:
+            self._progress(f"{self.now:6.1f}s  {line}")
+
+    # acting
+
+    def start(self, within: float) -> Waited:
+        """Start the agents, and wait until each initial pool has formed. Raises GossipError if an agent fails."""
+        self._start_agents(within)
+        return self._wait(self.spec.formed, max(0.0, within - self.now), is_startup=True)
+
+    def do(self, operation: Operation, *, lenient: bool = False) -> OperationResult:
+        """Run an operation, and return once it has finished."""
+        result = self._run(operation, lenient=lenient, background=False)
+        self._injections.keep(result.operation)
+        return result
+
+    def begin(self, operation: Operation, *, lenient: bool = False) -> None:
+        """Like `do`, but leave a request in the background once it has been sent. Its result is only recorded."""
+        self._injections.keep(self._run(operation, lenient=lenient, background=True).operation)
+
+    def inject(
+        self, operation: Operation, *, undo_at: float | None = None, lenient: bool = False, background: bool = False
+    ) -> tuple[OperationResult, Injection]:
+        """Run an operation that will be undone: at the time `undo_at`, or else by a call of `undo`.
+
+        With `background`, it runs as in `begin`.
+        """
+        with self._injecting:
+            before = self.changes()
+            result = self._run(operation, lenient=lenient, background=background)
+            injection = self._injections.add(result.operation, before, lenient=lenient)
+        if undo_at is not None:
+            self._undo_times[injection] = round(undo_at, TIME_DIGITS)
+        return result, injection
+
+    def undo(self, injection: Injection) -> None:
+        """End an injection's faults, bring back those that it has covered, and resume or start its members."""
+        with self._injecting:
+            self._undo_times.pop(injection, None)
+            for step in self._injections.remove(injection, self.changes()):
+                self._run(step, lenient=injection.is_lenient, background=False)
+
+    def record_refusal(self, operation: Operation, reason: str) -> None:
+        """Add a refused operation to the history as a failed command. The interpreter records no refusals."""
+        self._record(Command(self.now, without_key(operation), error=reason))
+
+    def _run(self, operation: Operation, *, lenient: bool, background: bool) -> OperationResult:
+        self.report(format_operation(without_key(operation)))
+        pending = self._submit(operation, lenient=lenient, background=background)
+        # The other operations take no time, and an undo in their midst could be mistaken for their own effect.
+        if isinstance(operation, op.StartOperation | op.Add) or (
+            isinstance(operation, op.Request) and not background
+        ):
+            while not pending.done():
+                self._advance(self.now + POLL_INTERVAL, pending)
+        result = pending.result()
+        for warning in filter(None, (*result.warnings, result.problem)):
+            self.report(f"warning: {warning}")
+        return result
+
+    # waiting
+
+    def sleep_until(self, time: float) -> None:
+        """Let the cluster run until the given time."""
+        self._advance(time)
+
+    def wait_for(self, condition: Callable[[], bool], within: float) -> bool:
+        """Let the cluster run until a condition is true. Returns False after `within` seconds."""
+        deadline = round(self.now + within, TIME_DIGITS)  # so that the simulated clock can reach it exactly
+        while not (is_true := condition()) and self.now < deadline:
+            self._advance(min(self.now + POLL_INTERVAL, deadline))
+        return is_true
+
+    def until(self, goal: Goal, within: float) -> Waited:
+        """Wait up to `within` seconds for a goal, and record the result. Raises ConfigError for a wrong selector."""
+        return self._wait(goal, within, is_startup=False)
+
+    def finish(self, *, early: bool = False) -> None:
+        """Wait until all timed undos have run, and all requests have ended. With `early`, the undos run at once."""
+        if early:
+            self._undo_times = dict.fromkeys(self._undo_times, self.now)
+        self._advance(max(self._undo_times.values(), default=self.now))
+        self.wait_for(lambda: not self._is_busy(), inf)
+
+    def _wait(self, goal: Goal, within: float, *, is_startup: bool) -> Waited:
+        text = "ready" if is_startup else format_goal(goal)
+        if isinstance(goal, HasStatus):
+            members = self.members()
+            by_pool_name = {pool_name: name for name, pool_name in reversed(list(members.items()))}
+            selector = with_agent_names(goal.members, by_pool_name)
+            goal = replace(goal, members=select_with_external(selector, list(members)))
+        self.report(f"waiting until {text}, {format_duration(round(within, 1))} at most")
+        began = self.now
+        is_reached = self.wait_for(lambda: self._is_reached(goal, is_startup=is_startup), within)
+        obstacles = () if is_reached else tuple(self._obstacles(goal))  # none if it was reached at the last moment
+        waited = Waited(self.now, goal, self.now - began, not obstacles, is_startup, obstacles)
+        self._record(waited)
+        self.report(f"{'' if waited.reached else 'not '}{text} after {format_duration(round(waited.seconds, 1))}")
+        return waited
+
+    def _advance(self, until: float, pending: Future[Any] | None = None) -> None:
+        """Like `_pass_time`, but also run the undos that fall due."""
+        until = round(until, TIME_DIGITS)
+        while True:
+            while self._next_undo() <= self.now:
+                try:
+                    self.undo(min(self._undo_times, key=self._undo_times.__getitem__))
+                except Aborted:
+                    raise
+                except GossipError as error:  # the history has it, and the caller is waiting for something else
+                    self.report(f"the undo failed: {error}")
+            if self.now >= until or (pending is not None and pending.done()):
+                return
+            self._pass_time(min(until, self._next_undo()), pending)
+
+    def _next_undo(self) -> float:
+        return min(self._undo_times.values(), default=inf)
+
+    # judging
+
+    def history(self) -> History:
+        """All records so far, as if the run ended now."""
+        end = self.now
+        history = self._history_until(end)
+        return replace(history, records=[*history.records, Ended(end)])
+
+    def decide(self, judge: Callable[[History], Verdicts], within: float) -> tuple[History, Verdicts]:
+        """Let the cluster run until no checker needs more time, or for `within` seconds. Returns the last attempt."""
+        began = self.now
+        announced: set[str] = set()
+        while True:
+            history = self.history()
+            end = history.records[-1].at
+            verdicts = judge(history)
+            needed = {
+                expect.name: verdict.decided_at
+                for expect, verdict in verdicts
+                if verdict.decided_at is not None and verdict.decided_at >= end
+            }
+            if not needed or end >= began + within:
+                return history, verdicts
+            for name in needed.keys() - announced:
+                self.report(f"observing until {name} is decided, {format_duration(ceil(needed[name] - end))} at most")
+            announced.update(needed)
+            pause = max(JUDGE_INTERVAL, (end - began) / 4)  # ever longer, because judging a large run takes long
+            self._advance(min(end + pause, min(max(needed.values()), began + within) + POLL_INTERVAL))
+
+    # what each kind of cluster supplies
+
+    @property
+    @abstractmethod
+    def now(self) -> float:
+        """Seconds since the cluster started."""
+
+    @abstractmethod
+    def members(self) -> Mapping[str, str]:
+        """The members that selectors refer to, in order, each with its name in the pool."""
+
+    @abstractmethod
+    def views(self) -> Views:
+        """A copy of the view of each member that is running and not paused."""
+
+    @abstractmethod
+    def changes(self) -> Sequence[Change]:
+        """The lasting changes that are in effect."""
+
+    @abstractmethod
+    def _start_agents(self, within: float) -> None:
+        """Start the agents, and wait until all are running. Raises GossipError."""
+
+    @abstractmethod
+    def _submit(self, operation: Operation, *, lenient: bool, background: bool) -> Future[OperationResult]:
+        """Pass an operation to `Interpreter.run`."""
+
+    @abstractmethod
+    def _pass_time(self, until: float, pending: Future[Any] | None) -> None:
+        """Wait until the given time. This may return sooner, and does so if `pending` is done."""
+
+    @abstractmethod
+    def _is_busy(self) -> bool:
+        """Whether any operation is still in progress."""
+
+    @abstractmethod
+    def _is_reached(self, goal: Goal, *, is_startup: bool) -> bool: ...
+
+    @abstractmethod
+    def _obstacles(self, goal: Goal) -> Sequence[Obstacle]: ...
+
+    @abstractmethod
+    def _record(self, record: Record) -> None:
+        """Add one of the session's own records to the history."""
+
+    @abstractmethod
+    def _history_until(self, end: float) -> History:
+        """All records up to `end`, which is now, in order."""

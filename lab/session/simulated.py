@@ -1,0 +1,106 @@
+"""A session on simulated members, in virtual time. The same seed and the same calls give the same history."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from concurrent.futures import Future
+from functools import partial
+from math import inf
+from typing import Any, TypeVar
+
+from msgspec.structs import replace
+
+from moot.gossip.errors import GossipError
+from moot.gossip.faults.model import LinkFault
+from moot.lab.model.goals import Goal
+from moot.lab.model.history import History
+from moot.lab.model.history.records import SAMPLE_INTERVAL, Record
+from moot.lab.model.operations import Operation
+from moot.lab.model.operations.faults import Change
+from moot.lab.model.operations.result import OperationResult
+from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.symptoms import Obstacle
+from moot.lab.model.views import Views
+from moot.lab.session.session import POLL_INTERVAL, Session
+from moot.lab.session.simulator import Simulator
+
+T = TypeVar("T")
+
+
+class SimulatedSession(Session):
+    """A session on a new `Simulator`, which describes `wire` and `baseline`. Call `end` when you are done."""
+
+    def __init__(
+        self, spec: ClusterSpec, seed: int, *, wire: bool = False, baseline: LinkFault | None = None
+    ) -> None:
+        super().__init__(spec)
+        self.seed = seed
+        self._history = History(seed=seed, source="simulator")
+        self.simulator = Simulator(spec, seed, self._history.add, wire=wire, baseline=baseline)
+        self._scheduler = self.simulator.scheduler
+        self._interpreter = self.simulator.interpreter
+        self._next_sample = 0.0
+
+    def end(self) -> None:
+        """Stop all tasks, and check the members' invariants."""
+        self._scheduler.close()
+        self.simulator.check_invariants()
+
+    @property
+    def now(self) -> float:
+        return self._scheduler.now
+
+    def members(self) -> Mapping[str, str]:
+        roster = self._interpreter.roster
+        return {name: roster.member_name(name) for name in roster.members}
+
+    def views(self) -> Views:
+        return {name: dict(view) for name, view in self._interpreter.views().items()}
+
+    def changes(self) -> Sequence[Change]:
+        return self._interpreter.changes()
+
+    def _start_agents(self, within: float) -> None:
+        started = self._spawn(self._interpreter.start_cluster)
+        while not started.done():
+            self._pass_time(inf, started)
+        started.result()
+
+    def _submit(self, operation: Operation, *, lenient: bool, background: bool) -> Future[OperationResult]:
+        return self._spawn(partial(self._interpreter.run, operation, lenient=lenient, background=background))
+
+    def _spawn(self, task: Callable[[], Awaitable[T]]) -> Future[T]:
+        """Run a task as far as it gets without any time passing."""
+        future: Future[T] = Future()
+
+        async def run() -> None:
+            try:
+                future.set_result(await task())
+            except GossipError as error:
+                future.set_exception(error)
+
+        self._scheduler.spawn(run)
+        self._scheduler.run_ready()
+        return future
+
+    def _pass_time(self, until: float, pending: Future[Any] | None) -> None:
+        next_poll = self.now + POLL_INTERVAL if self._scheduler.has_tasks else inf
+        self.simulator.cluster.run_for(max(0.0, min(until, self._next_sample, next_poll) - self.now))
+        self._scheduler.run_ready()
+        if self.now >= self._next_sample:
+            self.simulator.sample()
+            self._next_sample = self.now + SAMPLE_INTERVAL
+
+    def _is_busy(self) -> bool:
+        return self._interpreter.is_busy
+
+    def _is_reached(self, goal: Goal, *, is_startup: bool) -> bool:
+        return self._interpreter.state().is_reached(goal)
+
+    def _obstacles(self, goal: Goal) -> Sequence[Obstacle]:
+        return self._interpreter.state().obstacles(goal)
+
+    def _record(self, record: Record) -> None:
+        self._history.add(record)
+
+    def _history_until(self, end: float) -> History:
+        self.simulator.sample()  # for the current metrics and keys
+        return replace(self._history, names=self._interpreter.roster.members)
