@@ -23,6 +23,7 @@ from moot.http.routes import build_app
 from moot.http.server import Limits
 from moot.lab.model.spec import PROCESSES_MAX
 from moot.lab.model.spec_file import load_cluster
+from moot.lab.programs.description import local_spec
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs import scenario_file
 from tests.http.fakes import FakeApiAgent, identity
@@ -154,7 +155,7 @@ def test_every_sample_file_loads(tmp_path: Path) -> None:
             (tmp_path / "recipe.toml").write_text(content)
             load_recipe(str(tmp_path / "recipe.toml"))
         elif page == CLUSTER:
-            assert load_cluster(content, page.name).groups
+            assert load_cluster(content, page.name, local_spec).groups
         elif page.name == "your-service.md":
             continue  # tests/test_examples.py runs these
         else:

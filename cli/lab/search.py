@@ -7,7 +7,7 @@ from functools import partial
 from glob import escape, glob
 from itertools import chain
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import click
 from msgspec.structs import replace
@@ -18,10 +18,13 @@ from moot.gossip.system import usable_cores
 from moot.lab.model.scenario import Scenario, Step
 from moot.lab.model.spec import program_name
 from moot.lab.runs import library
+from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.results import Trial
 from moot.lab.runs.scenario_file import dump
-from moot.lab.runs.workers import map_with_progress, workers
+from moot.lab.runs.simulated import run_trial
+from moot.lab.runs.workers import with_progress, workers
+from moot.lab.search.categories import Category, category_of, format_categories
 from moot.lab.search.shrink import Finding, findings, smaller_trials
 from moot.lab.search.variations import randomize
 
@@ -123,49 +126,70 @@ def explore(
 
     Each seed shuffles the members' roles, shifts the steps slightly, and draws random faults. For each checker, the
     first run that fails is written to a scenario file, which `moot lab run --sim`, `shrink` and `trace` accept.
-    The exit code is 1 if any run fails.
+    The exit code is 1 if a run is violated, and otherwise 2 if a run is undecided or invalid.
     """
     scenarios = scenarios_of(names, everything)
     for scenario in scenarios.values():
         check_simulated(scenario)
     out.mkdir(parents=True, exist_ok=True)
     tried = range(first, first + seeds)
-    exit_code = 0
+    categories: set[Category] = set()
     with workers(jobs, dask) as executor:
         for name, scenario in scenarios.items():
-            runs = 0
-            violations: dict[str, list[tuple[int, Finding]]] = {}
-            results = map_with_progress(executor, partial(_explore, scenario), tried, text.printable(name))
-            for seed, failures in zip(tried, results, strict=True):
-                runs += 1
-                for finding in failures:
-                    violations.setdefault(finding.check, []).append((seed, finding))
-                if failures and not keep_going:
+            runs = []
+            for run in with_progress(executor.map(partial(_explore, scenario), tried), seeds, text.printable(name)):
+                runs.append(run)
+                categories.add(run.category)
+                if run.category is Category.VIOLATED and not keep_going:
                     break
-            echo(f"{name}: {text.count(runs, 'run')}, {'violations' if violations else 'no violation'}")
-            for failing in violations.values():
-                _report_violation(scenario, failing, out)
-                exit_code = 1
-            if violations and not keep_going:
+            echo(f"{name}: {text.count(len(runs), 'run')}: {format_categories(run.category for run in runs)}")
+            _report_problems(scenario, runs, out)
+            if Category.VIOLATED in categories and not keep_going:
                 break
-    return exit_code
+    if Category.VIOLATED in categories:
+        return 1
+    return 0 if categories == {Category.HELD} else 2
 
 
-def _explore(scenario: Scenario, seed: int) -> tuple[Finding, ...]:
-    return findings(randomize(scenario, seed), seed)
+class _Explored(NamedTuple):
+    """A run in brief. `reason` says why it did not hold."""
+
+    seed: int
+    category: Category
+    findings: tuple[Finding, ...]
+    reason: str
 
 
-def _report_violation(scenario: Scenario, failures: Sequence[tuple[int, Finding]], folder: Path) -> None:
-    """Write a scenario file for the first run in which a checker failed, and print how to reproduce that run."""
-    seed, finding = failures[0]
-    others = len(failures) - 1
-    file = folder / f"{library.file_name(scenario.name)}-{seed}.toml"
-    file.write_text(dump(randomize(scenario, seed)), encoding="utf-8")
-    more = f" and {text.count(others, 'other')}" if others else ""
-    echo(f"   violated  {finding.check}: {finding.summary} (seed {seed}{more})")
-    echo(f"             {finding.evidence}")
-    echo(f"  reproduce  {_command('run', '--sim', str(file), seed=seed)}")
-    echo(f"     shrink  {_command('shrink', str(file), '--check', finding.check, seed=seed)}")
+def _explore(scenario: Scenario, seed: int) -> _Explored:
+    result = run_trial(Trial(randomize(scenario, seed), seed))
+    return _Explored(seed, category_of(result), findings(result), headline_of(result).reason)
+
+
+def _report_problems(scenario: Scenario, runs: Sequence[_Explored], folder: Path) -> None:
+    """Report the first run in which each checker failed, and the first of each other kind that did not hold."""
+    for check in dict.fromkeys(finding.check for run in runs for finding in run.findings):
+        failing = [run for run in runs if any(finding.check == check for finding in run.findings)]
+        finding = next(finding for finding in failing[0].findings if finding.check == check)
+        file = _report_first(scenario, failing, f"{check}: {finding.summary}", folder, finding.evidence)
+        echo(f"     shrink  {_command('shrink', str(file), '--check', check, seed=failing[0].seed)}")
+    for category in (Category.VIOLATED, Category.UNDECIDED, Category.INVALID):
+        if others := [run for run in runs if run.category is category and not run.findings]:
+            _report_first(scenario, others, others[0].reason, folder)
+
+
+def _report_first(
+    scenario: Scenario, runs: Sequence[_Explored], summary: str, folder: Path, evidence: str = ""
+) -> Path:
+    """Write a scenario file for the first of these runs, and print how to reproduce that run. Returns the file."""
+    first, *others = runs
+    file = folder / f"{library.file_name(scenario.name)}-{first.seed}.toml"
+    file.write_text(dump(randomize(scenario, first.seed)), encoding="utf-8")
+    more = f" and {text.count(len(others), 'other')}" if others else ""
+    echo(f"{first.category:>11}  {summary} (seed {first.seed}{more})")
+    if evidence:
+        echo(f"             {evidence}")
+    echo(f"  reproduce  {_command('run', '--sim', str(file), seed=first.seed)}")
+    return file
 
 
 def _command(*arguments: str, seed: int) -> str:
@@ -188,11 +212,16 @@ def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int,
     same way. Each smaller run is written to the file immediately, so that Ctrl-C keeps the smallest one so far.
     """
     scenario = expand_random_steps(check_simulated(runnable_scenario(name)), seed)
-    found = findings(scenario, seed)
+    result = run_trial(Trial(scenario, seed))
+    found = findings(result)
     finding = next((candidate for candidate in found if check in (None, candidate.check)), None)
     if finding is None:
         violated = ", ".join(candidate.check for candidate in found)
-        outcome = f"violates {violated}, but not {check}" if found else "meets all expectations"
+        outcome = (
+            f"violates {violated}, but not {check}"
+            if found
+            else f"has no violation to shrink ({headline_of(result)})"
+        )
         raise click.ClickException(f"{name} with seed {seed} {outcome}")
     story = f"The smallest run of {scenario.name} that violates {finding.check}: {finding.summary}."
     expects = (finding.expect,) if finding.expect else ()
@@ -202,7 +231,7 @@ def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int,
 
         def first_failing(trials: Sequence[Trial]) -> Trial | None:
             title = f"smaller than {size_of(smallest.scenario)}"
-            fails = map_with_progress(executor, partial(_fails_the_same_way, finding), trials, title)
+            fails = with_progress(executor.map(partial(_fails_the_same_way, finding), trials), len(trials), title)
             return next((trial for trial, failed in zip(trials, fails, strict=True) if failed), None)
 
         for smallest in chain([start], smaller_trials(start, first_failing)):
@@ -212,7 +241,7 @@ def shrink(name: str, seed: int, check: str | None, out: Path | None, jobs: int,
 
 
 def _fails_the_same_way(finding: Finding, trial: Trial) -> bool:
-    return any(finding.is_like(other) for other in findings(trial.scenario, trial.seed))
+    return any(finding.is_like(other) for other in findings(run_trial(trial)))
 
 
 def size_of(scenario: Scenario) -> str:

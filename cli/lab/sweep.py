@@ -1,6 +1,7 @@
 """`moot lab sweep`: compare settings in the simulator, and print the configuration for the best ones."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Final
 
 import click
@@ -13,8 +14,9 @@ from moot.lab.model.operations import Delay, Loss
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Scenario, Step
 from moot.lab.programs.moot.settings import agent_block, as_hcl, format_setting
-from moot.lab.runs.workers import map_with_progress, workers
-from moot.lab.search.sweep import TYPES, Axis, Row, measure, parse_axis, plan, without_effect
+from moot.lab.runs.workers import with_progress, workers
+from moot.lab.search.categories import Category, count_categories, format_categories
+from moot.lab.search.sweep import TIMEOUT, TIMEOUT_EACH, TYPES, Axis, Row, measure, parse_axis, plan, without_effect
 
 WIDTH_MAX: Final = 120
 """A table with more characters per line is transposed, if that makes it narrower."""
@@ -45,6 +47,12 @@ def _complete_setting(_ctx: click.Context, _param: click.Parameter, incomplete: 
     metavar="ROW",
     help="Run nothing, and print this row's settings as a file for `moot agent --config`.",
 )
+@click.option(
+    "--timeout",
+    type=click.FloatRange(min=0.0, min_open=True),
+    metavar="SECONDS",
+    help=f"End a row if one run takes more CPU time.  [default: {TIMEOUT:g}, plus {TIMEOUT_EACH:g} per member]",
+)
 @jobs_option
 @dask_option
 @json_option
@@ -54,6 +62,7 @@ def sweep(
     seeds: int,
     figures: str | None,
     row_number: int | None,
+    timeout: float | None,
     jobs: int,
     dask: str | None,
     as_json: bool,
@@ -73,9 +82,9 @@ def sweep(
 
     Latency and loss last for the whole run, and the scenario's faults add to them.
 
-    The table has a row for each combination, with the medians of the checkers' measurements and of the traffic.
-    `--json` adds the minimum and the maximum. Ctrl-C prints the results so far. The exit code is 0 even if some runs
-    are not as expected.
+    Each combination is a row, which is printed when it is finished. The closing table has the medians of the
+    checkers' measurements and of the traffic; `--json` adds the minimum and the maximum. Ctrl-C prints the table so
+    far. The exit code is 0 even if some runs are violated, but 2 if no run at all was decided.
     """
     scenario = check_simulated(runnable_scenario(name))
     with usage_errors():
@@ -86,16 +95,19 @@ def sweep(
     for note in dict.fromkeys(note for row in rows if row.setup for note in row.setup.notes):
         echo(f"note: {note}", err=True)
     wanted = figures.split(",") if figures else []
+    finished = []
     try:
-        _simulate(rows, seeds, text.printable(name), jobs, dask)
+        for row in _simulate(rows, seeds, timeout, jobs, dask):
+            finished.append(row)
+            echo(_row_line(row, wanted), err=as_json)
     except KeyboardInterrupt:
-        finished = _seeds_of(rows)
-        echo(f"moot: interrupted after {finished} of {text.count(seeds, 'seed')}", err=True)
-        if finished:
-            _print_results(rows, wanted, as_json=as_json)
+        echo(f"moot: interrupted after {len(finished)} of {text.count(len(rows), 'row')}", err=True)
+        if any(row.runs for row in finished):
+            _print_results(finished, seeds, wanted, as_json=as_json)
         raise
-    _print_results(rows, wanted, as_json=as_json)
-    return 0
+    _print_results(rows, seeds, wanted, as_json=as_json)
+    is_decided = any(category in (Category.HELD, Category.VIOLATED) for row in rows for category in row.categories)
+    return 0 if is_decided else 2
 
 
 def _warn_of_added_faults(scenario: Scenario, varied: Sequence[str]) -> None:
@@ -106,25 +118,41 @@ def _warn_of_added_faults(scenario: Scenario, varied: Sequence[str]) -> None:
                 echo(f"note: the scenario's `{format_operation(operation)}` adds to each row's {name}", err=True)
 
 
-def _simulate(rows: Sequence[Row], seeds: int, title: str, jobs: int, dask: str | None) -> None:
-    """Add runs to the valid rows. All rows take turns, so that slow rows do not distort the estimated time."""
-    valid = [row for row in rows if row.setup]
-    tasks = [(row.setup, seed) for seed in range(1, seeds + 1) for row in rows if row.setup]
-    with workers(min(jobs, len(tasks)), dask) as executor:
-        turn = []
-        for run in map_with_progress(executor, measure, tasks, title):
-            turn.append(run)
-            if len(turn) == len(valid):  # after Ctrl-C, all rows still have the same seeds
-                for row, finished in zip(valid, turn, strict=True):
-                    row.runs.append(finished)
-                turn = []
+def _simulate(rows: Sequence[Row], seeds: int, timeout: float | None, jobs: int, dask: str | None) -> Iterator[Row]:
+    """Add runs to the valid rows, and yield each row when it is finished."""
+    with workers(min(jobs, len(rows) * seeds), dask) as executor:
+        # submit all rows at once, so that no worker waits for the end of a row
+        submitted = {
+            row.number: executor.map(partial(measure, row.setup, timeout), range(1, seeds + 1))
+            for row in rows
+            if row.setup
+        }
+        for row in rows:
+            if row.setup:
+                for run in with_progress(submitted.pop(row.number), seeds, f"row {row.number} of {len(rows)}"):
+                    row.runs.append(run)
+                    if run.is_unfinished:  # the other seeds would waste as much time
+                        break
+            yield row
 
 
-def _seeds_of(rows: Sequence[Row]) -> int:
-    return max(len(row.runs) for row in rows)
+def _row_line(row: Row, wanted: Sequence[str]) -> str:
+    """A finished row, and the reasons why any of its runs did not hold."""
+    title = f"row {row.number} ({_settings_text(row)})"
+    if row.error:
+        return f"{title}: invalid: {row.error}"
+    problems = [f"{problem} in {text.count(runs, 'run')}" for problem, runs in row.problems.most_common()]
+    figures = [
+        f"{name} {_format_median(figure)}" for name, figure in row.figures().items() if name in wanted or not wanted
+    ]
+    return f"{title}: {'; '.join(filter(None, [format_categories(row.categories), *problems, ', '.join(figures)]))}"
 
 
-def _print_results(rows: Sequence[Row], wanted: Sequence[str], *, as_json: bool) -> None:
+def _settings_text(row: Row) -> str:
+    return ", ".join(f"{name}={format_setting(name, value)}" for name, value in row.settings.items())
+
+
+def _print_results(rows: Sequence[Row], seeds: int, wanted: Sequence[str], *, as_json: bool) -> None:
     """Print the `wanted` figures. If one was not measured, print all of them, and then raise UsageError."""
     names = dict.fromkeys(name for row in rows for run in row.runs for name in run.figures)
     measured = sorted(names, key=lambda name: name.startswith("traffic."))
@@ -132,10 +160,12 @@ def _print_results(rows: Sequence[Row], wanted: Sequence[str], *, as_json: bool)
     columns = wanted if wanted and not unknown else measured
     if as_json:
         points = [_row_json(row, columns) for row in rows]
-        print_json({"seeds": _seeds_of(rows), "points": points, "without_effect": without_effect(rows)})
+        print_json({"seeds": seeds, "points": points, "without_effect": without_effect(rows)})
     else:
+        click.echo()
         _print_table(rows, columns)
-        _print_notes(rows)
+        for name in without_effect(rows):
+            echo(f"{name} made no difference in any run, so this scenario cannot show which value is best")
     if unknown:
         raise click.UsageError(f"no run measured {unknown[0]}; choose --figures from {', '.join(measured)}")
     if not as_json:
@@ -148,14 +178,14 @@ def _row_json(row: Row, columns: Sequence[str]) -> dict[str, object]:
     if row.error:
         return head | {"error": row.error}
     figures = {name: figure for name, figure in row.figures().items() if name in columns}
-    return head | {"as_expected": row.as_expected, "problems": row.problems, "figures": figures}
+    return head | {"runs": count_categories(row.categories), "problems": row.problems, "figures": figures}
 
 
 def _print_table(rows: Sequence[Row], columns: Sequence[str]) -> None:
-    table = [["row", *rows[0].settings, "as expected", *columns]]
+    table = [["row", *rows[0].settings, "runs", *columns]]
     for row in rows:
         figures = row.figures()
-        outcome = "invalid" if row.error else f"{row.as_expected}/{len(row.runs)}"
+        outcome = "invalid" if row.error else format_categories(row.categories)
         settings = [format_setting(name, value) for name, value in row.settings.items()]
         medians = [_format_median(figures.get(column)) for column in columns]
         table.append([str(row.number), *settings, outcome, *medians])
@@ -167,15 +197,6 @@ def _print_table(rows: Sequence[Row], columns: Sequence[str]) -> None:
 
 def _width(table: Sequence[Sequence[str]]) -> int:
     return sum(max(map(len, column)) + 2 for column in zip(*table, strict=True))
-
-
-def _print_notes(rows: Sequence[Row]) -> None:
-    for row in rows:
-        problems = [f"{problem} in {text.count(runs, 'run')}" for problem, runs in row.problems.most_common()]
-        if row.error or problems:
-            echo(f"row {row.number}: {row.error or '; '.join(problems)}")
-    for name in without_effect(rows):
-        echo(f"{name} made no difference in any run, so this scenario cannot show which value is best")
 
 
 def _format_median(figure: dict[str, float | None] | None) -> str:
@@ -201,8 +222,7 @@ def _print_config(rows: Sequence[Row], number: int, *, as_json: bool) -> int:
     if as_json:
         print_json(block)
     else:
-        settings = ", ".join(f"{name}={format_setting(name, value)}" for name, value in row.settings.items())
-        for comment in (f"{row.setup.scenario.name}, row {number}: {settings}", *differences):
+        for comment in (f"{row.setup.scenario.name}, row {number}: {_settings_text(row)}", *differences):
             echo(f"# {comment}")
         click.echo(as_hcl(block))
     for difference in differences:

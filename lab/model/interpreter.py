@@ -497,7 +497,8 @@ class Interpreter:
         pool = self.pools.of(name if self.roster.agents[name].is_member else self.roster.members[0])
         same_pool = [other for other in self.roster.members if other in pool]
         running = [other for other in self.in_state(ProcessState.RUNNING, same_pool) if other not in self._leaving]
-        peers = running[:PEERS_MAX] or [other for other in same_pool if other in starting][:1]
+        paused = self.in_state(ProcessState.PAUSED, same_pool)  # the agent retries until one of them resumes
+        peers = running[:PEERS_MAX] or [*paused[:PEERS_MAX], *[other for other in same_pool if other in starting][:1]]
         return tuple(other for other in peers if other != name)
 
     def _send(self, job: _Job, request: op.Request) -> None:

@@ -43,7 +43,7 @@ Build: TypeAlias = Callable[..., ClusterSpec]
 
 
 def load_cluster(text: str, path: str, build: Build) -> ClusterSpec:
-    """Parse the `[cluster]` table of a cluster file, or of a scenario, which keeps its defaults. Raises ConfigError."""
+    """Parse the `[cluster]` table of a cluster file, or of a scenario with its defaults. Raises ConfigError."""
 
     def read(file: TomlValue) -> ClusterSpec:
         tables = file.table()

@@ -1,6 +1,7 @@
 """Runs scenarios on simulated members in virtual time. The same seed gives the same history."""
 
 import traceback
+from math import inf
 from typing import Final
 
 from moot.gossip.errors import GossipError
@@ -29,10 +30,11 @@ def run_on(session: SimulatedSession, scenario: Scenario, *, trusted: bool = Tru
     return result
 
 
-def run_trial(trial: Trial, baseline: LinkFault | None = None) -> Result:
-    """Like `run`, but catch exceptions from the engine and report them in the Result."""
+def run_trial(trial: Trial, baseline: LinkFault | None = None, cpu_limit: float = inf) -> Result:
+    """Like `run`, but report exceptions in the Result. `SimulatedSession` describes the other arguments."""
     try:
-        return run_on(SimulatedSession(trial.scenario.cluster, trial.seed, baseline=baseline), trial.scenario)
+        session = SimulatedSession(trial.scenario.cluster, trial.seed, baseline=baseline, cpu_limit=cpu_limit)
+        return run_on(session, trial.scenario)
     except GossipError as error:
         return Result(trial.scenario, History(seed=trial.seed), error=str(error))
     except ENGINE_BUGS as error:

@@ -7,7 +7,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import BrokenExecutor, Executor, ProcessPoolExecutor
 from contextlib import contextmanager
 from math import ceil
@@ -19,7 +19,6 @@ from moot.gossip.durations import go_duration
 from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.cluster.processes.orphans import die_with
 
-T = TypeVar("T")
 R = TypeVar("R")
 PROGRESS_INTERVAL: Final = 10.0
 """Seconds between the lines of progress if stderr is not a terminal."""
@@ -57,16 +56,15 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
                 raise
 
 
-def map_with_progress(executor: Executor, call: Callable[[T], R], items: Sequence[T], title: str) -> Iterator[R]:
-    """Yield `call(item)` for each item in order, and show the progress and the remaining time on stderr.
+def with_progress(results: Iterator[R], total: int, title: str) -> Iterator[R]:
+    """Yield the results of `Executor.map`, and show the progress and the remaining time on stderr.
 
     Closing the iterator cancels the calls that have not started.
     """
-    results = executor.map(call, items)
     if not sys.stderr.isatty():
-        yield from _with_progress_lines(results, len(items), title)
+        yield from _with_progress_lines(results, total, title)
         return
-    with click.progressbar(results, length=len(items), label=title, show_pos=True, file=sys.stderr) as progress:
+    with click.progressbar(results, length=total, label=title, show_pos=True, file=sys.stderr) as progress:
         yield from progress
 
 

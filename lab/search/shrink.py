@@ -15,20 +15,17 @@ from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, Waited
 from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step
 from moot.lab.runs import scenario_file
-from moot.lab.runs.results import Trial
-from moot.lab.runs.simulated import run_trial
+from moot.lab.runs.results import Result, Trial
 from moot.lab.search.variations import renumber
 
 SEEDS: Final = 3
 """Shrinking changes how a run unfolds, so each candidate is tried with this many seeds."""
 CRASH: Final = "crash"
 """The value of `Finding.check` when the engine raised an exception."""
-NOT_RUN: Final = "run"
-"""The value of `Finding.check` when the simulator could not run the scenario."""
 
 
 class Finding(Struct, frozen=True):
-    """A violated expectation, an exception in the engine or in a checker, or a run that could not be simulated."""
+    """A violated expectation, or an exception in the engine."""
 
     check: str
     summary: str
@@ -44,25 +41,18 @@ class Finding(Struct, frozen=True):
 
     def is_like(self, other: "Finding") -> bool:
         """Whether another run went wrong in the same way, and not just because more faults were active."""
-        if self.check in (CRASH, NOT_RUN):
+        if self.check == CRASH:
             return other.check == self.check and self.summary == other.summary
         return (self.expect, self.cause) == (other.expect, other.cause) and other.faults <= self.faults
 
 
-def findings(scenario: Scenario, seed: int) -> tuple[Finding, ...]:
-    """Simulate a scenario and return its violations."""
-    result = run_trial(Trial(scenario, seed))
+def findings(result: Result) -> tuple[Finding, ...]:
+    """The violations in a simulated run."""
     if result.crash:
         return (Finding(CRASH, result.crash.where, result.crash.message),)
-    if result.error:
-        return (Finding(NOT_RUN, "the scenario could not be simulated", result.error),)
     found = []
     for expect, verdict in result.verdicts:
-        is_violation = verdict.outcome is Outcome.VIOLATED and expect.verdict == "holds"
-        if verdict.outcome is Outcome.ERROR:
-            summary = "the checker could not judge the run"
-            found.append(Finding(expect.name, summary, verdict.summary, expect, cause=(Outcome.ERROR,)))
-        elif is_violation:
+        if verdict.outcome is Outcome.VIOLATED and expect.verdict == "holds":
             first = verdict.evidence[0] if verdict.evidence else Evidence(0.0, "")
             faults = _active_faults(Timeline(result.history), first.at)
             cause = _cause(result.history, first.record, faults) if isinstance(first.record, Waited) else ()

@@ -25,6 +25,7 @@ from moot.lab.programs.moot.settings import protocol_of
 from moot.lab.runs.resize import resized
 from moot.lab.runs.results import INCONCLUSIVE, Result, Trial
 from moot.lab.runs.simulated import run_trial
+from moot.lab.search.categories import Category, category_of
 
 DERIVED: Final = ("packet_overhead", "validate_addresses")
 """Each member computes these settings from its label and its keys."""
@@ -37,6 +38,9 @@ TYPES: Final[Mapping[str, Any]] = {
 }
 """The settings that a sweep can vary."""
 ROWS_MAX: Final = 10_000
+TIMEOUT: Final = 20.0
+TIMEOUT_EACH: Final = 0.2
+"""By default, a run may take TIMEOUT seconds of CPU time, and this much more for each member."""
 
 
 class Axis(NamedTuple):
@@ -61,7 +65,8 @@ class Measurement(Struct, frozen=True):
     `figures` are measurements such as `detection.last`. `problems` say why the run did not pass.
     """
 
-    as_expected: bool
+    category: Category
+    is_unfinished: bool
     figures: dict[str, float]
     problems: tuple[str, ...]
     digest: str
@@ -77,8 +82,8 @@ class Row(Struct):
     runs: list[Measurement] = []
 
     @property
-    def as_expected(self) -> int:
-        return sum(run.as_expected for run in self.runs)
+    def categories(self) -> list[Category]:
+        return [run.category for run in self.runs]
 
     @property
     def problems(self) -> Counter[str]:
@@ -175,10 +180,10 @@ def _baseline(settings: Mapping[str, Any]) -> LinkFault | None:
 # measuring
 
 
-def measure(task: tuple[Setup, int]) -> Measurement:
-    """Simulate a setup with a seed."""
-    setup, seed = task
-    result = run_trial(Trial(setup.scenario, seed), setup.baseline)
+def measure(setup: Setup, timeout: float | None, seed: int) -> Measurement:
+    """Simulate a setup with a seed, in at most `timeout` seconds of CPU time. The default grows with the size."""
+    cpu_limit = timeout or TIMEOUT + TIMEOUT_EACH * setup.scenario.cluster.size
+    result = run_trial(Trial(setup.scenario, seed), setup.baseline, cpu_limit)
     figures = {
         f"{expect.name}.{name}": value
         for expect, verdict in result.verdicts
@@ -186,7 +191,10 @@ def measure(task: tuple[Setup, int]) -> Measurement:
         for name, value in verdict.figures.items()
     }
     problems = tuple(dict.fromkeys(_problems(result)))
-    return Measurement(result.as_expected, figures | _traffic(result.history), problems, result.digest)
+    is_unfinished = bool(result.error) and not result.crash
+    return Measurement(
+        category_of(result), is_unfinished, figures | _traffic(result.history), problems, result.digest
+    )
 
 
 def _problems(result: Result) -> Iterator[str]:
@@ -227,7 +235,7 @@ def without_effect(rows: Sequence[Row]) -> list[str]:
     for name in rows[0].settings:
         alike: dict[tuple[Setting, ...], list[Row]] = defaultdict(list)
         for row in rows:
-            if row.runs:
+            if row.runs and not row.runs[-1].is_unfinished:
                 alike[tuple(value for other, value in row.settings.items() if other != name)].append(row)
         pairs = [pair for group in alike.values() for pair in pairwise(group)]
         if pairs and all(first.runs == second.runs for first, second in pairs):

@@ -1,5 +1,6 @@
 """A session on simulated members, in virtual time. The same seed and the same calls give the same history."""
 
+import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future
 from functools import partial
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import GossipError
 from moot.gossip.faults.model import LinkFault
+from moot.lab.model.errors import Aborted
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
 from moot.lab.model.history.records import SAMPLE_INTERVAL, Record
@@ -26,10 +28,19 @@ T = TypeVar("T")
 
 
 class SimulatedSession(Session):
-    """A session on a new `Simulator`, which describes `wire` and `baseline`. Call `end` when you are done."""
+    """A session on a new `Simulator`, which describes `wire` and `baseline`. Call `end` when you are done.
+
+    Its waits raise Aborted once it has used `cpu_limit` seconds of CPU time.
+    """
 
     def __init__(
-        self, spec: ClusterSpec, seed: int, *, wire: bool = False, baseline: LinkFault | None = None
+        self,
+        spec: ClusterSpec,
+        seed: int,
+        *,
+        wire: bool = False,
+        baseline: LinkFault | None = None,
+        cpu_limit: float = inf,
     ) -> None:
         super().__init__(spec)
         self.seed = seed
@@ -38,6 +49,8 @@ class SimulatedSession(Session):
         self._scheduler = self.simulator.scheduler
         self._interpreter = self.simulator.interpreter
         self._next_sample = 0.0
+        self._cpu_limit = cpu_limit
+        self._cpu_began = time.thread_time()
 
     def end(self) -> None:
         """Stop all tasks, and check the members' invariants."""
@@ -88,6 +101,12 @@ class SimulatedSession(Session):
         if self.now >= self._next_sample:
             self.simulator.sample()
             self._next_sample = self.now + SAMPLE_INTERVAL
+        if time.thread_time() - self._cpu_began > self._cpu_limit:
+            rate = self.simulator.messages_sent / self.spec.size / max(self.now, SAMPLE_INTERVAL)
+            raise Aborted(
+                f"the first {self.now:.1f} s took more than --timeout ({self._cpu_limit:g} s) to simulate, "
+                f"with {rate:.0f} messages per member and second"
+            )
 
     def _is_busy(self) -> bool:
         return self._interpreter.is_busy

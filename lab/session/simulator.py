@@ -176,6 +176,10 @@ class Simulator:
 
     # measurements
 
+    @property
+    def messages_sent(self) -> int:
+        return sum(sent.messages for sent in self._traffic.values())
+
     def sample(self) -> None:
         """Record the metrics and the keys of each running member."""
         now = self.cluster.now

@@ -24,11 +24,10 @@ from moot.lab.model.history.records import (
     Seen,
 )
 from moot.lab.model.operations.syntax import VERBS, parse_operation
-from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import ClusterSpec, build_spec
-from moot.lab.runs.processes import ProcessDriver
-from moot.lab.runs.runner import Driver
-from moot.lab.runs.simulated import Simulation
+from moot.lab.session.processes import ProcessSession
+from moot.lab.session.session import Session
+from moot.lab.session.simulated import SimulatedSession
 from tests.support.processes import TIMEOUT
 
 pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
@@ -36,7 +35,8 @@ pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 SPEC = build_spec(size=3, keys=("first",), snapshots=True)
 OPERATIONS = """
     query uptime by 3; query uptime; key list by 3; key install second by 3; key remove first; event deploy v1 by 3
-    join 3 1; join 1 3; join 1 1; join all 2; force-leave 2 by 3; force-leave 3; force-leave nobody; force-leave 9
+    join 3 1; join 1 3; join 1 1; join all 2; force-leave 2 by 3; force-leave 3; force-leave nobody;
+    force-leave nobody by 1; force-leave 9
     prune 3 by 1; call write x by 1
     loss 1% 3; delay 1ms 1>3 udp; duplicate 1% 3; reorder 1% 1ms 3; heal loss 3; cut 3; partition 3; heal
     reject 1>3 udp; mtu 1280 3; mtu 1280 tcp; cut 3 port gossip; heal reject; heal mtu 3
@@ -51,11 +51,19 @@ REFUSED = {
     ProcessState.ENDED: {"kill 3", "pause 3", "resume 3", "leave 3"},
 }
 NEED_A_RUNNING_MEMBER = {"join 3 1", "join all 2"} | {text.strip() for text in OPERATIONS if text.endswith("by 3")}
-ALWAYS_REFUSED = {"join 1 1", "force-leave 9", "kill 1,3,9", "call write x by 1", "mtu 1280 tcp", "cut 3 port gossip"}
+ALWAYS_REFUSED = {
+    "join 1 1",
+    "force-leave 9",
+    "force-leave nobody",
+    "kill 1,3,9",
+    "call write x by 1",
+    "mtu 1280 tcp",
+    "cut 3 port gossip",
+}
 
 
 class Backend(NamedTuple):
-    driver: Driver
+    session: Session
     state: Callable[[str], ProcessState]
     history: Callable[[], History]
 
@@ -70,37 +78,31 @@ class Result(NamedTuple):
 
 @contextmanager
 def simulated(spec: ClusterSpec = SPEC) -> Iterator[Backend]:
-    lab = Simulation(Scenario(name="conformance", cluster=spec), seed=1)
-    lab.boot()
-    yield Backend(lab, lab.state, lambda: lab.history)
+    lab = SimulatedSession(spec, seed=1)
+    assert lab.start(TIMEOUT).reached
+    yield Backend(lab, lab.simulator.state, lab.history)
     lab.end()
 
 
 @contextmanager
 def real(spec: ClusterSpec = SPEC) -> Iterator[Backend]:
     with Cluster.start(spec, "conformance") as cluster:
-        cluster.start_agents()
+        session = ProcessSession(cluster)
+        assert session.start(TIMEOUT).reached
 
         def state(name: str) -> ProcessState:
             return next(agent.state for agent in cluster.status().agents if agent.name == name)
 
-        yield Backend(ProcessDriver(cluster, History()), state, cluster.history)
-
-
-def wait(driver: Driver, condition: Callable[[], bool]) -> None:
-    deadline = driver.now + TIMEOUT
-    while not condition():
-        assert driver.now < deadline
-        driver.pass_time(driver.now + 0.02)
+        yield Backend(session, state, cluster.history)
 
 
 def bring_about(backend: Backend, wanted: ProcessState) -> None:
     """Put member 3 into a state."""
     if backend.state("moot-3") is wanted:
         return
-    backend.driver.do(parse_operation("restart 3 via 1"))
+    backend.session.begin(parse_operation("restart 3 via 1"))
     if wanted is not ProcessState.RUNNING:
-        backend.driver.do(parse_operation("pause 3" if wanted is ProcessState.PAUSED else "kill 3"))
+        backend.session.begin(parse_operation("pause 3" if wanted is ProcessState.PAUSED else "kill 3"))
 
 
 def comparable(record: Record) -> Record | None:
@@ -118,20 +120,19 @@ def comparable(record: Record) -> Record | None:
 
 
 def results(backend: Backend, state: ProcessState) -> dict[str, Result]:
-    driver = backend.driver
-    wait(driver, lambda: driver.is_reached(Agreed()))
+    session = backend.session
     bring_about(backend, state)
-    wait(driver, lambda: driver.is_reached(Agreed()))
+    assert session.until(Agreed(), TIMEOUT).reached
     found = {}
     for text in filter(None, map(str.strip, OPERATIONS)):
         bring_about(backend, state)
         known = len(list(filter(comparable, backend.history().records)))
         refusal = ""
         try:
-            driver.do(parse_operation(text))
+            session.begin(parse_operation(text))
         except Refused as error:
             refusal = str(error)
-        wait(driver, lambda: not driver.busy)
+        session.finish()
         records = [record for record in map(comparable, backend.history().records) if record][known:]
         found[text] = Result(refusal, records, [backend.state(name) for name in SPEC.names])
     return found
@@ -156,15 +157,14 @@ def test_both_backends_agree_on_every_operation(state: ProcessState) -> None:
 def test_both_backends_start_from_a_list(start: Callable[[ClusterSpec], AbstractContextManager[Backend]]) -> None:
     spec = build_spec(size=5, islands=(("1-3",),), start="list", pool="nomad", region="eu", keys=("first",))
     with start(spec) as backend:
-        driver = backend.driver
+        session = backend.session
         history = backend.history()
         lists = history.of(Introduced)
         assert sorted(tuple(record.members) for record in lists) == spec.pools
         began = min(record.at for record in lists)
         assert all(seen.observer == seen.subject for seen in history.of(Seen) if seen.at <= began)
-        wait(driver, lambda: driver.is_reached(Groups(2)))
 
-        driver.do(parse_operation("event deploy by 1"))
-        wait(driver, lambda: len(backend.history().of(EventDelivered)) == 3)
-        driver.do(parse_operation("kill 3"))
-        wait(driver, lambda: driver.is_reached(Groups(2)))
+        session.begin(parse_operation("event deploy by 1"))
+        assert session.wait_for(lambda: len(backend.history().of(EventDelivered)) == 3, TIMEOUT)
+        session.begin(parse_operation("kill 3"))
+        assert session.until(Groups(2), TIMEOUT).reached

@@ -55,7 +55,7 @@ def agent(name: str, program: str = "moot", state: str = "running") -> ClusterAg
 
 
 def cluster(views: dict[str, dict[str, str]], *agents: ClusterAgent, suspects: tuple[str, ...] = ()) -> ClusterStatus:
-    about = {"name": "a", "spec": {}, "pid": 1, "directory": "", "agents": agents}
+    about = {"name": "a", "spec": {"group": [{"name": "a"}]}, "pid": 1, "directory": "", "agents": agents}
     now = {"views": views, "suspects": dict.fromkeys(views, suspects), "faults": [], "age": 0.0, "busy": False}
     return convert(about | now, ClusterStatus)
 
@@ -103,9 +103,9 @@ def test_the_table_has_a_row_for_each_member_clone_and_client() -> None:
     ("arguments", "message"),
     [
         ("up 0", "0 is not in the range"),
-        ("up 500 --with-serf 1", "at most 500 members"),
+        ("up 2 --serf 3", "--serf cannot be larger"),
         ("up 2 --clients 1 --pool serf", "only nomad pools have clients"),
-        ("up 2 --with-serf 1 --label x", "real serf agents need a serf pool without labels"),
+        ("up 2 --serf 1 --label x", "real serf agents need a serf pool without labels"),
         ("up 2 --name ../x", "'../x' is not a valid cluster name"),
         ("down --name ../x", "'../x' is not a valid cluster name"),
     ],
@@ -169,7 +169,7 @@ def test_a_detached_cluster_serves_the_documented_endpoints_at_every_address() -
 @pytest.mark.live
 @pytest.mark.usefixtures("user_namespaces")
 def test_with_two_clusters_a_command_needs_a_name(serf_binary: str) -> None:
-    first = detached("2", "--with-serf", "1", "--profile", "lan", "--encrypt", "--tag", "a=b=c", "--name", "x")
+    first = detached("3", "--serf", "1", "--profile", "lan", "--encrypt", "--tag", "a=b=c", "--name", "x")
     assert (first["pool"], first["profile"], first["encrypted"]) == ("serf", "lan", True)
     assert [agent["program"] for agent in first["agents"]] == ["moot", "moot", "serf"]
     keys = json.loads(moot("keys", "list", "--json", "--address", first["agents"][0]["http"]).stdout)
@@ -177,7 +177,7 @@ def test_with_two_clusters_a_command_needs_a_name(serf_binary: str) -> None:
     members = connect(first["agents"][0]["http"], TIMEOUT).members()["Members"]
     assert all(member["Tags"]["a"] == "b=c" for member in members)
     detached("2", "--name", "y")
-    assert "need a serf pool" in moot("cluster", "add", "--serf", "--name", "y").stderr
+    assert "need a serf pool" in moot("cluster", "add", "--program", "serf", "--name", "y").stderr
     assert "2 clusters are running; choose one with --name or MOOT_CLUSTER: x, y" in moot("chaos", "kill", "1").stderr
     assert moot("chaos", "kill", "1", "--name", "y").stdout == "killed y-1\nundo: moot chaos start 1 --name y\n"
     ended = re.findall("^cluster .*", moot("cluster", "down", "--all").stdout, re.MULTILINE)
@@ -310,7 +310,7 @@ def test_a_real_serf_agent_restarts_at_the_same_address(serf_binary: str) -> Non
 
 @pytest.mark.live
 def test_a_signal_during_the_start_is_the_exit_code(hanging_serf: None) -> None:
-    with Piped(*MOOT, "cluster", "up", "1", "--with-serf", "1") as up:
+    with Piped(*MOOT, "cluster", "up", "2", "--serf", "1") as up:
         until(lambda: len(running_clusters()) == 1, "a supervisor")
         assert up.finish(signal.SIGTERM) == (143, "moot: interrupted by SIGTERM; the cluster has ended\n")
     assert running_clusters() == []
@@ -318,7 +318,7 @@ def test_a_signal_during_the_start_is_the_exit_code(hanging_serf: None) -> None:
 
 @pytest.mark.live
 def test_a_cluster_that_does_not_become_ready_ends_and_says_why(hanging_serf: None) -> None:
-    done = moot("cluster", "up", "1", "--with-serf", "1", "--timeout", "1")
+    done = moot("cluster", "up", "2", "--serf", "1", "--timeout", "1")
     assert (done.returncode, running_clusters()) == (1, [])
     assert "some agents are not listening after 1 s" in done.stderr
     tags = [part for number in range(11) for part in ("--tag", f"long-{number}={'x' * 30}")]  # with Nomad's

@@ -26,7 +26,8 @@ from moot.lab.model.history.records import FaultBegan, Seen
 from moot.lab.model.scenario import RandomFaults
 from moot.lab.model.spec import PROCESSES_MAX
 from moot.lab.model.symptoms import Claim, Symptom, Truth
-from moot.lab.runs import library, search
+from moot.lab.runs import library
+from moot.lab.runs.workers import workers
 from moot.lab.runs.library import run_names
 from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.scenario_file import load
@@ -244,7 +245,11 @@ def test_wrong_usage_is_exit_code_2(arguments: str, expected: str) -> None:
 
 @pytest.mark.parametrize(
     "cluster",
-    [f"size = {PROCESSES_MAX + 1}", 'pool = "nomad"\nserf = 1', 'serf = 1\nislands = ["1-2"]\nlabels = ["east"]'],
+    [
+        f"size = {PROCESSES_MAX + 1}",
+        'pool = "nomad"\nprogram = "serf"',
+        'program = "serf"\nislands = ["1-2"]\nlabels = ["east"]',
+    ],
 )
 def test_clusters_that_cannot_have_real_agents_are_refused_before_the_start(cluster: str) -> None:
     with pytest.raises(ConfigError):
@@ -292,22 +297,28 @@ def test_an_exploration_that_keeps_going_finds_all_seeds(tmp_path: Path, monkeyp
     monkeypatch.setattr(Membership, "choose_failed", lambda self: None)
     options = ["--seeds", "3", "--jobs", "1", "--keep-going", "--out", str(tmp_path)]
     printed = lab_prints(1, "explore", "partition-heals", *options)
-    assert printed.startswith("partition-heals: 3 runs, violations")
+    assert printed.startswith("partition-heals: 3 runs: 3 violated")
     checks = [line.split()[1] for line in printed.splitlines() if line.endswith("(seed 1 and 2 others)")]
     assert checks == ["convergence:", "reached:"]
 
 
 def test_a_search_that_stops_early_cancels_its_remaining_runs() -> None:
-    with search.workers(2) as executor:
+    with workers(2) as executor:
         *_, last = [executor.submit(time.sleep, 0.1) for _ in range(200)]
     assert last.cancelled()
 
 
 def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
     printed = lab_prints(0, "explore", "dead-seed", "--seeds", "4", "--jobs", "1")
-    assert printed == "dead-seed: 4 runs, no violation\n"
+    assert printed == "dead-seed: 4 runs: 4 held\n"
     Path("expected.toml").write_text(HASTY + 'verdict = "violated"')
     lab_prints(0, "explore", "expected.toml", "--seeds", "2", "--jobs", "1")
+
+
+def test_an_exploration_with_undecided_runs_does_not_succeed() -> None:
+    Path("idle.toml").write_text('name = "idle"\n[[expect]]\ncheck = "detection"')
+    printed = lab_prints(2, "explore", "idle.toml", "--seeds", "2", "--jobs", "1")
+    assert printed.startswith("idle.toml: 2 runs: 2 undecided\n  undecided  there was no crash to judge")
 
 
 def cpu_ticks(pid: int) -> int:
@@ -325,9 +336,9 @@ def workers_of(pid: int) -> list[int]:
 def test_a_search_and_its_workers_end_together(target: str) -> None:
     with Piped(*MOOT, "lab", "explore", "random-faults", "--seeds", "10000", "--jobs", "2") as search:
         until(lambda: len([pid for pid in workers_of(search.pid) if cpu_ticks(pid) > 100]) == 2, "two busy workers")
-        workers = workers_of(search.pid)
+        pids = workers_of(search.pid)
         number = signal.SIGINT if target == "interrupted search" else signal.SIGKILL
-        os.kill(workers[0] if target == "killed worker" else search.pid, number)
+        os.kill(pids[0] if target == "killed worker" else search.pid, number)
         code, errors = search.finish()
     expected = {"interrupted search": 130, "killed search": -signal.SIGKILL, "killed worker": 1}
     assert code == expected[target]

@@ -75,7 +75,7 @@ on = "processes"
 """
 MIXED = """
 name = "mixed"
-cluster = {size = 4, serf = 2}
+cluster.group = [{name = "moot", size = 2}, {name = "moot", size = 2, program = "serf"}]
 [[step]]
 at = "3s"
 do = ["event deploy one by 4", "event deploy two by 2", "kill 1"]

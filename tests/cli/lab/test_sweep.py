@@ -9,7 +9,7 @@ import pytest
 from moot.agent.config.files import load
 from moot.lab.model.spec import Setting
 from moot.lab.programs.moot.settings import CONFIG_KEYS, protocol_of
-from moot.lab.runs import library, search
+from moot.lab.runs import library, workers
 from moot.lab.search.sweep import Measurement, Setup, measure, parse_axis, plan
 from tests.cli.commands import moot
 
@@ -47,12 +47,13 @@ def points(*axes: str) -> list[dict[str, Any]]:
 
 def test_each_combination_is_a_row_even_if_it_is_invalid() -> None:
     done = moot(*sweep("size=2,5", "probe_interval=100ms,1s", "query_buffer=8,9"), "--figures", "detection.last")
-    head, *lines = done.stdout.splitlines()
+    lines = done.stdout.splitlines()
     assert done.returncode == 0
-    assert head.split() == ["row", "size", "probe_interval", "query_buffer", "as", "expected", "detection.last"]
-    assert [line.split()[4] for line in lines[:8]] == ["invalid"] * 6 + ["2/2"] * 2
-    assert lines[8].startswith("row 1: cannot resize to 2 members: step 2: `3` names a member")
-    assert lines[12].startswith("row 5: probe_timeout (0.2) must not exceed probe_interval")
+    assert lines[0].startswith("row 1 (size=2, probe_interval=100ms, query_buffer=8): invalid: cannot resize to 2")
+    assert "invalid: probe_timeout (0.2) must not exceed probe_interval" in lines[4]
+    assert lines[7].startswith("row 8 (size=5, probe_interval=1s, query_buffer=9): 2 held; detection.last ")
+    assert lines[9].split() == ["row", "size", "probe_interval", "query_buffer", "runs", "detection.last"]
+    assert [line.split()[4] for line in lines[10:18]] == ["invalid"] * 6 + ["2"] * 2
     assert [line.split()[0] for line in lines if "made no difference" in line] == ["query_buffer"]
 
 
@@ -75,7 +76,7 @@ def test_an_idle_member_sends_a_ping_and_an_ack_per_probe_interval() -> None:
     Path("crash.toml").write_text('name = "idle"\nsettle = "100s"\ncluster = {size = 3, profile = "lan"}')
     (point,) = points("probe_interval=500ms")
     assert point["figures"]["traffic.messages"]["median"] == pytest.approx(4, abs=0.4)
-    assert (point["as_expected"], point["problems"]) == (0, {"no expectations": 2})
+    assert (point["runs"]["undecided"], point["problems"]) == (2, {"no expectations": 2})
 
 
 def test_a_crash_that_was_not_judged_has_no_detection_time() -> None:
@@ -113,21 +114,27 @@ def test_settings_that_cannot_take_effect_are_refused(axes: str) -> None:
 
 
 def test_progress_is_printed_in_lines_without_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(search, "PROGRESS_INTERVAL", 0.0)
-    assert "crash: 1 of 2 runs, about " in moot(*sweep("size=4")).stderr
+    monkeypatch.setattr(workers, "PROGRESS_INTERVAL", 0.0)
+    assert "row 1 of 1: 1 of 2 runs, about " in moot(*sweep("size=4")).stderr
 
 
-def test_ctrl_c_prints_the_seeds_that_all_rows_have_finished(monkeypatch: pytest.MonkeyPatch) -> None:
-    def interrupted_last(task: tuple[Setup, int]) -> Measurement:
-        setup, seed = task
+def test_a_run_that_explodes_ends_its_row() -> None:
+    done = moot(*sweep("push_pull_interval=2ms"), "--timeout", "0.2")
+    assert done.returncode == 2
+    assert "1 invalid; the first " in done.stdout
+    assert "messages per member and second" in done.stdout
+
+
+def test_ctrl_c_prints_the_rows_that_are_finished(monkeypatch: pytest.MonkeyPatch) -> None:
+    def interrupted_last(setup: Setup, timeout: float | None, seed: int) -> Measurement:
         if (setup.scenario.cluster.size, seed) == (5, 2):
             raise KeyboardInterrupt
-        return measure(task)
+        return measure(setup, timeout, seed)
 
     monkeypatch.setattr("moot.cli.lab.sweep.measure", interrupted_last)
     done = moot(*sweep("size=4,5"))
-    assert (done.returncode, done.stdout.count("1/1")) == (130, 2)
-    assert "interrupted after 1 of 2 seeds" in done.stderr
+    assert (done.returncode, done.stdout.count("2 held"), done.stdout.count("held")) == (130, 2, 2)
+    assert "interrupted after 1 of 2 rows" in done.stderr
 
 
 @pytest.mark.parametrize(("pool", "file"), [("serf", "row.hcl"), ("nomad", "row.hcl"), ("serf", "row.json")])

@@ -14,9 +14,10 @@ from moot.lab.model.scenario import Expect, Scenario, Step
 from moot.lab.model.spec import build_spec
 from moot.lab.programs.description import local_spec
 from moot.lab.runs import replay
-from moot.lab.runs.results import Result, judge
+from moot.lab.runs.results import Result, Trial, judge
 from moot.lab.runs.simulated import run as simulate
-from moot.lab.search.shrink import NOT_RUN, findings
+from moot.lab.runs.simulated import run_trial
+from moot.lab.search.categories import Category, category_of
 from tests.cli.commands import moot
 from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, life, outcome, saw, verdict
 from tests.support.simulated import do, scenario_of, wait
@@ -99,7 +100,7 @@ def test_an_unasked_exit_fails_a_run_unless_it_is_expected(end: Life, expect: Ex
         ([do("start 2")], True),
         ([do("kill 2", "join 1 2")], True),
         ([replace(do("start 2", "kill 2", "join 1 2"), lenient=True)], False),
-        ([do("leave 2", "kill 2")], False),
+        ([do("leave 2"), do("kill 2", after=0.0)], False),
         ([do("kill 2", lasts=3.0), do("start 2")], False),
     ],
 )
@@ -118,7 +119,7 @@ def test_a_goal_that_was_reached_does_not_replace_the_stated_expectations() -> N
 
 def test_a_run_that_cannot_be_simulated_is_a_finding() -> None:
     scenario = Scenario(name="real", cluster=build_spec(program="consul"))
-    assert [finding.check for finding in findings(scenario, 1)] == [NOT_RUN]
+    assert category_of(run_trial(Trial(scenario, 1))) is Category.INVALID
 
 
 @pytest.mark.parametrize(

@@ -40,7 +40,7 @@ def test_a_start_that_waited_for_a_leave_takes_its_turn_again() -> None:
 
     with run_cluster(size=3) as cluster, ThreadPoolExecutor(3) as threads:
         do(cluster, "kill 3")
-        cluster.begin(Leave(("2",)))
+        cluster.do(Leave(("2",)), background=True)
         list(threads.map(attempt, ["start 2,3", "restart 1,3", "kill 2"]))
         for name in ("moot-1", "moot-2", "moot-3"):
             starts = [life.what == "started" for life in cluster.history().of(Life) if life.agent == name]

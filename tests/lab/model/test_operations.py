@@ -32,8 +32,6 @@ NAMES = [f"moot-{number}" for number in range(1, 13)]
         ("heal loss 1>2", op.Heal("loss", Links(("1",), ("2",)))),
         ("restart 4 via 1 fresh", op.Restart(("4",), via=("1",), fresh=True)),
         ("start via", op.Start(("via",))),
-        ("stop 3", op.Pause(("3",))),
-        ("cont 3", op.Resume(("3",))),
         ("add 2 dc west tag a=b alone", op.Add(2, alone=True, datacenter="west", tags=(("a", "b"),))),
         ("add serf", op.Add(1, "serf")),
         ("prune ghost by 2", op.Prune(("ghost",), by=("2",))),

@@ -8,6 +8,7 @@ from moot.lab.model.operations import Add
 from moot.lab.model.roster import Roster
 from moot.lab.model.spec import ClusterSpec, build_spec
 from moot.lab.model.spec_file import cluster_table, load_cluster
+from moot.lab.programs.description import local_spec
 
 MIXED = """
 [cluster]
@@ -21,14 +22,28 @@ config = "eu.hcl"
 name = "ring"
 program = "ring.toml"
 """
-SPEC = load_cluster(MIXED, "/clusters/mixed.toml")
+SPEC = load_cluster(MIXED, "/clusters/mixed.toml", local_spec)
 
 
 def test_groups_name_their_members_and_their_paths_are_relative_to_the_file() -> None:
     assert (SPEC.size, SPEC.names) == (3, ["eu-1", "eu-2", "ring-1"])
     assert (SPEC.groups[0].config, SPEC.groups[1].program) == ("/clusters/eu.hcl", "/clusters/ring.toml")
     assert Roster(SPEC).member_name("eu-2") == "eu-2.eu"
-    assert load_cluster(tomli_w.dumps({"cluster": cluster_table(SPEC)}), "elsewhere.toml") == SPEC
+    assert load_cluster(tomli_w.dumps({"cluster": cluster_table(SPEC)}), "elsewhere.toml", build_spec) == SPEC
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("[cluster]", (3, "nomad", True, True)),
+        ("[cluster]\nclients = 1\nsnapshots = false", (3, "nomad", False, True)),
+        ('[cluster]\nprogram = "serf"\nprofile = "lan"', (3, "serf", True, False)),
+        ('name = "a scenario"\n[cluster]', (5, "serf", False, False)),
+    ],
+)
+def test_defaults_fill_only_what_is_missing(text: str, expected: tuple[int, str, bool, bool]) -> None:
+    spec = load_cluster(text, "c.toml", local_spec)
+    assert (spec.size, spec.pool, spec.snapshots, bool(spec.settings)) == expected
 
 
 @pytest.mark.linux
@@ -67,4 +82,4 @@ def test_a_new_member_continues_its_group(spec: ClusterSpec, added: str | None, 
 )
 def test_a_mistake_names_its_line_and_key(text: str, message: str) -> None:
     with pytest.raises(ConfigError, match=message):
-        load_cluster(text, "c.toml")
+        load_cluster(text, "c.toml", local_spec)

@@ -17,7 +17,8 @@ from moot.gossip.wire.packet import PacketCodec
 from moot.lab.model.history.records import Seen
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import ClusterSpec, build_spec
-from moot.lab.runs.simulated import Simulation
+from moot.lab.runs.simulated import run_on
+from moot.lab.session.simulated import SimulatedSession
 from tests.support.simulated import do, failures, joined, settled
 
 # members
@@ -166,20 +167,20 @@ def test_a_stream_survives_a_short_partition(seconds: float, joins: bool) -> Non
 # operations of the lab
 
 
-def played(cluster: ClusterSpec, *operations: str, after: float = 0.0, settle: float = 0.0) -> Simulation:
+def played(cluster: ClusterSpec, *operations: str, after: float = 0.0, settle: float = 0.0) -> SimulatedSession:
     """A run with these operations, `after` seconds apart."""
     steps = tuple(do(operation, after=after) for operation in operations)
-    lab = Simulation(Scenario(name="test", cluster=cluster, steps=steps, settle=settle))
-    lab.play()
+    lab = SimulatedSession(cluster, seed=0)
+    run_on(lab, Scenario(name="test", cluster=cluster, steps=steps, settle=settle))
     return lab
 
 
 def test_a_member_that_leaves_records_it_first_if_its_disk_has_room() -> None:
     cluster = build_spec(size=3, snapshots=True)
     lab = played(cluster, "leave 2", "kill 2", after=0.05)
-    assert lab.cluster.disks["moot-2"].content.endswith(b"\nleave\n")
+    assert lab.simulator.cluster.disks["moot-2"].content.endswith(b"\nleave\n")
     lab = played(cluster, "disk-full 2", "leave 2", after=5.0)
-    assert b"leave" not in lab.cluster.disks["moot-2"].content
+    assert b"leave" not in lab.simulator.cluster.disks["moot-2"].content
 
 
 @pytest.mark.parametrize(
@@ -195,10 +196,10 @@ def test_a_member_that_leaves_records_it_first_if_its_disk_has_room() -> None:
 def test_a_flood_reaches_the_members_that_its_packets_reach(
     cluster: ClusterSpec, operations: tuple[str, ...], arrives: bool
 ) -> None:
-    seen = played(cluster, *operations, settle=10.0).history.of(Seen)
+    seen = played(cluster, *operations, settle=10.0).history().of(Seen)
     assert any(record.subject.startswith("ghost") for record in seen) is arrives
 
 
 def test_the_members_of_a_nomad_pool_have_its_default_label_unless_they_have_another() -> None:
     cluster = build_spec(size=2, pool="nomad", islands=(("1",),), labels=("east",))
-    assert [host.label for host in played(cluster).cluster.hosts.values()] == [b"east", b"moot"]
+    assert [host.label for host in played(cluster).simulator.cluster.hosts.values()] == [b"east", b"moot"]

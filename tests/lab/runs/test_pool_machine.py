@@ -19,9 +19,8 @@ from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step, Wait
 from moot.lab.model.spec import build_spec
 from moot.lab.runs.results import judge
-from moot.lab.runs.runner import ScenarioRunner
 from moot.lab.runs.scenario_file import dump
-from moot.lab.runs.simulated import Simulation
+from moot.lab.session.simulated import SimulatedSession
 
 EXAMPLES = int(os.environ.get("MOOT_EXAMPLES", "75"))
 SIZE_MAX = 5
@@ -57,10 +56,8 @@ class PoolMachine(RuleBasedStateMachine):
         self.seed = seed
         self.steps: list[AnyStep] = []
         self.pause = self.skipped = 0.0
-        self.lab = Simulation(self.scenario, seed)
-        self.runner = ScenarioRunner(self.scenario, seed, self.lab)
-        self.lab.boot()
-        self.begun = self.runner.await_ready()
+        self.lab = SimulatedSession(cluster, seed)
+        self.begun = self.lab.start(self.scenario.start_within).reached
         assert self.begun
 
     # operations
@@ -119,10 +116,10 @@ class PoolMachine(RuleBasedStateMachine):
     def a_running_member_never_sees_itself_as_gone(self) -> None:
         if not self.begun:
             return
-        lives = [life for life in self.lab.history.of(Life) if life.what in ("started", "leaving")]
+        lives = [life for life in self.lab.history().of(Life) if life.what in ("started", "leaving")]
         last = {life.agent: life.what for life in lives}
-        for name in self.lab.cluster.hosts:
-            own = self.lab.cluster.serf(name).member(name)
+        for name in self.lab.simulator.cluster.hosts:
+            own = self.lab.simulator.cluster.serf(name).member(name)
             assert own is not None
             assert last[name] == "leaving" or own.status in (MemberStatus.ALIVE, MemberStatus.LEAVING), own
 
@@ -134,9 +131,9 @@ class PoolMachine(RuleBasedStateMachine):
     def do(self, operation: str) -> None:
         """Carry out an operation shortly after the previous one, and record it unless it is refused."""
         self.pause += MOMENT
-        self.lab.pass_time(self.lab.now + self.pause)
+        self.lab.sleep_until(self.lab.now + self.pause)
         try:
-            self.lab.do(parse_operation(operation))
+            self.lab.begin(parse_operation(operation))
         except Refused:
             self.skipped += self.pause
         else:
@@ -153,15 +150,15 @@ class PoolMachine(RuleBasedStateMachine):
             return
         self.do("clear")
         for _ in range(2):
-            for number, name in enumerate(self.lab.names[1:], 2):
-                if name not in self.lab.cluster.hosts:
+            for number, name in enumerate(list(self.lab.members())[1:], 2):
+                if name not in self.lab.simulator.cluster.hosts:
                     self.do(f"start {number} via 1")
             self.pause += RECHECK_AFTER
             self.do("clear")
-        self.runner.await_ready()
-        self.lab.pass_time(self.lab.now + SETTLE)
+        self.lab.until(Agreed(), self.scenario.start_within)
+        self.lab.sleep_until(self.lab.now + SETTLE)
         self.lab.end()
-        verdicts = judge(self.scenario, self.lab.history_so_far())
+        verdicts = judge(self.scenario, self.lab.history())
         self.steps.append(Wait(until=Agreed(), within=self.scenario.start_within))
         note(dump(replace(self.scenario, steps=tuple(self.steps), settle=SETTLE)))
         note(f"save this as found.toml, then: moot lab run found.toml --sim --seed {self.seed}")

@@ -47,8 +47,7 @@ def test_steps_that_do_not_depend_on_the_size_are_kept() -> None:
         (scenario("add 1", "kill 7"), "`7` names an added member"),
         (scenario("kill 7", cluster='size = 6\npool = "nomad"\nclients = 1'), "`7` selects a client"),
         (scenario(cluster='islands = ["1-2"]'), "with islands"),
-        (scenario(cluster='group = [{ name = "eu", size = 2 }]'), "with groups"),
-        (scenario(cluster="serf = 5"), "serf = 5"),
+        (scenario(cluster='group = [{ name = "eu" }, { name = "us" }]'), "with groups"),
     ],
 )
 def test_a_size_that_changes_the_meaning_is_refused(original: Scenario, reason: str) -> None:

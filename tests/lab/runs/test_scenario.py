@@ -1,28 +1,28 @@
 """Simulated runs of scenarios: random faults, steps and their undoing, and which expectations apply."""
 
+from collections import Counter
+
 import pytest
 
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.model.goals import Goal
 from moot.lab.model.history import History, load
 from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life, Waited
-from moot.lab.model.operations import Operation
-from moot.lab.model.operations.syntax import format_operation, parse_operation
+from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Expect, RandomFaults, Step, Wait
-from moot.lab.model.symptoms import Obstacle
-from moot.lab.runs.nemesis import FAULT_GENERATORS, draw
+from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
+from moot.lab.model.waiting import ClusterState
+from moot.lab.runs.nemesis import FAULT_GENERATORS, expand_random_steps
 from moot.lab.runs.results import judge
-from moot.lab.runs.runner import ScenarioRunner
-from moot.lab.runs.simulated import Simulation, run
+from moot.lab.runs.simulated import run
 from tests.support.simulated import do, scenario_of, wait
 
 
-def test_a_seed_always_draws_the_same_faults() -> None:
-    drawn = draw(7, list(FAULT_GENERATORS), ["a", "b", "c"], 300.0, 5.0)
-    assert drawn == draw(7, list(FAULT_GENERATORS), ["a", "b", "c"], 300.0, 5.0)
-    assert drawn != draw(8, list(FAULT_GENERATORS), ["a", "b", "c"], 300.0, 5.0)
-    assert [at for at, _ in drawn] == [5.0 * number for number in range(60)]
-    assert len({operation.verb for _, operation in drawn}) >= 5
+def test_a_seed_always_draws_the_same_faults_but_each_step_has_its_own() -> None:
+    scenario = scenario_of(*[RandomFaults(faults=tuple(FAULT_GENERATORS), lasts=102.0)] * 2)
+    drawn = expand_random_steps(scenario, 7)
+    assert drawn == expand_random_steps(scenario, 7) != expand_random_steps(scenario, 8)
+    assert drawn.least_seconds == scenario.least_seconds == 204.0
+    assert drawn.steps[1:21] != drawn.steps[22:]
 
 
 # simulated runs
@@ -67,7 +67,7 @@ def test_operations_are_undone_when_their_time_is_over() -> None:
 
 def test_commands_have_a_result_or_an_error() -> None:
     lines = run_log(
-        *(do(operation) for operation in ("query load", "force-leave unknown", "join 2 1", "leave 4")),
+        *(do(operation) for operation in ("query load", "force-leave unknown by 1", "join 2 1", "leave 4")),
         do("kill 2", "pause 2", "start 1", "kill 9", "join 1 2", "kill 1-3"),
     )
     assert [line for line in lines if ":" not in line] == ["moot-4 leaving", "moot-2 killed", "moot-4 left"]
@@ -94,7 +94,9 @@ def test_clear_ends_all_faults() -> None:
 
 
 def test_a_pool_that_was_never_ready_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Simulation, "is_reached", lambda *_: False)
+    monkeypatch.setattr(
+        ClusterState, "_obstacles", lambda *_: iter([Obstacle("stuck", Symptom("", "", Truth.DEAD, Claim.MISSING))])
+    )
     result = run(scenario_of(expects=(Expect(check="accuracy"),)), 1)
     assert [expect.check for expect, _ in result.verdicts] == ["accuracy", "reached"]
     assert not result.as_expected
@@ -123,55 +125,26 @@ def test_expectations_of_the_other_driver_are_not_checked() -> None:
     assert [verdict.outcome for _, verdict in verdicts] == [Outcome.UNKNOWN, Outcome.HOLDS]
 
 
-def test_random_faults_end_with_their_time() -> None:
-    scenario = scenario_of(
-        RandomFaults(faults=tuple(FAULT_GENERATORS), lasts=60.0, every=3.0), wait("agreed"), size=6
-    )
-    lab = Simulation(scenario, 3)
-    history = lab.play().history
-    assert len(lab.cluster.hosts) == 6
-    assert not lab.cluster.faults.links
-    assert judge(scenario, history)[0][1].outcome is Outcome.HOLDS
+def test_random_faults_end_with_their_time_and_leave_other_faults_alone() -> None:
+    random = RandomFaults(faults=tuple(FAULT_GENERATORS), lasts=60.0, every=3.0)
+    result = run(scenario_of(do("delay 1ms"), random, wait("agreed"), size=6), 3)
+    active = Counter(format_operation(record.operation) for record in result.history.of(FaultBegan))
+    active -= Counter(format_operation(record.operation) for record in result.history.of(FaultEnded))
+    assert list(active) == ["delay 1ms"]
+    assert {lives(result.history, name)[-1] for name in result.history.names} <= {"started", "resumed"}
+    assert result.outcome is Outcome.HOLDS
 
 
-class SlowDriver:
-    """A driver on which each operation takes time, as with real processes."""
-
-    names = ("moot-1", "moot-2", "moot-3")
-    busy = False
-
-    def __init__(self) -> None:
-        self.history = History()
-        self.now = 0.0
-
-    def pass_time(self, until: float) -> None:
-        self.now = until + 0.001
-
-    def do(self, operation: Operation, *, lenient: bool = False) -> list[str]:
-        self.now += 0.02
-        return []
-
-    def is_reached(self, goal: Goal) -> bool:
-        return True
-
-    def obstacles(self, goal: Goal) -> list[Obstacle]:
-        return []
+def test_settle_begins_after_the_last_undo() -> None:
+    history = run(scenario_of(do("cut 1", lasts=8.0), settle=5.0), 1).history
+    assert history.records[-1].at - history.of(FaultEnded)[0].at == pytest.approx(5.0)
 
 
-@pytest.mark.parametrize(
-    "steps",
-    [
-        [RandomFaults(faults=("partition",), lasts=20.0, every=5.0), do("event x")],
-        [do("partition 1", lasts=5.0), Step(do=(parse_operation("partition 2"),), at=6.0, lasts=20.0)],
-    ],
-    ids=["random", "consecutive"],
-)
-def test_the_end_of_a_fault_does_not_end_the_next_one_of_its_kind(steps: list[Step | RandomFaults]) -> None:
-    lines: list[str] = []
-    ScenarioRunner(scenario_of(*steps), 1, SlowDriver(), lines.append).play()
-    verbs = [operation.partition(" ")[0] for operation in lines if "partition" in operation]
-    assert len(verbs) >= 4
-    assert verbs == ["partition", "heal"] * (len(verbs) // 2)
+def test_a_fault_ends_on_time_while_a_step_waits_for_a_request() -> None:
+    history = run(scenario_of(do("cut 3", lasts=0.3), do("leave 2", "kill 1", after=0.0, lasts=5.0)), 1).history
+    assert history.of(FaultEnded)[0].at - history.of(FaultBegan)[0].at == pytest.approx(0.3)
+    killed, started = [life.at for life in history.of(Life) if life.agent == "moot-1"][1:]
+    assert started - killed == pytest.approx(5.0)
 
 
 def test_a_member_that_restarts_retries_its_own_join() -> None:

@@ -11,7 +11,8 @@ from moot.gossip.sim.trace import Sent
 from moot.lab.model.history.records import EventDelivered, Seen
 from moot.lab.model.views import Status
 from moot.lab.runs.scenario_file import load
-from moot.lab.runs.simulated import Simulation
+from moot.lab.runs.simulated import run_on
+from moot.lab.session.simulated import SimulatedSession
 
 SCENARIO = """
 name = "senders"
@@ -47,16 +48,17 @@ def topic(message: Message) -> str:
 
 @pytest.mark.parametrize("seed", [1, 2])
 def test_each_sender_sent_a_message_that_arrived_at_that_moment(seed: int) -> None:
-    simulation = Simulation(load(SCENARIO), seed)
+    scenario = load(SCENARIO)
+    session = SimulatedSession(scenario.cluster, seed)
     sent: dict[tuple[str, str, str], list[Sent]] = defaultdict(list)
-    simulation.cluster.network.trace = lambda one: sent[one.source, one.to, one.protocol].append(one)
-    history = simulation.play().history
+    session.simulator.cluster.network.trace = lambda one: sent[one.source, one.to, one.protocol].append(one)
+    history = run_on(session, scenario).history
 
     received = [record for record in history.records if isinstance(record, Seen | EventDelivered) and record.sender]
     for record in received:
         assert record.transport is not None
         if isinstance(record, Seen):
-            receiver, about = record.observer, simulation.interpreter.roster.member_name(record.subject)
+            receiver, about = record.observer, session.simulator.interpreter.roster.member_name(record.subject)
         else:
             receiver, about = record.agent, record.name
         arrived = [

@@ -7,7 +7,8 @@ from msgspec.structs import replace
 
 from moot.gossip.serf.membership import Membership
 from moot.lab.model.goals import format_goal
-from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.history.records import Command
+from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.selectors import numbered
 from moot.lab.model.spec import build_spec
@@ -15,7 +16,7 @@ from moot.lab.runs import library
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.results import Trial
 from moot.lab.runs.scenario_file import dump, load
-from moot.lab.runs.simulated import run
+from moot.lab.runs.simulated import run, run_trial
 from moot.lab.search.shrink import findings, smaller_trials
 from moot.lab.search.variations import randomize, renumber
 from tests.support.simulated import do, scenario_of, wait
@@ -83,17 +84,17 @@ def test_added_members_stay_after_the_others_and_keep_the_step_that_adds_them() 
 
 def test_a_failed_wait_keeps_the_operations_that_its_goal_depends_on() -> None:
     def fails(trial: Trial) -> bool:
-        return any(before.is_like(other) for other in findings(trial.scenario, trial.seed))
+        return any(before.is_like(other) for other in findings(run_trial(trial)))
 
     scenario = scenario_of(do("event x", "kill 3"), wait("3 left", within=10.0))
-    (before,) = findings(scenario, 1)
+    (before,) = findings(run(scenario, 1))
     assert operations_of(smallest(Trial(scenario, 1), fails)) == ["kill 1"]
 
 
 def test_clones_are_renumbered_with_their_members() -> None:
     clones = scenario_of(do("clone 3 via 1", "kill moot-3~2"), expects=(Expect(check="commands"),))
     for seed in range(4):
-        assert findings(randomize(clones, seed), seed) == ()
+        assert findings(run(randomize(clones, seed), seed)) == ()
 
 
 def test_operations_on_removed_members_are_removed() -> None:
@@ -117,7 +118,7 @@ def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
     scenario = Scenario(name="dead", steps=(*steps("kill 1-4"), chance), expects=expects)
     written = load(dump(expand_random_steps(scenario, 1)))
     assert run(scenario, 1).digest == run(written, 1).digest
-    assert findings(written, 1) == ()
+    assert findings(run(written, 1)) == ()
 
 
 def test_a_seed_always_gives_the_same_variation() -> None:
@@ -128,20 +129,44 @@ def test_a_seed_always_gives_the_same_variation() -> None:
         assert load(dump(variant)) == variant
 
 
+@pytest.mark.parametrize(
+    "timed",
+    [
+        [do("kill 3", lasts=18.0), do("kill 3", after=18.0, lasts=18.0)],
+        [do("kill 3", lasts=18.0), do("kill 3", after=20.0), do("start 3")],
+        [do("pause 3", lasts=10.0), do("kill 3", after=9.9), do("start 3", after=1.0)],
+        [do("cut 3", "kill 3", lasts=30.0), wait("3 failed"), do("kill 3", after=29.0)],
+        [
+            do("kill 2"),
+            wait("2 failed"),
+            do("kill 3", lasts=5.0),
+            Step(do=(parse_operation("kill 3"),), at=15.0),
+        ],
+    ],
+)
+def test_a_variation_keeps_the_order_of_steps_and_undos(timed: list[Step | Wait]) -> None:
+    def verbs(varied: Scenario, seed: int) -> list[tuple[str, str]]:
+        return [(command.operation.verb, command.error) for command in run(varied, seed).history.of(Command)]
+
+    scenario = scenario_of(*timed, size=3)
+    assert all(verbs(randomize(scenario, seed), seed) == verbs(scenario, 1) for seed in range(6))
+    assert len({randomize(scenario, seed).least_seconds for seed in range(6)}) > 1
+
+
 def test_an_expected_violation_is_not_a_finding() -> None:
     scenario = scenario_of(do("kill 9"), expects=(Expect(check="commands", verdict="violated"),))
-    assert findings(scenario, 1) == ()
+    assert findings(run(scenario, 1)) == ()
 
 
 def test_a_planted_bug_is_shrunk_to_a_run_that_still_shows_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """No member reconnects to failed ones, so a partition never heals."""
     monkeypatch.setattr(Membership, "choose_failed", lambda self: None)
     scenario = randomize(library.scenario("partition-heals"), 1)
-    before = next(finding for finding in findings(scenario, 1) if finding.check == "convergence")
+    before = next(finding for finding in findings(run(scenario, 1)) if finding.check == "convergence")
     assert before.expect is not None
 
     def fails(trial: Trial) -> bool:
-        return any(before.is_like(other) for other in findings(trial.scenario, trial.seed))
+        return any(before.is_like(other) for other in findings(run_trial(trial)))
 
     found = smallest(Trial(replace(scenario, expects=(before.expect,)), 1), fails)
     assert load(dump(found)) == found

@@ -25,7 +25,11 @@ class Started(Exception):
         ("", None, {}),
         ("5 --profile lan --pool serf", 5, {"profile": "lan", "pool": "serf"}),
         ("--program consul", None, {"program": "consul"}),
-        ("3 --with-serf 2", 5, {"real_serf": 2}),
+        (
+            "5 --serf 2",
+            None,
+            {"group": [{"name": "moot", "size": 3}, {"name": "moot", "size": 2, "program": "serf"}]},
+        ),
         (
             "--region eu --dc fra --tag a=b --no-join",
             None,

@@ -77,10 +77,10 @@ async def test_the_traceback_ends_at_the_line_of_the_test(three: BlockingCluster
     ]
 
 
-def test_the_import_error_names_the_missing_extra() -> None:
-    code = "import sys; sys.modules['anyio'] = None; import moot.testing"
+def test_only_the_async_cluster_needs_anyio() -> None:
+    code = "import sys; sys.modules['anyio'] = None; import moot.testing; moot.testing.LocalCluster()"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
-    assert done.stderr.endswith("ModuleNotFoundError: moot.testing needs anyio: pip install 'moot[testing]'\n")
+    assert done.stderr.endswith("ModuleNotFoundError: LocalCluster needs anyio: pip install 'moot[testing]'\n")
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,38 @@
+"""How a search counts its runs. As in Hypothesis, a run that has shown nothing is not a success."""
+
+import enum
+from collections import Counter
+from collections.abc import Iterable
+
+from moot.lab.checks.verdicts import Outcome
+from moot.lab.runs.results import Conclusion, Result
+
+
+class Category(enum.StrEnum):
+    HELD = "held"
+    """The run met all expectations of its scenario."""
+    VIOLATED = "violated"
+    UNDECIDED = "undecided"
+    """A verdict is `unknown`, or the scenario expects nothing that applies."""
+    INVALID = "invalid"
+    """The run did not finish, or a checker raised an exception."""
+
+
+def category_of(result: Result) -> Category:
+    if result.as_expected:
+        return Category.HELD
+    if result.conclusion is Conclusion.FAILED:
+        return Category.VIOLATED
+    has_error = any(verdict.outcome is Outcome.ERROR for _, verdict in result.verdicts)
+    return Category.INVALID if result.error or has_error else Category.UNDECIDED
+
+
+def count_categories(categories: Iterable[Category]) -> dict[Category, int]:
+    """The number of runs in each category, also if that is zero."""
+    counts = Counter(categories)
+    return {category: counts[category] for category in Category}
+
+
+def format_categories(categories: Iterable[Category]) -> str:
+    """A text such as `28 held, 2 undecided`."""
+    return ", ".join(f"{runs} {category}" for category, runs in count_categories(categories).items() if runs)
