@@ -27,11 +27,11 @@ from moot.lab.model.scenario import RandomFaults
 from moot.lab.model.spec import PROCESSES_MAX
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.runs import library
-from moot.lab.runs.workers import workers
 from moot.lab.runs.library import run_names
 from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulated import run, run_trial
+from moot.lab.runs.workers import workers
 from tests.cli.commands import moot
 from tests.support.processes import MOOT, TIMEOUT, Child, Piped, is_running, start, until
 
@@ -347,7 +347,7 @@ def test_a_search_and_its_workers_end_together(target: str) -> None:
         assert [line for line in errors.splitlines() if " of 10000 runs, about " not in line] == [
             "moot: a worker process died; if memory ran out, try fewer --jobs"
         ]
-    until(lambda: not any(map(is_running, workers)), "the end of all workers")
+    until(lambda: not any(map(is_running, pids)), "the end of all workers")
 
 
 # Dask

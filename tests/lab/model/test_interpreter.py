@@ -60,7 +60,14 @@ def test_a_request_to_a_member_that_stays_paused_times_out() -> None:
 
 @pytest.mark.parametrize("snapshots", [False, True])
 @pytest.mark.parametrize(
-    "operations", [("restart all",), ("move all",), ("pause 1-3", "move 4", "clear"), ("leave 2", "start 2"), ("add 2", "restart 6")]
+    "operations",
+    [
+        ("restart all",),
+        ("move all",),
+        ("pause 1-3", "move 4", "clear"),
+        ("leave 2", "start 2"),
+        ("add 2", "restart 6"),
+    ],
 )
 def test_members_that_start_find_their_pool(operations: tuple[str, ...], snapshots: bool) -> None:
     lab = after(*operations, wait=40.0, snapshots=snapshots)
