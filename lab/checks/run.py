@@ -93,7 +93,7 @@ class State:
 
 
 @dataclass(frozen=True)
-class Span:
+class StateSpan:
     """An interval during which a condition was true. `state` is the state at its beginning."""
 
     began: float
@@ -146,16 +146,16 @@ class Run:
             found = state
         return found
 
-    def spans(self, condition: Callable[[State], object]) -> list[Span]:
+    def spans(self, condition: Callable[[State], object]) -> list[StateSpan]:
         """The uninterrupted intervals during which `condition(state)` was true."""
-        spans: list[Span] = []
+        spans: list[StateSpan] = []
         was_true = False
         for state in self.states():
             is_true = bool(condition(state))
             if is_true and was_true:
-                spans[-1] = Span(spans[-1].began, state.ended, spans[-1].state)
+                spans[-1] = StateSpan(spans[-1].began, state.ended, spans[-1].state)
             elif is_true:
-                spans.append(Span(state.began, state.ended, state))
+                spans.append(StateSpan(state.began, state.ended, state))
             was_true = is_true
         return spans
 
@@ -194,7 +194,7 @@ class Run:
         summary = f"the problem occurred {count(len(spans), 'time')}, for at most {took(longest)}"
         return self.qualify(holds(f"{summary}; {took(longer_than)} is allowed", longest=longest))
 
-    def _stalled_for(self, span: Span) -> float:
+    def _stalled_for(self, span: StateSpan) -> float:
         overlaps = (min(span.ended, each.at) - max(span.began, each.began) for each in self._timeline.overloads)
         return sum(seconds for seconds in overlaps if seconds > 0)
 

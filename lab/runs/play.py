@@ -6,7 +6,7 @@ from moot.gossip.durations import format_duration
 from moot.gossip.errors import GossipError
 from moot.lab.model.errors import Aborted, Refused, Unsupported
 from moot.lab.model.history import History
-from moot.lab.model.operations import Operation, Request, inverse
+from moot.lab.model.operations import Lengthy, Operation, Request, inverse
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Scenario, Step, Wait
@@ -54,12 +54,13 @@ class Player:
 
     def _run_step(self, step: Step, due: float) -> None:
         """Run the operations in order. The last stays in the background, where a later step can interrupt it."""
+        counts_from_at = step.at is not None
         for number, operation in enumerate(step.do, 1):
-            # count from `due`, not from now, so that the undo precedes a step that is due at the same time
-            undo_at = None if step.lasts is None or inverse(operation) is None else due + step.lasts
+            # Count from `at`, even if the step is late, so that the undo precedes a later step at the same time.
+            began = due if counts_from_at else self._session.now
+            undo_at = None if step.lasts is None or inverse(operation) is None else began + step.lasts
             self._run(operation, step, undo_at, background=number == len(step.do))
-            if isinstance(operation, Request):
-                due = self._session.now
+            counts_from_at &= not isinstance(operation, Lengthy)
 
     def _run(self, operation: Operation, step: Step, undo_at: float | None, *, background: bool) -> None:
         session = self._session

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.model import ClusterStatus
+from moot.lab.model.force_leave import Removal
 from moot.lab.model.history.records import Command
 from moot.lab.model.operations import (
     Add,
@@ -86,4 +87,6 @@ def _within(members: Set[str], operation: Operation) -> Operation | None:
         targets = tuple(target for target in operation.targets if target in members)
         is_useful = bool(targets) and (set(targets) != set(operation.members) or len(operation.members) > 1)
         return Join(operation.members, targets) if is_useful else None
+    if isinstance(operation, Removal) and operation.member == operation.by:  # a direct request, which has no effect
+        return None
     return operation if members >= set(names_in(operation)) else None

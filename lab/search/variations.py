@@ -52,7 +52,7 @@ def _shifted(steps: Sequence[AnyStep], rng: Random) -> Iterator[AnyStep]:
         previous = due
         if isinstance(step, Step):
             last_undo = max(last_undo, round(due + (step.lasts or 0.0), TIME_DIGITS))
-            has_waited |= any(isinstance(operation, op.Request) for operation in step.do[:-1])
+            has_waited |= any(isinstance(operation, op.Lengthy) for operation in step.do[:-1])
         else:
             has_waited = True
 

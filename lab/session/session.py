@@ -115,10 +115,8 @@ class Session(ABC):
     def _run(self, operation: Operation, *, lenient: bool, background: bool) -> OperationResult:
         self.report(format_operation(without_key(operation)))
         pending = self._submit(operation, lenient=lenient, background=background)
-        # The other operations take no time, and an undo in their midst could be mistaken for their own effect.
-        if isinstance(operation, op.StartOperation | op.Add) or (
-            isinstance(operation, op.Request) and not background
-        ):
+        # No undo may run during a quick operation, because `inject` would miss its effect.
+        if isinstance(operation, op.Lengthy) and not (background and isinstance(operation, op.Request)):
             while not pending.done():
                 self._advance(self.now + POLL_INTERVAL, pending)
         result = pending.result()

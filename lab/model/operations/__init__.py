@@ -291,6 +291,8 @@ Fault: TypeAlias = Loss | Delay | Duplicate | Reorder | Cut | Reject | Mtu | Par
 ProcessOperation: TypeAlias = Kill | Pause | Resume | Start | Restart | Move | Clone
 Request: TypeAlias = Leave | Join | ForceLeave | Prune | SendEvent | SendQuery | KeyRequest | Custom
 """The operations that a member's program carries out. They take time, and can fail after they have begun."""
+Lengthy: TypeAlias = StartOperation | Add | Request
+"""The operations that take time. All others take effect at once."""
 Operation: TypeAlias = Fault | Heal | Clear | ProcessOperation | Add | Request
 Op = TypeVar("Op", bound=Operation)
 
