@@ -4,12 +4,11 @@ Operations on the same member run one after another, in the order in which they 
 only waits its turn to begin, so that `kill` or `pause` can interrupt it.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from math import inf
 from typing import Final, assert_never
 
 from msgspec.structs import replace
@@ -93,8 +92,6 @@ class Interpreter:
         self._signalled: dict[str, float] = {}
         """The time at which each process was sent a signal that has not taken effect yet."""
         self._starts: Counter[str] = Counter()
-        self._ended_at: dict[str, float] = defaultdict(float)
-        self._moved_at: dict[str, float] = {}
         self._joining: dict[str, tuple[str, ...]] = {}
         """The members whose pool each agent that is about to start will join."""
         self._leaving: set[str] = set()
@@ -192,7 +189,6 @@ class Interpreter:
                 event = LifeEvent.ENDED
         if self._has_ended(name):
             self._leaving.discard(name)
-            self._ended_at[name] = self._scheduler.now
         # A process may be affected as soon as the signal is sent, but is certain to run only once that is reported.
         at = self._scheduler.now if signalled_at is None or event is LifeEvent.RESUMED else signalled_at
         is_unasked = by_signal and signalled_at is None and name not in self._left
@@ -447,24 +443,19 @@ class Interpreter:
         if isinstance(operation, op.Move):
             for name in names:
                 await self._backend.attach(self.roster.agents[name])
-                self._moved_at[name] = self._scheduler.now
         fresh = operation.fresh or not self._spec.snapshots
         startups = []
         for name in names:
-            needs_peers = operation.via or fresh or not self._remembers_peer(name, names)
+            needs_peers = operation.via or fresh or not self._remembers_peers(name)
             peers = self._peers(name, names, operation.via)
             startups.append(
                 Startup(name, peers if needs_peers else (), fresh, wipe=operation.fresh, fallback_peers=peers)
             )
         await self._start(startups)
 
-    def _remembers_peer(self, name: str, starting: Collection[str]) -> bool:
-        """Whether a member's snapshot has the current address of another member that runs, or starts with it."""
-        known = [peer for peer in self.current.view(name) if peer != name and peer in self.roster.agents]
-        present = [peer for peer in known if peer in starting or not self._has_ended(peer)]
-        return name not in self._left and any(
-            self._moved_at.get(peer, -inf) < self._ended_at[name] for peer in present
-        )
+    def _remembers_peers(self, name: str) -> bool:
+        """Whether the snapshot of a member's last process lists any other member."""
+        return name not in self._left and len(self.current.view(name)) > 1
 
     async def _create(self, job: _Job, operation: op.Add | op.Clone) -> None:
         agents = self.roster.new_agents(operation)

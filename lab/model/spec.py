@@ -117,10 +117,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     labels: tuple[str, ...] = ()
     """The label of each island, in place of `label`."""
     snapshots: bool = False
-    """Whether a restarted member keeps its snapshot, and finds the pool through it.
-
-    Without a snapshot that lists a running member at its current address, it joins running members.
-    """
+    """Whether a restarted member finds the pool through its snapshot. Otherwise it joins running members."""
     settings: Mapping[str, Setting] = field(default_factory=dict)
     """Overrides for fields of SwimConfig and SerfConfig."""
 
@@ -275,7 +272,6 @@ def build_spec(*, in_scenario: bool = True, serf: int = 0, **given: Any) -> Clus
     if not in_scenario:
         given.setdefault("pool", "nomad" if all(group.program == "moot" for group in groups) else "serf")
         given.setdefault("profile", "local" if sum(group.size for group in groups) <= LOCAL_SIZE_MAX else "wan")
-        given.setdefault("snapshots", True)
         if given["profile"] == "local":
             given["settings"] = {**LOCAL_SETTINGS, **given.get("settings", {})}
     return ClusterSpec(**given)

@@ -101,7 +101,7 @@ class _CommonOptions(TypedDict, total=False):
     label: str
     tags: Mapping[str, str]
     snapshots: bool
-    """If false, a restarted member loses its snapshot, as in a scenario. The default is true."""
+    """If true, a restarted member finds the pool through its snapshot, and not by a join. The default is false."""
     settings: Settings
     timeout: float
     """The seconds that the agents have to start and agree. The default is 30, plus 1 for each member."""

@@ -159,7 +159,7 @@ def test_no_agent_outlives_a_run_and_ctrl_c_leaves_a_report(number: signal.Signa
     file.write_text('name = "long"\nsettle = "300s"\n[cluster]\nsize = 2\n')
     with Piped(*MOOT, "lab", "run", str(file), "--report", str(tmp_path)) as child:
         assert any("observing" in line for line in child.stderr)
-        pids = [agent.pid for agent in find().status().agents]
+        pids = [agent.pid for agent in find("lab").status().agents]
         assert all(map(is_running, pids))
         assert child.finish(number)[0] == (130 if number == signal.SIGINT else -number)
     until(lambda: not any(map(is_running, pids)), "the end of all agents")

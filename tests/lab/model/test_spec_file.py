@@ -35,9 +35,9 @@ def test_groups_name_their_members_and_their_paths_are_relative_to_the_file() ->
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("[cluster]", (3, "nomad", True, True)),
-        ("[cluster]\nclients = 1\nsnapshots = false", (3, "nomad", False, True)),
-        ('[cluster]\nprogram = "serf"\nprofile = "lan"', (3, "serf", True, False)),
+        ("[cluster]", (3, "nomad", False, True)),
+        ("[cluster]\nclients = 1\nsnapshots = true", (3, "nomad", True, True)),
+        ('[cluster]\nprogram = "serf"\nprofile = "lan"', (3, "serf", False, False)),
         ('name = "a scenario"\n[cluster]', (5, "serf", False, False)),
     ],
 )
