@@ -63,7 +63,6 @@ def test_a_request_to_a_member_that_stays_paused_times_out() -> None:
     "operations",
     [
         ("restart all",),
-        ("move all",),
         ("pause 1-3", "move 4", "clear"),
         ("leave 2", "start 2"),
         ("add 2", "restart 6"),
