@@ -150,7 +150,8 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: S
     if not chosen:
         raise click.UsageError("--members selects no member")
     stop = threading.Event()
-    session = ProcessSession(cluster, echo, stop=stop)
+    began = cluster.status().age
+    session = ProcessSession(cluster, lambda at, line: echo(f"{at - began:6.1f}s  {line}"), stop=stop)
     player = Player(Scenario(name="random", steps=(replace(step, members=chosen),)), seed, session)
     # in a thread, a signal cannot come between a fault and the note of how to undo it
     with exit_on_signal("the random faults are undone"), ThreadPoolExecutor() as threads:

@@ -110,7 +110,10 @@ def run_trial_on_agents(
             scenario.cluster, "lab", Purpose.EXPERIMENT, numbered=True, measure_http=True, capture=pcap
         ) as cluster:
             timeout = options.timeout or scenario.timeout
-            result = _play(scenario, seed, ProcessSession(cluster, progress, timeout=timeout, stop=stop), timeout)
+            session = ProcessSession(
+                cluster, lambda at, line: progress(f"{at:6.1f}s  {line}"), timeout=timeout, stop=stop
+            )
+            result = _play(scenario, seed, session, timeout)
             with suppress(ClusterError):  # an aborted run may have lost its cluster
                 result = replace(result, logs=_copy_logs(cluster, logs) if logs else {})
             if options.keep and not result.error:

@@ -21,7 +21,7 @@ from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.symptoms import Obstacle
 from moot.lab.model.views import Views
-from moot.lab.session.session import POLL_INTERVAL, Session
+from moot.lab.session.session import POLL_INTERVAL, Progress, Session
 
 T = TypeVar("T")
 DRAIN_TIME: Final = 0.5
@@ -37,7 +37,7 @@ class ProcessSession(Session):
     def __init__(
         self,
         cluster: Cluster,
-        progress: Callable[[str], None] | None = None,
+        progress: Progress | None = None,
         *,
         timeout: float = inf,
         stop: threading.Event | None = None,

@@ -46,17 +46,19 @@ POLL_INTERVAL: Final = 0.1
 """Seconds between checks of a condition."""
 JUDGE_INTERVAL: Final = 1.0
 """The shortest time between attempts to judge a run that continues for an undecided checker, in seconds."""
+Progress: TypeAlias = Callable[[float, str], None]
+"""Receives the time and a line of text for each action."""
 Verdicts: TypeAlias = Sequence[tuple[Expect, Verdict]]
 
 
 class Session(ABC):
-    """An experiment on the cluster that `spec` describes. `progress` receives a line of text for each action.
+    """An experiment on the cluster that `spec` describes.
 
     Methods that run an operation raise Refused if nothing has changed, and another GossipError if it failed after
     it had begun. With `lenient`, such a failure is recorded as excused.
     """
 
-    def __init__(self, spec: ClusterSpec, progress: Callable[[str], None] | None = None) -> None:
+    def __init__(self, spec: ClusterSpec, progress: Progress | None = None) -> None:
         self.spec = spec
         self._progress = progress
         self._injections = Injections()
@@ -67,7 +69,7 @@ class Session(ABC):
     def report(self, line: str) -> None:
         """Pass a line to `progress`, along with the time."""
         if self._progress is not None:
-            self._progress(f"{self.now:6.1f}s  {line}")
+            self._progress(self.now, line)
 
     # acting
 

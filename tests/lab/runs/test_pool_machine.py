@@ -133,11 +133,13 @@ class PoolMachine(RuleBasedStateMachine):
         self.pause += MOMENT
         self.lab.sleep_until(self.lab.now + self.pause)
         try:
-            self.lab.begin(parse_operation(operation))
+            self.lab.begin(parse_operation(operation), lenient=True)  # a request to a paused member may time out
         except Refused:
             self.skipped += self.pause
         else:
-            self.steps.append(Step(do=(parse_operation(operation),), after=round(self.pause + self.skipped, 3)))
+            self.steps.append(
+                Step(do=(parse_operation(operation),), after=round(self.pause + self.skipped, 3), lenient=True)
+            )
             self.skipped = 0.0
         self.pause = 0.0
 
