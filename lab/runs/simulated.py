@@ -23,7 +23,7 @@ def run(scenario: Scenario, seed: int = 0, *, wire: bool = False) -> Result:
 def run_on(session: SimulatedSession, scenario: Scenario, *, trusted: bool = True) -> Result:
     """Like `run`, on a new session for the scenario's cluster. Unless it is `trusted`, no own checker is imported."""
     player = Player(scenario, session.seed, session)
-    session.start(scenario.start_within)  # if no pool forms, the protocol is at fault, and `reached` says so
+    session.start(scenario.start_within)  # if no pool forms, the protocol is at fault, and `reached` is violated
     player.play()
     result = player.result(scenario.timeout, trusted=trusted)
     session.end()

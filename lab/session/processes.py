@@ -66,11 +66,8 @@ class ProcessSession(Session):
     def changes(self) -> Sequence[Change]:
         return self.cluster.changes()
 
-    def _start_agents(self, within: float) -> None:
-        started = _in_thread(partial(self.cluster.start_agents, within))
-        while not started.done():
-            self._pass_time(inf, started)
-        started.result()
+    def _start_agents(self, within: float) -> Future[None]:
+        return _in_thread(partial(self.cluster.start_agents, within))
 
     def _submit(self, operation: Operation, *, lenient: bool, background: bool) -> Future[OperationResult]:
         self._has_open_requests |= isinstance(operation, Request) and self._progress is not None

@@ -75,7 +75,7 @@ class Session(ABC):
 
     def start(self, within: float) -> Waited:
         """Start the agents, and wait until each initial pool has formed. Raises GossipError if an agent fails."""
-        self._start_agents(within)
+        self._complete(self._start_agents(within))
         return self._wait(self.spec.formed, max(0.0, within - self.now), is_startup=True)
 
     def do(self, operation: Operation, *, lenient: bool = False) -> OperationResult:
@@ -119,8 +119,7 @@ class Session(ABC):
         pending = self._submit(operation, lenient=lenient, background=background)
         # No undo may run during a quick operation, because `inject` would miss its effect.
         if isinstance(operation, op.Lengthy) and not (background and isinstance(operation, op.Request)):
-            while not pending.done():
-                self._advance(self.now + POLL_INTERVAL, pending)
+            self._complete(pending)
         result = pending.result()
         for warning in filter(None, (*result.warnings, result.problem)):
             self.report(f"warning: {warning}")
@@ -165,6 +164,12 @@ class Session(ABC):
         self._record(waited)
         self.report(f"{'' if waited.reached else 'not '}{text} after {format_duration(round(waited.seconds, 1))}")
         return waited
+
+    def _complete(self, pending: Future[Any]) -> None:
+        """Let the cluster run until a task is done. Raises the task's error."""
+        while not pending.done():
+            self._advance(self.now + POLL_INTERVAL, pending)
+        pending.result()
 
     def _advance(self, until: float, pending: Future[Any] | None = None) -> None:
         """Like `_pass_time`, but also run the undos that fall due."""
@@ -233,8 +238,8 @@ class Session(ABC):
         """The lasting changes that are in effect."""
 
     @abstractmethod
-    def _start_agents(self, within: float) -> None:
-        """Start the agents, and wait until all are running. Raises GossipError."""
+    def _start_agents(self, within: float) -> Future[None]:
+        """Start the agents. The task is done once all are running."""
 
     @abstractmethod
     def _submit(self, operation: Operation, *, lenient: bool, background: bool) -> Future[OperationResult]:

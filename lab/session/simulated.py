@@ -71,11 +71,8 @@ class SimulatedSession(Session):
     def changes(self) -> Sequence[Change]:
         return self._interpreter.changes()
 
-    def _start_agents(self, within: float) -> None:
-        started = self._spawn(self._interpreter.start_cluster)
-        while not started.done():
-            self._pass_time(inf, started)
-        started.result()
+    def _start_agents(self, within: float) -> Future[None]:
+        return self._spawn(self._interpreter.start_cluster)
 
     def _submit(self, operation: Operation, *, lenient: bool, background: bool) -> Future[OperationResult]:
         return self._spawn(partial(self._interpreter.run, operation, lenient=lenient, background=background))

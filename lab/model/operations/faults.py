@@ -19,7 +19,7 @@ from moot.lab.model.spec import USE_NAMESPACES
 
 ActiveFaults: TypeAlias = tuple[Fault, ...]
 Change: TypeAlias = Fault | op.Pause | op.Kill
-"""What lasts until it is undone: an active fault, or one member that is paused, or that is down or leaving."""
+"""A change that lasts until it is undone: a fault, one paused member, or one member that is down or leaving."""
 _TRANSPORTS: Final[dict[Protocol | None, Transport | None]] = {"udp": "packet", "tcp": "stream", None: None}
 
 

@@ -1,4 +1,4 @@
-"""What the caller of an operation gets back."""
+"""The result that the caller of an operation gets."""
 
 from msgspec import Struct
 
