@@ -1,12 +1,18 @@
-"""The pytest plugin: fixtures that start clusters. It imports nothing from moot until a test uses one of them.
+"""The pytest plugin: fixtures that start clusters. It imports almost nothing until a test uses one of them.
 
 `@pytest.mark.moot(5, profile="lan")` configures a test's cluster. It takes the arguments of the fixture's class.
+If a test fails, its report shows the end of the logs of all real clusters, and their runs are kept.
 """
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING
+import shutil
+from collections.abc import Generator, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 import pytest
+
+from moot.lab.testing.watchers import WATCHERS, WatchedCluster
 
 if TYPE_CHECKING:
     from moot.lab.testing.asynchronous import LocalCluster
@@ -16,6 +22,53 @@ if TYPE_CHECKING:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "moot(size, **options): configure the cluster that moot's fixtures start")
+
+
+class _FailedRuns:
+    """Implements `Watcher`, and adds the runs of a test that fails to its report."""
+
+    def __init__(self, folders: pytest.TempPathFactory) -> None:
+        self._folders = folders
+        self._running: list[WatchedCluster] = []
+        self._saved: dict[Path, str] = {}
+        """The text for the report, by the folder of each run that has been saved since the last report."""
+
+    def on_start(self, cluster: WatchedCluster) -> None:
+        self._running.append(cluster)
+
+    def on_end(self, cluster: WatchedCluster) -> None:
+        """Always save the run, because the test may still fail after the cluster's `with` block."""
+        if cluster in self._running:  # otherwise it was started before the first test
+            self._running.remove(cluster)
+            self._save(cluster)
+
+    def _save(self, cluster: WatchedCluster) -> None:
+        with suppress(OSError):  # a full disk must not fail the test, or end the whole test run
+            folder = self._folders.mktemp("moot-run")
+            self._saved[folder] = f"The run could not be saved in {folder}"
+            self._saved[folder] = cluster.save_run(folder)
+
+    @pytest.hookimpl(hookwrapper=True, tryfirst=True)  # the older kind of wrapper, which pytest 7 knows too
+    def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
+        report = (yield).get_result()
+        if report.failed:
+            for cluster in self._running:
+                self._save(cluster)
+            report.sections += [("moot cluster", text) for text in self._saved.values()]
+        else:
+            for folder in self._saved:
+                shutil.rmtree(folder, ignore_errors=True)
+        self._saved.clear()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _moot_failed_runs(request: pytest.FixtureRequest) -> Iterator[None]:
+    plugins = request.config.pluginmanager
+    if plugins.has_plugin("tmpdir"):
+        WATCHERS.append(_FailedRuns(request.getfixturevalue("tmp_path_factory")))
+        plugins.register(WATCHERS[-1])
+    yield
+    WATCHERS.clear()
 
 
 @pytest.fixture

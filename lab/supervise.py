@@ -33,6 +33,7 @@ from moot.lab.cluster.network.loopback import Loopback
 from moot.lab.cluster.network.namespaces.network import NamespaceAccess, Namespaces
 from moot.lab.cluster.network.shared_host import PortAllocator
 from moot.lab.cluster.processes.fork_server import start_fork_server
+from moot.lab.cluster.processes.orphans import SHUTDOWN_SIGNALS
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.saved import load_cluster
 from moot.lab.cluster.server.control_server import ControlServer
@@ -121,7 +122,7 @@ async def supervise(
     request: NewCluster, folder: ClusterFolder, fork_server: socket.socket, access: NamespaceAccess | None
 ) -> None:
     """Run a cluster until it ends."""
-    with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
+    with trio.open_signal_receiver(*SHUTDOWN_SIGNALS) as signals:
         async with trio.open_nursery() as nursery:
             scheduler = TrioScheduler(nursery)
             try:
@@ -154,7 +155,7 @@ async def _die_with_parent(shutdown: Shutdown) -> None:
         while await stream.receive_some():
             continue
     if not shutdown.is_detached:
-        await shutdown.die("the process that started it was killed")
+        await shutdown.die("the process that started it has ended")
 
 
 def _give_up(request: NewCluster, folder: ClusterFolder, error: GossipError) -> None:

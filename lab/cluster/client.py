@@ -1,6 +1,7 @@
 """Starts local clusters, finds them, and sends requests to their supervisors. All calls block."""
 
 import resource
+import shutil
 import signal
 import socket
 import subprocess
@@ -12,6 +13,7 @@ from pathlib import Path
 from typing import Final, Self, TypeVar
 
 from moot.gossip.errors import ConfigError
+from moot.gossip.text import natural
 from moot.lab.cluster import control, directory
 from moot.lab.cluster.control import Response
 from moot.lab.cluster.directory import Phase, Purpose
@@ -94,7 +96,7 @@ class Cluster:
         try:
             yield cluster
         finally:
-            cluster._wait_for_supervisor()
+            cluster.abandon()
 
     @classmethod
     def _launch(cls, request: control.NewCluster) -> "Cluster":
@@ -185,6 +187,12 @@ class Cluster:
         except FileNotFoundError:
             raise ClusterError(f"cluster {self.name} has ended") from None
 
+    def copy_logs(self, folder: Path) -> dict[str, Path]:
+        """Copy the logs that are not empty, and return them by agent. A dead cluster will do. Raises OSError."""
+        folder.mkdir(parents=True, exist_ok=True)
+        logs = sorted(self.folder.glob("*.log"), key=lambda log: natural(log.name))
+        return {log.stem: Path(shutil.copy(log, folder)) for log in logs if log.stat().st_size}
+
     def detach(self) -> None:
         """Keep the cluster running after this process ends."""
         self._send(control.Detach(), type(None))
@@ -210,17 +218,22 @@ class Cluster:
             self._supervisor.send_signal(signal.SIGCONT)  # a paused supervisor would never exit
         with suppress(ClusterError):
             self.shut_down(keeps_run=self.keeps_run)
-        self._wait_for_supervisor()
+        self.abandon()
 
-    def _wait_for_supervisor(self) -> None:
+    def abandon(self) -> None:
+        """Let the cluster die as if this process had been killed, and wait for that. This discards nothing."""
         if self._supervisor is not None:
             self._supervisor.communicate()  # it exits when its standard input closes
             self._supervisor = None
 
+    def check_alive(self) -> None:
+        """Raises ClusterError if this process has started the cluster, and its supervisor has exited."""
+        if self._supervisor is not None and self._supervisor.poll() is not None:
+            raise self._why_no_response()
+
     def connect(self) -> socket.socket:
         """A connection that the supervisor has accepted, and closes when the cluster ends. Raises ClusterError."""
-        if self._supervisor is not None and self._supervisor.poll() is not None:
-            raise self._why_no_response()  # another cluster may have taken the name
+        self.check_alive()  # otherwise another cluster may have taken the name
         connection = socket.socket(socket.AF_UNIX)
         connection.settimeout(SILENCE_MAX if self._supervisor is None else OWNER_SILENCE_MAX)
         # Wait for a heartbeat first. A paused supervisor would otherwise carry out the request once it is resumed.

@@ -98,6 +98,10 @@ def phase_of(folder: Path) -> Phase | None:
     return Phase.ENDED
 
 
+def has_replaced_dead_cluster(folder: Path) -> bool:
+    return os.path.exists(folder.with_suffix(PREVIOUS) / RUNNING)
+
+
 def purpose_of(folder: Path) -> Purpose:
     """A folder that does not say counts as the user's, which is the kind that moot never discards by itself."""
     try:

@@ -78,9 +78,18 @@ class ClusterFolder:
         """Whether commands can still find the supervisor."""
         return self.exists and os.path.exists(self.path / SOCKET)
 
-    def mark_running(self) -> None:
-        with suppress(FileNotFoundError):  # the cluster is new, or had died
+    def begin_run(self) -> None:
+        """Make way for a new history. That of a crash becomes the previous run, because it may show the cause."""
+        if (self.path / STOPPED).exists():
             (self.path / STOPPED).rename(self.path / RUNNING)
+        elif (self.path / RUN).exists():
+            previous = _previous(self.path)
+            _remove(previous)
+            previous.mkdir(mode=0o700)
+            for file in (*self.path.glob("*.log"), self.path / RUN):
+                shutil.copy(file, previous)
+            with suppress(FileNotFoundError):
+                (self.path / directory.HISTORY).rename(previous / directory.HISTORY)
 
     def mark_stopped(self) -> None:
         (self.path / RUNNING).rename(self.path / STOPPED)

@@ -42,9 +42,12 @@ class SavedRun:
         return self.history().of(Command)
 
     def history(self) -> History:
-        """If the cluster has died, the history says that the run was aborted. Raises OSError."""
+        """If the cluster has died, the history says that the run was aborted. Raises ConfigError or OSError."""
         names = [agent.name for agent in self.status().members]
-        history = HistoryLocation(None, names, self._summary.began).read(self.folder)
+        try:
+            history = HistoryLocation(None, names, self._summary.began).read(self.folder)
+        except ConfigError as error:
+            raise ConfigError(f"{self.folder / directory.HISTORY} has a damaged line ({error}); remove it") from None
         if cause := self.cause_of_death:
             end = history.records[-1].at if history.records else 0.0
             history.add(Ended(end, f"the cluster died, because {cause}"))

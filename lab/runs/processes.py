@@ -1,6 +1,5 @@
 """Runs scenarios on real agents. Each run starts its own cluster, and shuts it down at the end."""
 
-import shutil
 import threading
 from collections import deque
 from collections.abc import Callable, Generator, Sequence
@@ -15,6 +14,7 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.directory import Purpose
+from moot.lab.cluster.saved import SavedRun
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Ended, Life
@@ -22,7 +22,7 @@ from moot.lab.model.scenario import Scenario
 from moot.lab.runs.library import run_names
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.play import Player
-from moot.lab.runs.results import Result, Trial, not_started, result_of
+from moot.lab.runs.results import Conclusion, Result, Trial, not_started, result_of
 from moot.lab.session.processes import ProcessSession
 
 JUDGE_TIME: Final = 3.0
@@ -30,9 +30,11 @@ JUDGE_TIME: Final = 3.0
 
 
 def _copy_logs(cluster: Cluster, folder: Path) -> dict[str, Path]:
-    folder.mkdir(parents=True, exist_ok=True)
-    logs = sorted(Path(cluster.status().directory).glob("*.log"))
-    return {log.stem: Path(shutil.copy(log, folder)) for log in logs if log.stat().st_size}
+    """Raises ConfigError."""
+    try:
+        return cluster.copy_logs(folder)
+    except OSError as error:
+        raise ConfigError(f"cannot write the report: {folder}: {error.strerror}") from None
 
 
 def _capture_path(report: Path, name: str) -> Path:
@@ -64,12 +66,14 @@ def _play(scenario: Scenario, seed: int, session: ProcessSession, timeout: float
     except Unsupported:
         raise
     except GossipError as error:
-        with suppress(ClusterError):  # the cluster may no longer provide its history
+        with suppress(ClusterError):
             unobservable = tuple(cluster.status().unobservable) if has_formed else ()
             history = player.labelled(session.history())
             history.records[-1] = Ended(history.records[-1].at, str(error), unobservable)
             if history.of(Life):
                 return result_of(scenario, history, logs={}, omitted=player.omitted)
+        with suppress(GossipError, OSError):  # the cluster may have died, and left a history
+            return Result(scenario, player.labelled(SavedRun(cluster.folder).history()), error=str(error))
         raise
     return result
 
@@ -114,8 +118,12 @@ def run_trial_on_agents(
                 cluster, lambda at, line: progress(f"{at:6.1f}s  {line}"), timeout=timeout, stop=stop
             )
             result = _play(scenario, seed, session, timeout)
-            with suppress(ClusterError):  # an aborted run may have lost its cluster
-                result = replace(result, logs=_copy_logs(cluster, logs) if logs else {})
+            cluster.keeps_run = result.conclusion is Conclusion.FAILED
+            if logs is not None:
+                result = replace(result, logs=_copy_logs(cluster, logs))
+            with suppress(ClusterError):  # the cluster has died
+                for warning in cluster.status().warnings:
+                    progress(f"warning: {warning}")
             if options.keep and not result.error:
                 cluster.detach()
                 progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")

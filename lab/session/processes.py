@@ -80,6 +80,7 @@ class ProcessSession(Session):
             self._report_failed_requests()
         else:
             wait([pending], seconds)
+        self.cluster.check_alive()
         if self._stop.is_set():
             raise Aborted("the run was interrupted")
         if self.now >= self._timeout:

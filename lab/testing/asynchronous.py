@@ -46,8 +46,8 @@ class LocalCluster:
         await _shielded(self.blocking.__enter__)
         return self
 
-    async def __aexit__(self, *_: object) -> None:
-        await _shielded(self.blocking.__exit__)
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        await _shielded(partial(self.blocking.__exit__, kind, error, traceback))
 
     async def do(self, operation: str) -> OperationResult:
         """Async version of `BlockingCluster.do`."""

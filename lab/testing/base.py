@@ -69,14 +69,14 @@ class BaseCluster(ABC):
             self._started = self._open()
             if obstacles := self._started.start(self._timeout).obstacles:
                 raise ClusterError(self._report(f"the agents do not agree after {self._timeout:g} s", obstacles))
-        except BaseException:  # leave no agents behind, even on Ctrl-C
-            self.__exit__()
+        except BaseException as error:  # leave no agents behind, even on Ctrl-C
+            self.__exit__(type(error), error, None)
             raise
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, _kind: object = None, error: BaseException | None = None, _traceback: object = None) -> None:
         try:
-            self._end()
+            self._end(error)
         finally:
             self._started = None
 
@@ -169,8 +169,8 @@ class BaseCluster(ABC):
         """A session on a new cluster, whose agents have not started yet."""
 
     @abstractmethod
-    def _end(self) -> None:
-        """End all agents, also if `_open` has failed."""
+    def _end(self, error: BaseException | None) -> None:
+        """End all agents, also if `_open` has failed. `error` is the exception that ends the `with` block."""
 
     @abstractmethod
     def _notes(self) -> list[str]:

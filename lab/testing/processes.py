@@ -3,19 +3,29 @@
 import warnings
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Unpack
+from typing import Final, Unpack
 
-from moot.gossip.errors import ConfigError
+from moot.gossip.errors import ConfigError, GossipError
+from moot.gossip.text import printable
 from moot.http.client.api import ApiClient
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.directory import Purpose
+from moot.lab.cluster.directory import HISTORY, Purpose
 from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.processes.diagnosis import log_tail
+from moot.lab.cluster.saved import SavedRun
 from moot.lab.model.errors import ClusterError
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Life, LifeEvent
 from moot.lab.model.selectors import parse_selector, select, with_agent_names
 from moot.lab.programs.description import config_warnings
 from moot.lab.session.processes import ProcessSession
 from moot.lab.testing.base import BaseCluster
 from moot.lab.testing.options import ClusterOptions, check_names, spec_of
+from moot.lab.testing.watchers import WATCHERS
+
+SHOWN_LOGS_MAX: Final = 10
+SHOWN_LINES: Final = 15
+"""The report of a failed test has this many lines of each log."""
 
 
 class BlockingCluster(BaseCluster):
@@ -67,15 +77,49 @@ class BlockingCluster(BaseCluster):
 
     def log(self, member: str | int) -> str:
         """The log of an agent."""
-        path = Path(self.cluster.status().directory) / f"{self.agent(member).name}.log"
-        return path.read_text(errors="replace")
+        return (self.cluster.folder / f"{self.agent(member).name}.log").read_text(errors="replace")
+
+    def save_run(self, folder: Path) -> str:
+        """Copy the logs and the history so far into a folder, even if the cluster has died. Raises OSError.
+
+        Returns a text for a test's report, with the folder's path and the end of each log.
+        """
+        logs = self.cluster.copy_logs(folder)
+        lines = [f"The logs and the history of cluster {self.cluster.name} are in {folder}"]
+        try:
+            history = self._remaining_history()
+        except (GossipError, OSError) as error:
+            lines.append(f"The history is missing: {error}")
+        else:
+            (folder / HISTORY).write_text("".join(f"{line}\n" for line in history.dump()))
+            exited = {life.agent for life in history.of(Life) if life.what is LifeEvent.ENDED or life.is_unasked}
+            logs = dict(sorted(logs.items(), key=lambda item: item[0] not in exited))  # a crash matters most
+        for name, log in list(logs.items())[:SHOWN_LOGS_MAX]:
+            lines += ["", f"{name}:", *(f"  {printable(line)}" for line in log_tail(log, SHOWN_LINES))]
+        return "\n".join(lines)
+
+    def _remaining_history(self) -> History:
+        try:
+            return self.cluster.history()
+        except ClusterError:  # the cluster has died
+            return SavedRun(self.cluster.folder).history()
 
     def _open(self) -> ProcessSession:
         self._cluster = Cluster.start(self._spec, "testing", Purpose.EXPERIMENT, numbered=True, measure_http=True)
+        for watcher in WATCHERS:
+            watcher.on_start(self)
         return ProcessSession(self._cluster)
 
-    def _end(self) -> None:
-        if self._cluster is not None:
+    def _end(self, error: BaseException | None) -> None:
+        if self._cluster is None:
+            return
+        try:
+            for watcher in WATCHERS:
+                watcher.on_end(self)
+            if not WATCHERS and isinstance(error, Exception):  # without pytest; Ctrl-C is not a failure
+                self._cluster.keeps_run = True
+                error.add_note(f"`moot cluster logs --name {self._cluster.name}` shows the logs of the cluster")
+        finally:
             self._cluster.end()
             self._cluster = None
 

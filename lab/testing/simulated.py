@@ -25,7 +25,7 @@ class SimulatedCluster(BaseCluster):
     def _open(self) -> SimulatedSession:
         return SimulatedSession(self._spec, self.seed)
 
-    def _end(self) -> None:
+    def _end(self, error: BaseException | None) -> None:
         if isinstance(self._started, SimulatedSession):
             self._started.end()
 

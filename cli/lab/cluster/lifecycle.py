@@ -1,9 +1,10 @@
 """The commands that start, grow, stop and end a cluster."""
 
+import signal
 import sys
 import time
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -40,17 +41,18 @@ from moot.lab.cluster.directory import (
     check_name,
     clusters_in,
     default_clusters,
+    has_replaced_dead_cluster,
     name_suffix,
     running_clusters,
     selected_cluster,
 )
 from moot.lab.cluster.folder import discard
 from moot.lab.cluster.model import ClusterStatus
-from moot.lab.cluster.saved import load_cluster
+from moot.lab.cluster.saved import describe_end, load_cluster
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Agreed
 from moot.lab.model.operations import Add
-from moot.lab.model.spec import LOCAL_SIZE_MAX, ClusterSpec
+from moot.lab.model.spec import LOCAL_SIZE_MAX
 from moot.lab.model.views import alive_in, groups
 
 POLL_INTERVAL = 1.0
@@ -109,12 +111,10 @@ def up(
     spec = Description(**options).spec(members, name)
     with (
         exit_on_signal("the cluster has ended"),
-        _new_cluster(spec, name, Purpose.USER, capture, numbered=False) as cluster,
+        Cluster.start(spec, name, Purpose.USER, capture=capture) as cluster,
     ):
         began = time.monotonic()
-        within = timeout or spec.start_timeout
-        cluster.start_agents(within)
-        _await_agreement(cluster, began, within, quiet=as_json)
+        _start_new(cluster, began, timeout or spec.start_timeout, quiet=as_json)
         status = cluster.status()
         page = cluster.page(page_host)
         if detach:  # before any output, which fails if the reader has gone
@@ -123,9 +123,15 @@ def up(
             _announce(status, page, time.monotonic() - began, in_browser=in_browser, as_json=as_json)
             if not detach:
                 _report_changes(cluster, status, quiet=as_json)
-        except Interrupted:
-            if not detach:
+        except Interrupted as interruption:
+            if detach:
+                return
+            if interruption.args[0] == signal.SIGINT:
                 click.echo(f"ending {text.count(len(status.agents), 'agent')}", err=True)
+                _print_last_warnings(cluster)
+            else:  # as before a reboot, or when the terminal closes
+                cluster.abandon()
+                echo(describe_end(cluster.name), err=True)
 
 
 @click.command("run")
@@ -150,31 +156,32 @@ def run(
     spec = Description(**options).spec(members, prefix)
     with (
         exit_on_signal("the cluster has ended"),
-        _new_cluster(spec, prefix, Purpose.COMMAND, capture, numbered=name is None) as cluster,
+        Cluster.start(spec, prefix, Purpose.COMMAND, numbered=name is None, capture=capture) as cluster,
     ):
         began = time.monotonic()
-        within = timeout or spec.start_timeout
-        cluster.start_agents(within)
-        _await_agreement(cluster, began, within, quiet=False)
+        _start_new(cluster, began, timeout or spec.start_timeout, quiet=False)
         status = cluster.status()
         click.echo(_ready_line(status, time.monotonic() - began), err=True)
-        return exit_code_of(command, variables_of(cluster, status.agents[0]))
+        code = exit_code_of(command, variables_of(cluster, status.agents[0]))
+        _print_last_warnings(cluster)
+        return code
 
 
-@contextmanager
-def _new_cluster(
-    spec: ClusterSpec, name: str, purpose: Purpose, capture: Path | None, *, numbered: bool
-) -> Iterator[Cluster]:
-    """A cluster that leaves its logs and its history when it ends."""
-    dead = clusters_in(Phase.DEAD)
-    with Cluster.start(spec, name, purpose, numbered=numbered, capture=capture) as cluster:
-        cluster.keeps_run = True
-        if cluster.name in dead:
-            logs = f"moot cluster logs --last{name_suffix(name)}"
-            click.echo(f"replacing cluster {name}, which had died; `{logs}` shows its logs", err=True)
-        yield cluster
-        with suppress(ClusterError):  # another command has ended the cluster
-            print_warnings(cluster.status())
+def _start_new(cluster: Cluster, began: float, within: float, *, quiet: bool) -> None:
+    """Start the agents, and wait until they agree. If that fails, a dead cluster of the same name comes back."""
+    replaces_dead = has_replaced_dead_cluster(cluster.folder)
+    cluster.keeps_run = not replaces_dead
+    cluster.start_agents(within)
+    _await_agreement(cluster, began, within, quiet=quiet)
+    cluster.keeps_run = True
+    if replaces_dead:
+        logs = f"moot cluster logs --last{name_suffix(cluster.name)}"
+        click.echo(f"replaced cluster {cluster.name}, which had died; `{logs}` shows its logs", err=True)
+
+
+def _print_last_warnings(cluster: Cluster) -> None:
+    with suppress(ClusterError):  # another command has ended the cluster
+        print_warnings(cluster.status())
 
 
 def _split_arguments(arguments: tuple[str, ...]) -> tuple[int | Path | None, tuple[str, ...]]:

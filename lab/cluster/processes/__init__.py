@@ -128,7 +128,10 @@ class Processes:
                 assert_never(sent)
 
     async def end_all(self, within: float) -> list[str]:
-        """Resume all agents and ask them to exit. Kills and returns those that are left after `within` seconds."""
+        """Resume all agents and ask them to exit. Kills and returns those that are left after `within` seconds.
+
+        Raises ClusterError if one of them survives even that.
+        """
         agents = list(self._agents.values())
 
         def remaining() -> list[str]:
@@ -145,6 +148,8 @@ class Processes:
         await signal_and_wait([signal.SIGCONT, signal.SIGTERM], within)
         killed = remaining()
         await signal_and_wait([signal.SIGKILL], SIGNAL_TIMEOUT)
+        if remaining() and self._has_server:
+            raise ClusterError(f"{', '.join(remaining())} did not exit within {SIGNAL_TIMEOUT:g} s of SIGKILL")
         return killed
 
     async def send(self, agent: ClusterAgent, number: int) -> None:

@@ -36,7 +36,14 @@ from moot.gossip.system import close_descriptors, signal_group, signal_process
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.processes import linux, logs
 from moot.lab.cluster.processes.isolation import Init, start_isolated
-from moot.lab.cluster.processes.orphans import KERNEL_KILLS_ORPHANS, die_with
+from moot.lab.cluster.processes.orphans import (
+    KERNEL_KILLS_ORPHANS,
+    SHUTDOWN_SIGNALS,
+    die_with,
+    outlast_shutdown_signals,
+    resume_helpers,
+    resume_when_orphaned,
+)
 from moot.lab.model.backend import ProcessState
 
 LENGTH_SIZE: Final = 4
@@ -114,6 +121,8 @@ def start_fork_server() -> socket.socket:
         control.close()
         return supervisor_end
     try:
+        outlast_shutdown_signals()
+        resume_when_orphaned()
         close_descriptors(keep=[control.fileno()])
         ForkServer(control).run()
     except BaseException:  # must not unwind into the parent's code
@@ -182,6 +191,7 @@ class ForkServer:
         try:
             self._serve()
         finally:
+            resume_helpers()
             for child in self._children.values():
                 child.send_signal(signal.SIGKILL)
 
@@ -313,7 +323,8 @@ class ForkServer:
             if server is not None and KERNEL_KILLS_ORPHANS:
                 die_with(server)
             signal.set_wakeup_fd(-1)
-            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+            for number in (signal.SIGCHLD, *SHUTDOWN_SIGNALS):
+                signal.signal(number, signal.SIG_DFL)
             os.setsid()  # keep the terminal's Ctrl-C from reaching the agent
             os.dup2(output, 1)
             os.dup2(output, 2)

@@ -11,6 +11,7 @@ from typing import Final
 PR_SET_PDEATHSIG: Final = 1
 KERNEL_KILLS_ORPHANS: Final = sys.platform == "linux"
 CHECK_INTERVAL: Final = 0.5
+SHUTDOWN_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def die_with(parent: int) -> None:
@@ -21,6 +22,23 @@ def die_with(parent: int) -> None:
         threading.Thread(target=_watch, args=(parent,), daemon=True).start()
     if os.getppid() != parent:  # the parent has already exited
         os._exit(1)
+
+
+def outlast_shutdown_signals() -> None:
+    """For the supervisor's helpers. Before a reboot, all processes get SIGTERM, and the agents still need them."""
+    for number in SHUTDOWN_SIGNALS:
+        signal.signal(number, signal.SIG_IGN)
+
+
+def resume_when_orphaned() -> None:
+    """For a process that cleans up after its parent, and could not do that if it were paused."""
+    if KERNEL_KILLS_ORPHANS:
+        ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGCONT, 0, 0, 0)
+
+
+def resume_helpers() -> None:
+    """Resume the fork server, the switch and the inits, which share the supervisor's process group."""
+    os.killpg(os.getpgrp(), signal.SIGCONT)
 
 
 def _watch(parent: int) -> None:

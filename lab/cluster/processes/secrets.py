@@ -1,7 +1,7 @@
 """Keeps the secrets of a command or a request out of messages, which end up in histories and reports.
 
 A secret is recognised by its name, as in `--token=X`, `--password X`, `?api_key=X`, `Authorization: X` or
-`API_TOKEN=X`, or by its place in `scheme://user:X@host`.
+`API_TOKEN=X`, or by its place in `scheme://user:X@host` and `--user NAME:X`.
 """
 
 import re
@@ -11,7 +11,10 @@ from typing import Final
 
 from moot.gossip.credentials import HIDDEN
 
-_NAME: Final = r"[\w.-]{0,64}(?:token|secret|pass|password|passwd|key|encrypt|auth|authorization|credentials?|cookie)"
+_KEYWORD: Final = "token|secret|pass|password|passwd|pwd|key|encrypt|auth|authorization|credential|cookie"
+_NAME: Final = rf"[\w.-]{{0,64}}(?:{_KEYWORD})(?:s|[_-]?id|[_-]?value)?"
+SHORT: Final = 5
+"""A secret of up to this many characters is hidden only where it stands alone."""
 _VALUE: Final = r"""(?:"([^"]+)"|'([^']+)'|([^\s"'&;]+))"""
 SECRET_NAME: Final = re.compile(_NAME, re.IGNORECASE)
 WITHIN_A_WORD: Final = [
@@ -21,6 +24,7 @@ WITHIN_A_WORD: Final = [
         rf"""{_NAME}(?:=|["']?:\s*(?:Bearer\s+|Basic\s+)?){_VALUE}""",
         rf"(?:^|\s)-{_NAME}\s+(?!-){_VALUE}",
         r"://([^/\s]+)@",
+        r"(?:^|\s)(?:-u|--?user)[= ]+['\"]?[^\s:]*:([^\s'\"]+)",
     )
 ]
 """Their groups are secrets. A word can be a whole script, as after `sh -c`, or a line of an HTTP request."""
@@ -35,13 +39,16 @@ class Secrets:
             for option, value in pairwise(words)
             if option.startswith("-") and SECRET_NAME.fullmatch(option) and not value.startswith("-")
         }
-        for word in (*words, *(f"{name}={value}" for name, value in environment.items())):
+        logins = [f"{option} {value}" for option, value in pairwise(words) if option in ("-u", "-user", "--user")]
+        for word in (*words, *logins, *(f"{name}={value}" for name, value in environment.items())):
             for pattern in WITHIN_A_WORD:
                 found.update(group for match in pattern.finditer(word) for group in match.groups() if group)
         self._values = sorted(filter(None, found), key=len, reverse=True)
 
     def hide(self, text: str) -> str:
         for value in self._values:
-            # A short value such as the `1` of `--auth=1` must not disappear from addresses and names.
-            text = re.sub(rf"(?<![\w.-]){re.escape(value)}(?![\w-]|\.\w)", HIDDEN, text)
+            pattern = re.escape(value)
+            if len(value) <= SHORT:  # the `1` of `--auth=1` must not disappear from addresses and names
+                pattern = rf"(?<![\w.-]){pattern}(?![\w-]|\.\w)"
+            text = re.sub(pattern, HIDDEN, text)
         return text

@@ -46,6 +46,9 @@ class ControlServer:
             return encode_line(Response(await self._handle(request)))
         except (GossipError, OSError) as error:
             failure = Failure.of(error)
+            problem = self._supervisor.store.problem
+            if failure.kind == "failed" and problem and problem not in failure.message:  # it may be the cause
+                failure.message += f"\n  {problem}"
         except Exception as error:  # a bug in one request must not kill all agents
             traceback.print_exc()
             failure = Failure("failed", f"internal error: {error!r}; see the logs in {self._supervisor.directory}")

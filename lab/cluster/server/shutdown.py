@@ -27,6 +27,11 @@ class Shutdown:
         self._is_new = is_new
         self._lock = trio.Lock()
 
+    @property
+    def _has_run(self) -> bool:
+        """Whether agents have ever started in the folder. If not, there is nothing to keep. Ask before `close`."""
+        return self._store.is_open or not self._is_new
+
     async def detach(self) -> None:
         """Let the cluster outlive its parent. From now on, it no longer counts as stopped. Raises ClusterError."""
         async with self._turn():
@@ -56,7 +61,7 @@ class Shutdown:
         if cause := await self._supervisor.breakdown():
             await self.die(cause)
         async with self._turn():
-            has_run = self._store.is_open or not self._is_new
+            has_run = self._has_run
             await self._store.try_to_save()
             await self._store.close()
             self.is_over = True
@@ -70,12 +75,12 @@ class Shutdown:
             if self.is_over:
                 return
             self.is_over = True
-            has_run = self._store.is_open or not self._is_new
+            has_run = self._has_run
             await self._store.close(cause)
             has_folder = await trio.to_thread.run_sync(lambda: self._folder.exists)
             keeps_files = has_folder and self._folder.purpose is Purpose.USER
-            await self._supervisor.stop(STOP_TIMEOUT if keeps_files else TERMINATE_TIMEOUT)
-            with suppress(OSError):  # the next cluster that starts tidies up
+            with suppress(ClusterError, OSError):  # the next cluster that starts tidies up
+                await self._supervisor.stop(STOP_TIMEOUT if keeps_files else TERMINATE_TIMEOUT)
                 if not has_run:
                     await trio.to_thread.run_sync(self._folder.remove)
                 elif keeps_files:

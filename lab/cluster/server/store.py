@@ -50,8 +50,10 @@ class Store:
         raise ClusterError("its folder or its socket was removed")
 
     async def open(self) -> None:
-        """Begin a new history. Raises ClusterError."""
+        """Begin a new history, unless the store is open already. Raises ClusterError or OSError."""
         async with self._saving:
+            if not self.is_open:
+                await trio.to_thread.run_sync(self._folder.begin_run)
             await self._save()
             self.is_open = True
 
@@ -65,11 +67,6 @@ class Store:
         """Like `save`, but a failure only shows in `problem`. A full disk must not end the cluster."""
         with suppress(ClusterError):
             await self.save()
-
-    async def flush_history(self) -> int:
-        """Save, and return the size of the history in bytes. Raises ClusterError."""
-        await self.save()
-        return self.history.size
 
     async def close(self, cause_of_death: str | None = None) -> None:
         """End the history and record why, as far as the disk allows. The description stays as it was last saved.
@@ -100,8 +97,6 @@ class Store:
     def _write_checkpoint(self, checkpoint: Checkpoint) -> None:
         if not self._folder.exists:  # its path may belong to a new cluster by now
             raise FileNotFoundError(errno.ENOENT, "the folder was removed")
-        if not self._written:
-            self._folder.mark_running()
         self._write(RUNNING, encode_line(checkpoint.cluster))
         self._write(RUN, encode_line(checkpoint.run))
 

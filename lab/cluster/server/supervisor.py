@@ -28,6 +28,7 @@ from moot.lab.cluster.model import (
 )
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes.fork_server import ProcessChange
+from moot.lab.cluster.processes.orphans import resume_helpers
 from moot.lab.cluster.processes.sockets import bound_transports
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.server.launcher import Launcher
@@ -81,7 +82,7 @@ class Supervisor:
         self.store = Store(folder, self._checkpoint)
         self.commands: list[Command] = []
         self._spec = spec
-        self._is_experiment = request.purpose is Purpose.EXPERIMENT
+        self._folder = folder
         self._programs = programs
         self._network = network
         self._scheduler = scheduler
@@ -119,6 +120,7 @@ class Supervisor:
 
     async def breakdown(self) -> str | None:
         """What has broken, even if `run` has not noticed it yet. None if the cluster works."""
+        resume_helpers()
         try:
             self._processes.check()
             await self._note_overloads()
@@ -128,6 +130,7 @@ class Supervisor:
 
     async def stop(self, within: float) -> list[str]:
         """End all processes, and start no more. Returns the agents that did not exit within `within` seconds."""
+        resume_helpers()
         killed = await self.launcher.stop(within)
         await self._network.stop()
         return killed
@@ -182,8 +185,8 @@ class Supervisor:
         """Write all records so far to the history file. Raises ClusterError if that is not possible."""
         with suppress(ClusterError):  # `run` reports a broken network
             await self._note_overloads()
-        size = await self.store.flush_history()
-        return HistoryLocation(size, self.interpreter.roster.members, self.recent.began_at)
+        await self.store.save()
+        return HistoryLocation(self.store.history.size, self.interpreter.roster.members, self.recent.began_at)
 
     async def _note_overloads(self) -> None:
         self._stalls.check()
@@ -226,6 +229,7 @@ class Supervisor:
             await self.launcher.wait_until_serving([agent for agent in self._started() if agent.is_member])
         if scope.cancelled_caught:
             raise await self.launcher.not_ready(self._started(), within)
+        await self.store.try_to_save()
 
     async def do(self, operation: Operation, *, lenient: bool = False, background: bool = False) -> OperationResult:
         """Run an operation as `Interpreter.run` does, and wait until it is on the disk. Raises GossipError."""
@@ -233,8 +237,12 @@ class Supervisor:
             result = await self.interpreter.run(operation, lenient=lenient, background=background)
             return replace(result, warnings=self._warnings(operation))
         finally:
-            if not self._is_experiment:  # there, the wait would delay the next operation
-                await self.store.try_to_save()
+            await self._save_now()
+
+    async def _save_now(self) -> None:
+        """An experiment relies on the regular saves, because waiting for the disk would shift its steps."""
+        if self._folder.purpose is not Purpose.EXPERIMENT:
+            await self.store.try_to_save()
 
     def _warnings(self, operation: Operation) -> list[str]:
         """Why an operation may have less effect than expected."""
@@ -385,7 +393,7 @@ class Supervisor:
         for startup in startups:
             self.agents[startup.name] = replace(self.agents[startup.name], state=ProcessState.NEW, pid=0)
         await self._scheduler.until(lambda: not any(self.launcher.is_observed(startup.name) for startup in startups))
-        await self.store.try_to_save()  # a crash must not leave the files of an agent that no checkpoint has
+        await self._save_now()  # a crash must not leave the files of an agent that no checkpoint has
         joining = [startup for startup in startups if self._program_of(startup.name).joins_peers]
         seeds = {peer for startup in joining for peer in startup.peers}
         seeds.update(startup.name for startup in startups if startup.introduced)

@@ -244,18 +244,19 @@ def test_a_cluster_reports_changes_until_a_signal_ends_it(attached: Attached) ->
     up, pids = attached
     os.kill(pids[2], signal.SIGKILL)
     assert any("moot-3: failed (seen by 2 of 2)" in line for line in up.stdout)
-    assert up.finish(signal.SIGHUP) == (0, "ending 3 agents\n")
+    assert up.finish(signal.SIGINT) == (0, "ending 3 agents\n")
     assert not any(map(is_running, pids))
     assert running_clusters() == []
 
 
 @pytest.mark.live
-def test_no_agent_outlives_the_command_that_started_it(attached: Attached) -> None:
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGHUP])
+def test_no_agent_outlives_the_command_that_started_it(attached: Attached, number: signal.Signals) -> None:
     up, pids = attached
-    up.kill()
+    up.finish(number)
     until(lambda: not any(map(is_running, pids)), "the end of all agents")
     until(lambda: clusters_in(Phase.DEAD) == ["moot"], "the end of the supervisor")
-    assert "has died, because the process that started it was killed" in moot("cluster", "status").stdout
+    assert "has died, because the process that started it has ended" in moot("cluster", "status").stdout
 
 
 @pytest.mark.live

@@ -114,6 +114,7 @@ def test_a_kill_during_up_stop_or_start_loses_nothing(recipe: Path, victim: str)
     first = data()
     assert (len(first), clusters_in(Phase.DEAD)) == (2, ["moot"])
     start()
+    assert "died because" in moot("cluster", "save", "--last", str(recipe.parent / "crash.jsonl")).stderr
     kill_during(("cluster", "stop"), "stop", "stopping")
     kill_during(("cluster", "start"), "start", "starting")
     assert clusters_in(Phase.STOPPED) == ["moot"]
@@ -125,6 +126,7 @@ def test_a_dead_cluster_says_why_and_keeps_its_last_operation(recipe: Path, tmp_
     assert moot(*up(recipe, "--network", "loopback")).returncode == 0
     assert moot("cluster", "add").returncode == 0
     processes = descendants(supervisor())
+    os.kill(helper(0), signal.SIGSTOP)  # the fork server, which must still end the members
     os.kill(supervisor(), signal.SIGKILL)
     until(lambda: not any(map(is_running, processes)), "the end of all processes")
 
@@ -135,7 +137,10 @@ def test_a_dead_cluster_says_why_and_keeps_its_last_operation(recipe: Path, tmp_
     assert moot("cluster", "down").returncode == 1
     assert len(data()) == 3
 
-    assert "replacing cluster moot, which had died" in moot("cluster", "up", "1", "--detach").stderr
+    (tmp_path / "typo.toml").write_text('command = "false"')
+    assert moot(*up(tmp_path / "typo.toml", "--network", "loopback")).returncode == 1
+    assert len(data()) == 3
+    assert "replaced cluster moot, which had died" in moot("cluster", "up", "1", "--detach").stderr
     assert "moot-3: starting" in moot("cluster", "logs", "--last").stdout
     moot("cluster", "save", "--last", str(tmp_path / "run.jsonl"))
     *_, added, ended = map(json.loads, (tmp_path / "run.jsonl").read_text().splitlines())
@@ -153,6 +158,23 @@ def test_a_stop_resumes_members_and_names_those_that_it_kills(recipe: Path) -> N
     assert moot(*up(recipe, "--network", "loopback", "--name", "slow")).returncode == 0
     until(lambda: len(list(state_folder().glob("slow/agents/*/ready"))) == 2, "both members")
     assert moot("cluster", "stop", "--timeout", "0.2").stderr.startswith("warning: killed slow-1, slow-2, which")
+
+
+@pytest.mark.usefixtures("user_namespaces")
+def test_members_save_their_data_before_a_reboot_even_if_the_helpers_are_paused(recipe: Path) -> None:
+    (recipe.parent / "may-stop").unlink()
+    assert moot(*up(recipe)).returncode == 0
+    until(lambda: logged("starting") == 2, "both members")
+    processes = [supervisor(), helper(0), helper(1), *(agent.pid for agent in find().status().agents)]
+    for pid in processes[1:3]:
+        os.kill(pid, signal.SIGSTOP)
+    for pid in reversed(processes):
+        os.kill(pid, signal.SIGTERM)
+    until(lambda: logged("stopping") >= 2, "both members")
+    (recipe.parent / "may-stop").touch()
+    until(lambda: not any(map(is_running, processes)), "the end of all processes")
+    assert logged("flushed") == 2
+    assert "because its supervisor received SIGTERM" in moot("cluster", "status").stdout
 
 
 def test_a_supervisor_whose_folder_is_removed_ends_its_cluster() -> None:

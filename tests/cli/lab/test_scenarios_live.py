@@ -1,6 +1,7 @@
 """Scenarios on real agents: the verdicts are those of the simulator, and no agent is left."""
 
 import json
+import os
 import signal
 import time
 from pathlib import Path
@@ -151,6 +152,21 @@ def test_a_kept_cluster_has_all_agents_including_restarted_ones(tmp_path: Path) 
     assert [agent.state for agent in agents] == ["running"] * 3
     cluster.end()
     assert not any(is_running(agent.pid) for agent in agents)
+
+
+def test_a_run_whose_cluster_dies_fails_and_keeps_its_evidence(tmp_path: Path) -> None:
+    file = tmp_path / "long.toml"
+    file.write_text('name = "long"\nsettle = "300s"\n[cluster]\nsize = 2\n[[step]]\ndo = "kill 2"\n')
+    with Piped(*MOOT, "lab", "run", str(file), "--report", str(tmp_path)) as child:
+        assert any("observing" in line for line in child.stderr)
+        assert "only scenarios or tests have clusters" in moot("chaos", "kill", "1").stderr
+        until(lambda: "killed" in (find("lab").folder / "history.jsonl").read_text(), "the regular save")
+        os.kill(find("lab").status().pid, signal.SIGKILL)
+        assert child.finish()[0] != 0
+    assert history_of(tmp_path / "long-processes-1.jsonl").of(Life)[-1].what == "killed"
+    assert (tmp_path / "logs/long-processes-1/moot-2.log").read_text()
+    assert "which died because its supervisor was killed" in moot("cluster", "logs").stderr
+    assert moot("cluster", "status").returncode == 0
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])

@@ -40,6 +40,7 @@ def gate() -> HttpGate:
         ("evil.example:4646", "http://evil.example:4646", False),
         ("moot-2.evil.example", None, False),
         ("127.77.0.1:4646", "null", False),
+        ("127.77.0.1:4646", "http://127.77.0.2", False),
         ("127.77.0.1:4646", "http://[", False),
         ("127.77.0.1:4646", "http://localhost:8000", False),
         ("127.77.0.1:4646", "http://127.77.0.2:8000", False),

@@ -36,6 +36,9 @@ def test_a_reader_misses_and_repeats_nothing_while_a_log_is_shortened(
         ["-H", "X-Nomad-Token: s3cret"],
         ["GET /fail?token=s3cret&port=1 HTTP/1.1"],
         ['{"password": "s3 cret"}'],
+        ["--token-id=s3cret", "x-s3cret.y"],
+        ["-u", "root:s3cret"],
+        ["--user=root:s3cret"],
         ["login", "from-the-environment"],
     ],
 )

@@ -12,6 +12,7 @@ import trio
 import yaml
 
 import moot
+from moot.lab.model.history import load
 from moot.testing import BlockingCluster, ClusterError, ConfigError, LocalCluster, NotReached
 from tests.conftest import python_examples
 
@@ -48,7 +49,7 @@ def test_the_plugin_is_found_and_costs_nothing_until_it_is_used() -> None:
     code = "import sys, pytest, moot.lab.pytest_plugin; print([name for name in sys.modules if 'moot' in name])"
     assert (
         subprocess.check_output([sys.executable, "-c", code], text=True)
-        == "['moot', 'moot.lab', 'moot.lab.pytest_plugin']\n"
+        == "['moot', 'moot.lab', 'moot.lab.testing', 'moot.lab.testing.watchers', 'moot.lab.pytest_plugin']\n"
     )
 
 
@@ -128,3 +129,43 @@ def test_a_cancelled_start_leaves_nothing(own_state_folder: Path) -> None:
 
     trio.run(start)
     assert list(own_state_folder.iterdir()) == []
+
+
+FAILING_TESTS = """
+import os, signal, pytest
+from moot.testing import BlockingCluster, LocalCluster
+
+@pytest.mark.moot(1)
+def test_fixture(moot_blocking_cluster):
+    moot_blocking_cluster.until("1 failed", within=0)
+
+def test_dead_cluster():
+    with BlockingCluster(1) as cluster:
+        os.kill(cluster.cluster.status().pid, signal.SIGKILL)
+        cluster.sleep(60)
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_async():
+    async with LocalCluster(1):
+        pass
+    pytest.fail("after the block")
+
+@pytest.mark.moot(1)
+def test_that_passes(moot_blocking_cluster): ...
+"""
+
+
+def test_the_report_of_a_failed_test_has_the_logs_and_the_path_of_the_run(
+    own_state_folder: Path, tmp_path: Path
+) -> None:
+    (tmp_path / "test_failing.py").write_text(FAILING_TESTS)
+    command = [sys.executable, "-m", "pytest", "-q", "--basetemp=runs", "test_failing.py"]
+    report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
+    assert "3 failed, 1 passed" in report
+    runs = sorted(tmp_path.glob("runs/moot-run[0-9]"))
+    assert len(runs) == report.count("member joined: name=moot-1") == 3
+    for run in runs:
+        assert f"are in {run}\n\nmoot-1:\n" in report
+        assert load((run / "history.jsonl").read_text().splitlines()).records
+    assert [folder.name for folder in own_state_folder.iterdir()] == ["testing"]  # the one that was killed

@@ -23,7 +23,7 @@ _END_OF_HEADERS: Final = re.compile(rb"\n\r?\n")
 _CHUNK_SIZE: Final = re.compile(rb"[0-9A-Fa-f]{1,16}")
 
 MemberPorts: TypeAlias = Mapping[str, Collection[int]]
-"""The forwarded ports of the running members, by each of their names and by their addresses."""
+"""The forwarded ports of the running members, by their names and by their addresses."""
 
 
 class Forbidden(Exception):
@@ -125,8 +125,7 @@ class HttpGate:
             port = url.port
         except ValueError:
             return False
-        ports = self._members().get(url.hostname or "")
-        return ports is not None and (port is None or port in ports)
+        return port in self._members().get(url.hostname or "", ())
 
 
 def _length(text: str) -> int:

@@ -114,10 +114,11 @@ class Namespaces:
         )
 
     def _forwarded_ports(self) -> MemberPorts:
+        """Names in the pool are left out, because anyone can buy a domain such as `moot-1.global`."""
         return {
             name.lower(): forwarded.ports
             for forwarded in self._forwarded.values()
-            for name in (forwarded.agent.name, forwarded.agent.member, forwarded.agent.host)
+            for name in (forwarded.agent.name, forwarded.agent.host)
         }
 
     def release(self, agent: ClusterAgent) -> None:

@@ -12,11 +12,12 @@ from moot.lab.cluster.network.namespaces.netlink import MESSAGE_HEADER, NLM_F_RE
 NETLINK_SOCK_DIAG: Final = 4
 SOCK_DIAG_BY_FAMILY: Final = 20
 INET_DIAG_NOCOOKIE: Final = b"\xff" * 8
+LOOPBACK_INDEX: Final = struct.pack("I", 1)
 ALL_STATES: Final = 0xFFFF_FFFF
 REQUEST_HEADER: Final = struct.Struct("BBxxI")
 """Family, protocol and states."""
-ENDS: Final = struct.Struct("!HH16s16s4x8s")
-"""Both ports, both addresses, and a cookie."""
+ENDS: Final = struct.Struct("!HH16s16s4s8s")
+"""Both ports, both addresses, an interface, and a cookie."""
 ANSWER: Final = struct.Struct(f"4x{ENDS.size}s12xII")
 """The ends, the user id and the inode."""
 
@@ -53,7 +54,7 @@ class OwnerCheck:
         (client_host, client_port), (server_host, server_port) = client, server
         hosts = socket.inet_aton(client_host), socket.inet_aton(server_host)
         request = REQUEST_HEADER.pack(socket.AF_INET, socket.IPPROTO_TCP, ALL_STATES)
-        request += ENDS.pack(client_port, server_port, *hosts, INET_DIAG_NOCOOKIE)
+        request += ENDS.pack(client_port, server_port, *hosts, LOOPBACK_INDEX, INET_DIAG_NOCOOKIE)
         header = MESSAGE_HEADER.pack(MESSAGE_HEADER.size + len(request), SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0)
         self._kernel.send(header + request)
         answer = self._kernel.recv(4096)  # this does not block, because the kernel answers during `send`

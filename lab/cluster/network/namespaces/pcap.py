@@ -19,6 +19,8 @@ RECORD_MAX: Final = 65_535
 FILE_HEADER: Final = struct.pack("<IHHiIII", MAGIC, 2, 4, 0, 0, RECORD_MAX, LINKTYPE_RAW)
 RECORD_HEADER: Final = struct.Struct("<IIII")
 """Seconds, microseconds, the size in the file, and the original size."""
+UNWRITTEN_MAX: Final = 64 * 1024 * 1024
+"""How many bytes can wait for the reader of a pipe."""
 LOST: Final = b"lost"
 IP_LENGTH: Final = slice(2, 4)
 
@@ -45,6 +47,7 @@ class CaptureWriter:
         if path.is_file():  # an existing file would keep its mode
             os.fchmod(descriptor, 0o600)
         self._file.write(FILE_HEADER)
+        os.set_blocking(descriptor, False)  # a pipe whose reader is slow must not hold up the packets
         self._unwritten = bytearray()
 
     def fileno(self) -> int:
@@ -58,11 +61,16 @@ class CaptureWriter:
 
     def flush(self) -> None:
         try:
-            while self._unwritten:
-                del self._unwritten[: self._file.write(self._unwritten)]
+            while self._unwritten and (written := self._file.write(self._unwritten)):
+                del self._unwritten[:written]
         except OSError as error:
-            self.problem = f"the capture {self._path} has ended early: {error.strerror}"
-            self._unwritten.clear()
+            self._give_up(error.strerror)
+        if len(self._unwritten) > UNWRITTEN_MAX:
+            self._give_up("its reader is too slow")
+
+    def _give_up(self, reason: str | None) -> None:
+        self.problem = f"the capture {self._path} has ended early: {reason}"
+        self._unwritten.clear()
 
     def close(self) -> None:
         self.flush()

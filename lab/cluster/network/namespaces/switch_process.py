@@ -16,7 +16,7 @@ from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.network.namespaces.pcap import CaptureWriter
 from moot.lab.cluster.network.namespaces.switch import READ_SIZE, Answer, Envelope, Request, Switch
 from moot.lab.cluster.processes import linux
-from moot.lab.cluster.processes.orphans import die_with
+from moot.lab.cluster.processes.orphans import die_with, outlast_shutdown_signals
 from moot.lab.model.errors import ClusterError
 
 ANSWER_TIMEOUT: Final = 30.0
@@ -59,7 +59,6 @@ class SwitchProcess:
         """End the switch, and wait until it has completed the capture."""
         async with self._asking:
             self._control.close()
-            os.kill(self._pid, signal.SIGCONT)
             await trio.to_thread.run_sync(os.waitpid, self._pid, 0)
 
     async def _send(self, line: bytes, wire: socket.socket | None) -> None:
@@ -81,6 +80,7 @@ class SwitchProcess:
 def _run_switch(control: socket.socket, capture: CaptureWriter | None, supervisor: int) -> NoReturn:
     try:
         die_with(supervisor)
+        outlast_shutdown_signals()
         close_descriptors(keep=[file.fileno() for file in (control, capture) if file is not None])
         linux.set_process_name("moot-switch")
         Switch(control, capture).run()

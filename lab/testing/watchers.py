@@ -1,0 +1,21 @@
+"""Lets the pytest plugin follow the clusters that tests start, with or without a fixture."""
+
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:  # every run of pytest loads this module, so it must stay light
+    from pathlib import Path
+
+
+class WatchedCluster(Protocol):
+    def save_run(self, folder: "Path") -> str:
+        """See `BlockingCluster.save_run`."""
+
+
+class Watcher(Protocol):
+    def on_start(self, cluster: WatchedCluster) -> None: ...
+
+    def on_end(self, cluster: WatchedCluster) -> None:
+        """The cluster is about to end."""
+
+
+WATCHERS: list[Watcher] = []
