@@ -1,8 +1,7 @@
 """Describes an agent for /v1/agent/self, /v1/moot/agent and the startup banner.
 
-`nomad_config` follows the sample response in Nomad's documentation, except that `Version` is an object, as in
-Nomad itself. As in that sample, some durations are nanoseconds and others are strings. Features that moot lacks
-appear as disabled. Secrets are never included.
+`nomad_config` follows the sample response in Nomad's documentation key for key. As in that sample, some durations
+are nanoseconds and others are strings. Features that moot lacks appear as disabled. Secrets are never included.
 """
 
 from collections import Counter
@@ -21,13 +20,6 @@ from moot.gossip.record import Address
 
 SECOND: Final = 1_000_000_000
 """One second in nanoseconds."""
-VERSION: Final = {
-    "BuildDate": "0001-01-01T00:00:00Z",  # Go's zero time, for an unknown date
-    "Revision": "",
-    "Version": __version__,
-    "VersionMetadata": "",
-    "VersionPrerelease": "",
-}
 CONSUL: Final = {
     "Addr": "",
     "Auth": "",
@@ -132,6 +124,7 @@ def nomad_config(settings: Config, addresses: ServiceAddresses, node: Node | Non
             "Serf": node.bind_address.port if node else serf.port,
         },
         "Region": settings.region,
+        "Revision": "",
         "Server": _server(settings),
         "SyslogFacility": "LOCAL0",
         "TLSConfig": {
@@ -144,7 +137,8 @@ def nomad_config(settings: Config, addresses: ServiceAddresses, node: Node | Non
         },
         "Telemetry": TELEMETRY,
         "Vault": VAULT,
-        "Version": VERSION,
+        "Version": __version__,
+        "VersionPrerelease": "",
     }
 
 

@@ -25,12 +25,6 @@ CASES["force_leave/only-other-alive-stays-leaving"]["then_status"] = {"s2.global
 # Deviation: a 404 says what to use instead. Nomad's has an empty body.
 for unknown in ("plumbing/unknown-path", "plumbing/extra-slash"):
     CASES[unknown]["response"] = {"status": 404, "body_text": UNKNOWN}
-# Newer releases of Nomad than the recorded ones have moved the version into an object.
-for described in ("self/shape-dev", "self/seed-sample", "self/post", "self/put"):
-    response = CASES[described]["response"]
-    config = response.get("body_json", response.get("sample_json"))["config"]
-    version = {key: config.pop(key) for key in ("Revision", "Version", "VersionPrerelease")}
-    config["Version"] = version | {"BuildDate": "<string>", "VersionMetadata": "<string>"}
 
 PLACEHOLDERS = {
     "any": ".*",

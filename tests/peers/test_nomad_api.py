@@ -52,6 +52,11 @@ ACCEPTED = [
         r"type of \.config\.(Client\.GC\w+Threshold|Server\.(HeartbeatGrace|NumSchedulers|RetryInterval)): .*",
         "these types follow the sample, too",
     ),
+    Accepted(
+        "/v1/agent/self",
+        r"type of \.config\.Version: .*|only in \w+: \.config\.Version(\.\w+|Prerelease)",
+        "the version is a string in the sample, and has since become an object",
+    ),
     Accepted("/v1/agent/self", r"only in Nomad: \.stats\.(raft|vault)", "moot has neither Raft nor Vault"),
     Accepted("(PUT|POST) /v1/agent/self", "status: Nomad 405, moot 200", "Nomad 1.1 accepted these methods"),
     Accepted("PUT /v1/agent/join", r"value of \.error", "moot words errors as Nomad 1.1 did, or more helpfully"),
