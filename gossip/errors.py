@@ -72,7 +72,7 @@ class JoinRefused(JoinFailed):
 
 
 class NameTaken(GossipError):
-    """The pool already has a live member with this name."""
+    """The pool already has a live member with this name. The message gives its address."""
 
 
 class NotRunning(GossipError):

@@ -26,10 +26,16 @@ else:
     _DESCRIPTORS: Final = "/dev/fd"
 
 
+def time_awake() -> float:
+    """Seconds since boot, without suspends. Unlike `time.monotonic`, this keeps running under freezegun."""
+    _, awake = _CLOCKS
+    return time.clock_gettime(awake)
+
+
 def time_suspended() -> float:
     """How long the machine has been suspended since boot, in seconds. trio's clock does not count this time."""
-    since_boot, awake = _CLOCKS
-    return time.clock_gettime(since_boot) - time.clock_gettime(awake)
+    since_boot, _ = _CLOCKS
+    return time.clock_gettime(since_boot) - time_awake()
 
 
 def usable_cores() -> int:

@@ -25,12 +25,26 @@ from moot.gossip.net import Node, NodeSettings
 from moot.gossip.net.joining import JoinAttempt, keep_joining
 from moot.gossip.net.machine import Machine
 from moot.gossip.net.transport import Transport
+from moot.gossip.system import time_awake
 
 T = TypeVar("T")
 Args = TypeVarTuple("Args")
 
 JOIN_POLICY: Final = JoinPolicy(merge_interval=30.0)
 """The merge brings back a seed that has restarted, and knows no address but its own."""
+
+
+class _RealClock(trio.abc.Clock):
+    """The clock of a member's thread. trio's own clock stops when the program's tests freeze time."""
+
+    def start_clock(self) -> None:
+        pass
+
+    def current_time(self) -> float:
+        return time_awake()
+
+    def deadline_to_sleep_time(self, deadline: float) -> float:
+        return deadline - time_awake()
 
 
 class _Machine(Machine):
@@ -131,7 +145,7 @@ class Runner:
     def _run_thread(self) -> None:
         _running.add(self)
         try:
-            trio.run(self._run)
+            trio.run(self._run, clock=_RealClock())
         except BaseException as error:  # the program's threads raise it
             while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
                 error = error.exceptions[0]

@@ -8,6 +8,7 @@ import math
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
+from functools import partial
 from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar
 
 import trio
@@ -38,7 +39,7 @@ from moot.gossip.net.message_queue import MessageQueue
 from moot.gossip.net.settings import NodeSettings as NodeSettings
 from moot.gossip.net.streams import StreamError, Streams, count_messages
 from moot.gossip.net.targets import JoinOutcome, join_targets, resolve_target
-from moot.gossip.net.transport import CATCH_UP_MAX, CATCH_UP_TIME, ByteStream, Transport
+from moot.gossip.net.transport import CATCH_UP_MAX, CATCH_UP_TIME, Transport
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.core import Serf
@@ -120,7 +121,7 @@ class Node:
         self._messages = MessageQueue(lambda source, messages: self._drive(self.serf.on_packet, source, messages))
         self._results: dict[Ticket, trio.MemorySendChannel[Any]] = {}
         """Channels for the events that belong to a command or query."""
-        self._name_taken = False
+        self._namesake: Address | None = None
         self._snapshotter = self._create_snapshotter()
         self._now = 0.0
         self._running = False
@@ -384,7 +385,8 @@ class Node:
                     if self.settings.swim.crash_evidence != "off":
                         transport.report_refusals(lambda to: self._drive(serf.on_refused, to, "packet"))
                     self._nursery.start_soon(transport.receive_packets, self._on_packet, timers)
-                    self._nursery.start_soon(transport.accept_streams, self._serve, self._nursery)
+                    serve = partial(self._streams.serve, answer=self._answer)
+                    self._nursery.start_soon(transport.accept_streams, serve, self._nursery)
                     task_status.started()
                     await timers.run(self._catch_up, lambda duration: self._drive(serf.on_slept, duration))
                 finally:
@@ -399,8 +401,9 @@ class Node:
                     await snapshotter.close()
             finally:
                 self._feed.close()
-        if self._name_taken:
-            raise NameTaken(f"the pool already has a member named {self.settings.name!r}; choose a different name")
+        if self._namesake is not None:
+            other = f"a member named {self.settings.name!r} at {self._namesake}"
+            raise NameTaken(f"the pool already has {other}; choose a different name")
 
     def _open_transport(self) -> Transport:
         transport = self._machine.open_transport(self.settings.bind_host, self.settings.bind_port, self.counters)
@@ -450,9 +453,6 @@ class Node:
     def _on_keys_saved(self, error: str | None) -> None:
         self._drive(self.serf.key_changes.on_saved, error)
 
-    async def _serve(self, stream: ByteStream) -> None:
-        await self._streams.serve(stream, self._answer)
-
     def _answer(self, source: Address, message: StreamMessage) -> StreamMessage | None:
         if refusal := self._admission.check_request(source, message):
             self._feed.publish(MergeRefused(source, refusal.detail, refusal.kind))
@@ -496,5 +496,5 @@ class Node:
             self._snapshotter.record(event)
         self._feed.publish(event)
         if isinstance(event, NameInUse):
-            self._name_taken = True
+            self._namesake = event.address
             self._nursery.cancel_scope.cancel()

@@ -239,10 +239,8 @@ def test_an_agent_with_a_duplicate_name_exits_or_causes_a_warning() -> None:
         join = ("--node", "n2", *SERF, "--join", agents[0].started["gossip"])
         with run_agent(*join) as second:
             assert second.process.wait(TIMEOUT) == 1
-            assert (
-                "moot: the pool already has a member named 'n2'; choose a different name with --node"
-                in second.log_text()
-            )
+            first = agents[1].started["gossip"]
+            assert f"a member named 'n2' at {first}; choose a different name with --node" in second.log_text()
         with run_agent(*join, "--conflict", "warn") as third:
             line = agents[0].wait_for("two members have the same name; the first is kept")
             assert (line["name"], line["kept"]) == ("n2", agents[1].started["gossip"])

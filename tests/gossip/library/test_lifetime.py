@@ -80,7 +80,7 @@ def test_a_pool_that_does_not_admit_the_member_prevents_the_block(
             pytest.fail("the block has started")
 
     monkeypatch.setattr("moot.gossip.library.commands.NAME_CHECK_TIMEOUT", TIMEOUT)
-    with pytest.raises(moot.NameTaken):
+    with pytest.raises(moot.NameTaken, match=f"'peer' at {peer.address};"):
         anyio.run(enter, local_member("peer", peer), backend=library)
     with local_member("server", pool="nomad") as server, pytest.raises(moot.JoinRefused, match='pool="nomad"'):
         anyio.run(enter, local_member("refused", server), backend=library)
@@ -228,6 +228,19 @@ def test_a_member_without_a_block_leaves_when_python_exits(peer: moot.BlockingHa
     assert (code, [line for line in errors.splitlines() if "could not run for" not in line]) == (0, [])
     read_until(peer.watch(), "left", "program")
     assert isinstance(peer.events().next(TIMEOUT), moot.UserEvent)
+
+
+def test_a_member_leaves_while_the_program_has_frozen_time(peer: moot.BlockingHandle) -> None:
+    freeze = """
+        for module in list(sys.modules.values()):  # as freezegun does
+            for name in {"perf_counter", "monotonic"}.intersection(vars(module)):
+                setattr(module, name, lambda: 1.0)
+        with membership:
+            pass
+    """
+    with program(peer, freeze) as process:
+        assert process.finish()[0] == 0
+    read_until(peer.watch(), "left", "program")
 
 
 FORK = """
