@@ -77,8 +77,10 @@ def test_the_programs_of_the_guide_work_together(tmp_path: Path) -> None:
         python worker.py a > a.log &
         until grep -q 'joined a' a.log; do sleep 0.1; done
         until python deploy.py | grep 'a has the load'; do :; done
-        python -c 'import runpy; runpy.run_path("gunicorn.conf.py")["post_worker_init"](None)'
-        until grep -q "left $(uname -n)-" a.log; do sleep 0.1; done
+        for hook in when_ready post_worker_init; do
+            python -c "import runpy; runpy.run_path('gunicorn.conf.py')['$hook'](None)"
+        done
+        until [ "$(grep -c "left $(uname -n)-" a.log)" = 2 ]; do sleep 0.1; done
         cat a.log
     """
     with on_own_host(script, tmp_path) as shell:
