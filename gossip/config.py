@@ -5,6 +5,7 @@ The defaults and the three profiles follow config.go in memberlist and Serf. Dur
 
 from dataclasses import dataclass, fields
 
+from moot.gossip.durations import format_duration
 from moot.gossip.errors import ConfigError
 
 CONFLICT_MODES = ("off", "warn", "exit")
@@ -98,6 +99,17 @@ class SwimConfig:
             f"crash_evidence must be one of {', '.join(CRASH_EVIDENCE_MODES)}",
         )
         _require(128 <= self.packet_size_max <= 16_384, "packet_size_max must be from 128 to 16384")
+
+    def warnings(self) -> list[str]:
+        """Settings that are valid but probably a mistake, as messages for the user."""
+        # Indirect probes run from the timeout to the end of the interval. `wan` leaves them 2 s of 5 s.
+        if self.probe_interval - self.probe_timeout >= self.probe_interval / 4:
+            return []
+        interval, timeout = format_duration(self.probe_interval), format_duration(self.probe_timeout)
+        return [
+            f"probe_timeout ({timeout}) leaves too little of probe_interval ({interval}) for indirect probes, so one"
+            " lost packet can make a healthy member suspect; set probe_timeout to about half of probe_interval"
+        ]
 
 
 LAN = SwimConfig()

@@ -54,6 +54,8 @@ def _server_warnings(config: Config) -> Iterator[str]:
     if not config.server.enabled:
         return
     moot = config.moot
+    swim, _ = config.protocol()
+    yield from swim.warnings()
     (gossip,) = config.listen("serf")
     if gossip.is_loopback and not config.advertised("serf"):
         yield (

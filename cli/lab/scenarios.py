@@ -425,6 +425,8 @@ def check(files: tuple[str, ...]) -> int:
             echo(f"moot: {error}", err=True)
             code = 1
         else:
+            for warning in scenario.cluster.warnings():
+                echo(f"warning: {warning}", err=True)
             expectations = text.count(len(scenario.expects), "expectation")
             echo(f"{library.source(name)}: {scenario.name}, {size_of(scenario)}, {expectations}")
     return code

@@ -59,7 +59,10 @@ def runnable_scenario(name: str) -> Scenario:
     """Load a scenario, and import its own checkers, so that mistakes show before a run. Raises UsageError."""
     note_hidden_file(name)
     with usage_errors():
-        return library.scenario(name, import_checkers=True)
+        scenario = library.scenario(name, import_checkers=True)
+    for warning in scenario.cluster.warnings():
+        echo(f"warning: {warning}", err=True)
+    return scenario
 
 
 def check_simulated(scenario: Scenario) -> Scenario:

@@ -52,7 +52,7 @@ class Setup(Struct, frozen=True):
     scenario: Scenario
     baseline: LinkFault | None
     notes: list[str]
-    """The sides of the scenario's partitions, if its size has changed."""
+    """The sides of the scenario's partitions, if its size has changed, and warnings about the row's settings."""
 
 
 class Measurement(Struct, frozen=True):
@@ -162,6 +162,7 @@ def _setup(scenario: Scenario, settings: Mapping[str, Any]) -> Setup:
         settings={**scenario.cluster.settings, **protocol},
     )
     protocol_of(cluster)
+    notes += [warning for warning in cluster.warnings() if warning not in scenario.cluster.warnings()]
     return Setup(replace(scenario, cluster=cluster), _baseline(settings), notes)
 
 

@@ -1,6 +1,7 @@
 """The methods that all test clusters share, whether their agents are real or simulated."""
 
 import threading
+import warnings
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -74,6 +75,8 @@ class BaseCluster(ABC):
     """
 
     def __init__(self, spec: ClusterSpec, timeout: float | None) -> None:
+        for warning in spec.warnings():
+            warnings.warn(warning, stacklevel=3)
         self._spec = spec
         self._timeout = spec.start_timeout if timeout is None else timeout
         self._waits: list[Waited] = []

@@ -155,6 +155,8 @@ class Description:
             spec = replace(
                 spec, network=self.network or spec.network, join=spec.join and not self.no_join, start=start
             )
+        for warning in spec.warnings():
+            echo(f"warning: {warning}", err=True)
         for group in spec.all_groups:
             _warn_about_config(spec, group)
         return spec.for_interactive_use()

@@ -110,5 +110,5 @@ def with_group_files(spec: ClusterSpec) -> ClusterSpec:
 def check_group(spec: ClusterSpec, group: Group) -> list[str]:
     """Warnings about a group of moot agents. Raises ConfigError if they could not start with their settings."""
     config = load_config(spec, group, pool_options(spec, group))
-    protocol_of(spec, config)
-    return config.notices
+    swim, _ = protocol_of(spec, config)
+    return [*config.notices, *(warning for warning in swim.warnings() if warning not in spec.warnings())]

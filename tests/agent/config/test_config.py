@@ -393,6 +393,7 @@ def test_an_agent_may_open_as_many_files_as_its_limits_need_if_the_system_allows
         ({"moot.label_verify_incoming": False}, "moot.label_verify_incoming is false"),
         ({"moot.ipc_addr": "0.0.0.0"}, "the client RPC on 0.0.0.0 has no access control"),
         ({"server.rejoin_after_leave": True}, "server.rejoin_after_leave has no effect without --data-dir"),
+        ({"moot.profile": "wan", "moot.timing.probe_interval": "3s"}, "probe_timeout (3s) leaves too little"),
     ],
 )
 def test_probable_mistakes_are_warnings(options: dict[str, object], message: str) -> None:

@@ -56,6 +56,11 @@ def test_each_combination_is_a_row_even_if_it_is_invalid() -> None:
     assert [line.split()[0] for line in lines if "made no difference" in line] == ["query_buffer"]
 
 
+def test_a_row_without_time_for_indirect_probes_gets_a_warning() -> None:
+    errors = moot(*sweep("probe_timeout=500ms,900ms")).stderr
+    assert errors.count("for indirect probes") == errors.count("probe_timeout (900ms) leaves too little") == 1
+
+
 @pytest.mark.parametrize(
     ("axis", "figure"),
     [
