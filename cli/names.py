@@ -17,7 +17,7 @@ from moot.http.client.api import DEFAULT_URL, ApiClient
 from moot.http.client.environment import with_standard_port
 from moot.http.client.inspection import member_list
 from moot.http.client.nomad import Member
-from moot.lab.cluster.access import reachable_clusters
+from moot.lab.cluster.access import agent_urls, reachable_clusters
 from moot.lab.cluster.directory import may_be_in_cluster, selected_cluster
 
 if TYPE_CHECKING:  # the cluster's modules are imported on demand, because they load msgspec
@@ -53,11 +53,11 @@ def _is_from_cluster_env(address: str) -> bool:
 
 def _agent_of(cluster: str, preferred: str | None = None) -> str:
     """The URL of a running agent of a cluster. Raises ConfigError."""
-    status = _status_of(cluster)
-    urls = [agent.url for agent in status.agents if agent.url and agent.is_running]
+    urls = agent_urls(cluster)
     if preferred in urls:
         return preferred
     if not urls:
+        _status_of(cluster)  # raises a better error if the cluster is stopped or does not exist
         raise ConfigError(f"no running agent of cluster {cluster} serves HTTP; see `moot cluster status`")
     return urls[0]
 

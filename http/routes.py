@@ -91,6 +91,7 @@ def _moot_routes(agent: ApiAgent) -> list[Route]:
     moot = MootApi(agent)
     view = ViewApi(agent)
     return [
+        Route(GET, "/v1/moot/product", moot.product, needs_token=False),
         Route(GET, "/v1/moot/agent", moot.agent),
         Route(PUT, "/v1/moot/leave", moot.leave),
         Route(PUT, "/v1/moot/join", moot.join, role="server", parameters=["address"]),

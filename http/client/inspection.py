@@ -67,7 +67,7 @@ def _product_at(url: str, timeout: float, variables: Mapping[str, str]) -> Produ
 def _product_of(client: ApiClient) -> Product:
     """Tell the products apart by requests that an agent answers at once, without a token and without its servers."""
     try:
-        if "openapi" in client.get("/v1/moot/openapi", dict):
+        if client.get("/v1/moot/product", dict).get("product") == "moot":
             return "moot"
     except ApiError as error:
         if error.status != 404:

@@ -48,6 +48,10 @@ class MootApi:
         name = escape_html(self._agent.identity.gossip_name)
         return Response(PAGE.format(name=name).encode("utf-8", "replace"), HTML)
 
+    async def product(self, request: Request) -> schema.Product:
+        """Name the product, so that a client knows which token to send."""
+        return schema.Product("moot")
+
     async def agent(self, request: Request) -> schema.AgentSummary:
         """Summarize the agent."""
         identity = self._agent.identity

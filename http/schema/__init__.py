@@ -21,6 +21,12 @@ Status = Literal["none", "alive", "leaving", "left", "failed"]
 # ---- the agent
 
 
+class Product(Struct):
+    """Tells a client that the agent is moot, and not Nomad or Consul."""
+
+    product: Literal["moot"]
+
+
 class AgentState(Struct, kw_only=True):
     """The part of the summary that comes from the agent's settings and its node."""
 

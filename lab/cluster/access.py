@@ -1,12 +1,23 @@
 """Lets commands find local clusters and their access tokens. Commands must also work where no cluster can run."""
 
+import json
 import os
+import socket
 from contextlib import suppress
 
-from moot.gossip.errors import ConfigError, GossipError
+from moot.gossip.errors import ConfigError
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import identify
-from moot.lab.cluster.directory import default_clusters, may_be_in_cluster, running_clusters
+from moot.lab.cluster.directory import (
+    default_clusters,
+    may_be_in_cluster,
+    running_clusters,
+    socket_path,
+    state_folder,
+)
+
+SILENCE_MAX = 10.0
+"""How many seconds a command waits for a sign of life from a supervisor."""
 
 
 def reachable_clusters(*, with_experiments: bool = True) -> list[str]:
@@ -22,12 +33,30 @@ def cluster_token(address: str) -> str:
     if not may_be_in_cluster(address):
         return ""
     for name in reachable_clusters():
-        from moot.lab.cluster.client import Cluster  # imported on demand, because it loads msgspec
-
-        with suppress(GossipError):  # the cluster has just ended
-            if token := Cluster(name).token_for(ApiClient(address).url.removeprefix("http://")):
-                return token
+        if token := _ask(name, call="GetToken", address=ApiClient(address).url.removeprefix("http://")):
+            return str(token)
     return ""
+
+
+def agent_urls(cluster: str) -> list[str]:
+    """The URLs of a cluster's running agents. There are none if its supervisor does not respond."""
+    urls = _ask(cluster, call="GetUrls")
+    return urls if isinstance(urls, list) else []
+
+
+def _ask(cluster: str, **request: str) -> object:
+    """Send a request of the module `control`, and return its result, or None after any failure.
+
+    `client.Cluster` also explains failures, but importing it takes longer than the rest of `moot members`.
+    """
+    with suppress(OSError, ValueError), socket.socket(socket.AF_UNIX) as supervisor:
+        supervisor.settimeout(SILENCE_MAX)
+        with socket_path(state_folder() / cluster) as path:
+            supervisor.connect(path)
+        supervisor.sendall(json.dumps({"request": request}).encode() + b"\n")
+        with supervisor.makefile("rb") as lines:
+            return json.loads(lines.readline()).get("result")
+    return None
 
 
 def connect(address: str, timeout: float) -> ApiClient:

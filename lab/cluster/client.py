@@ -13,6 +13,7 @@ from typing import Final, Self, TypeVar
 
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster import control, directory
+from moot.lab.cluster.access import SILENCE_MAX
 from moot.lab.cluster.control import Response
 from moot.lab.cluster.directory import Phase, Purpose
 from moot.lab.cluster.lines import decode_line, encode_line
@@ -30,10 +31,8 @@ from moot.lab.model.symptoms import Obstacle
 
 T = TypeVar("T")
 START_TIMEOUT: Final = 120.0
-SILENCE_MAX: Final = 10.0
-"""How many seconds a command waits for a sign of life from a supervisor."""
 OWNER_SILENCE_MAX: Final = 120.0
-"""The same for the process that has started the cluster. A large cluster starves its supervisor while it starts."""
+"""`SILENCE_MAX` for the process that has started the cluster. A large cluster starves its supervisor while it starts."""
 EXIT_TIMEOUT: Final = 2.0
 """How many seconds a supervisor may need between closing its connections and releasing its folder."""
 SERVER: Final = (sys.executable, "-P", "-m", "moot.lab.supervise")

@@ -51,6 +51,9 @@ class StartAgents(_Request):
 class GetStatus(_Request): ...
 
 
+class GetUrls(_Request): ...
+
+
 class GetToken(_Request):
     address: str
 
@@ -117,6 +120,7 @@ class ShutDown(_Request):
 Request: TypeAlias = (
     StartAgents
     | GetStatus
+    | GetUrls
     | GetToken
     | GetHost
     | Do

@@ -19,6 +19,7 @@ from moot.cli.console import STOP_SIGNALS, Interrupted, exit_on_signal
 from moot.cli.pool.events import event_line, reply_text
 from moot.http.client.api import ApiClient
 from moot.http.schema import Change, Clocks, Contact, Event, EventKind, QueryResponse, Suspicion, View
+from moot.testing import BlockingCluster
 from tests.cli.commands import moot
 from tests.cli.responses import member_view
 from tests.support.agents import run_agent
@@ -40,13 +41,17 @@ def test_every_command_explains_itself() -> None:
     assert moot("--version").stdout == "moot 0.1.0\n"
 
 
+@pytest.mark.live
+@pytest.mark.usefixtures("own_state_folder")
 def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries() -> None:
     code = (
         "import sys\nfrom moot.cli.main import run\n"
-        f"assert run(['members', '--json', '--address', {UNREACHABLE!r}]) == 1\n"
+        "assert run(['members', '--json']) == 0\n"
         f"print(sorted({NEEDLESS!r} & set(sys.modules)))\n"
     )
-    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "[]\n"
+    with BlockingCluster(1) as local:
+        selected = os.environ | {"MOOT_CLUSTER": local.cluster.name}
+        assert subprocess.check_output([sys.executable, "-c", code], text=True, env=selected).endswith("\n[]\n")
 
 
 @pytest.mark.parametrize(
@@ -216,7 +221,7 @@ def test_a_view_shows_suspicions(monkeypatch: pytest.MonkeyPatch) -> None:
     rows = [member_view("a"), member_view("b", udp=silent, change=joined), member_view("c", suspicion=suspicion)]
     answer = View(name="a", time=TIME, health_score=3, clocks=Clocks(member=1, event=1, query=1), members=rows)
     monkeypatch.setattr(ApiClient, "view", lambda _: answer)
-    monkeypatch.setattr(ApiClient, "request", lambda *_: b'{"openapi": "3.1.0"}')  # the agent is moot
+    monkeypatch.setattr(ApiClient, "request", lambda *_: b'{"product": "moot"}')  # the agent is moot
     caption, _, _, second, third, suspected = moot("view", "--address", "x").stdout.splitlines()
     assert caption.startswith("a sees 3 members; the agent itself is slow (health score 3)")
     assert second.split() == ["b", "alive", "4", "0", "silent", "?", "0.9", "ms", "joined", "20", "min", "ago"]

@@ -17,7 +17,7 @@ from tests.http.servers import RunningServer, serving_api
 TOKEN = "c69af909-9ad4-4dc1-a098-90e50bf82496"
 OPEN = {
     *("/v1/agent/join", "/v1/agent/health", "/v1/status/leader", "/v1/status/peers", "/v1/regions", "/v1/metrics"),
-    *("/v1/moot/openapi", "/ui/"),
+    *("/v1/moot/product", "/v1/moot/openapi", "/ui/"),
 }
 """Paths that need no token."""
 ELSEWHERE = [("Origin", "http://evil.example")]

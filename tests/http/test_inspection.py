@@ -52,7 +52,7 @@ class Api:
 @pytest.mark.parametrize(
     ("bodies", "token"),
     [
-        ({**NOMAD, "/v1/moot/openapi": {"openapi": "3.1.0"}}, ("x-nomad-token", "for-moot")),
+        ({**NOMAD, "/v1/moot/product": {"product": "moot"}}, ("x-nomad-token", "for-moot")),
         (NOMAD, ("x-nomad-token", "for-nomad")),
         (CONSUL, ("x-consul-token", "for-consul")),
     ],
@@ -65,7 +65,7 @@ async def test_each_product_receives_only_its_own_token(bodies: Mapping[str, obj
     assert api.tokens == {token}
 
 
-@pytest.mark.parametrize("bodies", [{}, {"/v1/moot/openapi": Response(b"<html>")}, {"/v1/moot/openapi": {}}])
+@pytest.mark.parametrize("bodies", [{}, {"/v1/moot/product": Response(b"<html>")}, {"/v1/moot/product": {}}])
 async def test_a_server_that_is_not_an_agent_receives_no_token(bodies: Mapping[str, object]) -> None:
     api = Api(bodies)
     with pytest.RaisesGroup(NotAnAgent, allow_unwrapped=True):

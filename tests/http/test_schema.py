@@ -138,6 +138,7 @@ def read_nomads_endpoints(api: CheckedApi, other: Agent) -> None:
 
 
 def use_a_healthy_pool(api: CheckedApi, other: Agent) -> None:
+    api.send("GET", "/v1/moot/product")
     api.send("GET", "/v1/moot/openapi")
     api.send("PUT", "/v1/moot/join", {"address": [other.started["gossip"], "127.0.0.1:9"]})
     api.send("PUT", "/v1/moot/tags", body={"set": {"rack": "7"}})

@@ -58,6 +58,8 @@ class ControlServer:
                 await supervisor.start_cluster(within)
             case control.GetStatus():
                 return supervisor.status()
+            case control.GetUrls():
+                return [agent.url for agent in supervisor.agents.values() if agent.url and agent.is_running]
             case control.GetToken(address):
                 return supervisor.token_for(address)
             case control.GetHost(agent):
