@@ -25,6 +25,7 @@ from moot.gossip.rate_limit import per_subject
 from moot.gossip.record import Address
 from moot.gossip.serf.events import (
     CommandDone,
+    LeftUnannounced,
     MemberChange,
     MemberEvent,
     MemberLeaving,
@@ -294,6 +295,8 @@ class EventLog:
                 log.warn(text)
             case RejoinAbandoned(name):
                 log.info("could not find a member listed in the snapshot, giving up", name=name)
+            case LeftUnannounced():
+                log.warn("leaving before the join has finished; the pool may list this agent as failed")
             case NameInUse(address):
                 log.error("the pool has another member with this name; exiting", address=address)
 

@@ -174,10 +174,17 @@ class Runner:
                 await wait(self._must_stop)
                 joining.cancel_scope.cancel()
             self.view.end()
-            if node.is_running and node.serf.swim.has_live_peers():
+            if self._must_leave():
                 with suppress(CommandError):  # the node has stopped, and raises its own error
                     await node.leave()
             nursery.cancel_scope.cancel()
+
+    def _must_leave(self) -> bool:
+        """Whether a pool may list the member. A cancelled start does not wait for a seed that has not responded."""
+        if not self.node.is_running:
+            return False
+        serf = self.node.serf
+        return serf.swim.has_live_peers() or (self.started.done() and serf.is_in_first_join)
 
     async def _stay_joined(self, nursery: trio.Nursery) -> None:
         """Make the first attempt to join, complete `started`, and keep the member joined. Raises JoinRefused."""

@@ -27,6 +27,7 @@ from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfContext, SerfEffects, SerfState
 from moot.gossip.serf.events import CommandDone
 from moot.gossip.serf.key_changes import KeyChanges, SaveKeys
+from moot.gossip.serf.leave import Leave, broadcast_leave
 from moot.gossip.serf.members import MemberStatus, SerfMember, SerfTable, decode_tags, encode_tags
 from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.pools import MergeGuard, is_consul_agent
@@ -35,7 +36,7 @@ from moot.gossip.serf.rejoin import NameCheck, PruneRecovery, Rejoin
 from moot.gossip.serf.reports import MemberDetails, Stats
 from moot.gossip.serf.sent_queries import SentQueries
 from moot.gossip.serf.user_events import UserEvents
-from moot.gossip.swim.core import OnBroadcastEnd, Swim
+from moot.gossip.swim.core import Swim
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import (
@@ -117,6 +118,9 @@ class Serf(Delegate):
         """Whether probes update the coordinate. A large simulation saves that time; its acks keep their size."""
         self._joins: set[Ticket] = set()
         """Joins that the program has requested."""
+        self._has_pool_state = False
+        """Whether we have merged the state of another member, which includes its Lamport times."""
+        self._leave: Leave | None = None
         # Swim handles the driver's inputs, and calls the methods of Delegate
         self.on_packet = swim.on_packet
         self.on_timer = swim.on_timer
@@ -154,9 +158,7 @@ class Serf(Delegate):
     def leave(self, now: float) -> Ticket:
         """Leave the pool, and emit CommandDone when finished. That event never carries an error.
 
-        The steps are to gossip a leave intent, leave Swim, and wait until the messages have spread. If a broadcast
-        times out the leave continues, as in current versions of Serf. If this member has already left, the command
-        completes immediately. Raises LeaveUnderWay during another leave.
+        If this member has already left, the command completes immediately. Raises LeaveUnderWay during another leave.
         """
         if self.state is SerfState.LEAVING:
             raise LeaveUnderWay
@@ -164,40 +166,28 @@ class Serf(Delegate):
         if self.state is SerfState.LEFT:
             self._effects.notify(CommandDone(ticket, None))
             return ticket
-
-        def let_intent_spread(at: float, timed_out: bool) -> None:
-            # A peer that gets Swim's dead message before the intent lists us as failed for a moment. Serf's dead
-            # message waits for the next gossip tick, but ours would follow the intent within milliseconds.
-            if timed_out or not self.swim.has_live_peers():
-                leave_swim(at)
-            else:
-                self._context.timers.set(self.swim.config.gossip_interval, leave_swim)
-
-        def leave_swim(at: float) -> None:
-            self.swim.leave(at, self._config.broadcast_timeout, wait)
-
-        def wait(at: float, timed_out: bool) -> None:
-            self._context.timers.set(self._config.leave_propagate_delay, finish)
-
-        def finish(at: float) -> None:
-            self._context.state = SerfState.LEFT
-            self._effects.notify(CommandDone(ticket, None))
-
         self._context.state = SerfState.LEAVING
-        self._broadcast_leave(now, self.name, False, let_intent_spread)
+        self._leave = Leave(self._context, self.membership, ticket)
+        if self.is_in_first_join:
+            self._leave.wait_for_join()
+        else:
+            self._leave.announce(now)
         return ticket
 
     def force_leave(self, now: float, name: str, prune: bool = False) -> Ticket:
         """Declare that a member has left, and optionally remove it from all member lists. Emits CommandDone.
 
         A member that is alive refutes this. The intent is gossiped even if the name is unknown here. Raises
-        CommandError when the name is invalid.
+        CommandError when the name is invalid, and during the first join, when the pool would ignore the intent.
         """
         check_text(name)
+        if self.is_in_first_join:
+            raise CommandError("this member is still joining its pool; try again when the join has finished")
         if prune and name in self.table.left:
             self.membership.clock.witness(self.membership.clock.time + PRUNE_LEAD)
         ticket = self.swim.new_ticket()
-        self._broadcast_leave(now, name, prune, partial(self._finish, ticket, "node removal"))
+        finish = partial(self._finish, ticket, "node removal")
+        broadcast_leave(self._context, self.membership, now, name, prune, finish)
         return ticket
 
     def set_tags(self, now: float, tags: Mapping[str, str]) -> Ticket:
@@ -248,6 +238,11 @@ class Serf(Delegate):
     def is_alone(self) -> bool:
         """Whether no other member is listed as alive."""
         return not any(member.status is MemberStatus.ALIVE and member.name != self.name for member in self.table)
+
+    @property
+    def is_in_first_join(self) -> bool:
+        """Whether a join or rejoin is running, and no other member's state has arrived yet."""
+        return not self._has_pool_state and (bool(self._joins) or self._rejoin.is_running)
 
     def member(self, name: str) -> SerfMember | None:
         return self.table.get(name)
@@ -372,7 +367,10 @@ class Serf(Delegate):
         self.membership.merge(now, state, members)
         self._rejoin.on_left(state.left_members)
         queries.witness(state.query_ltime - 1)
-        self.user_events.merge(now, state, alone=all(member.name == self.name for member in members))
+        alone = all(member.name == self.name for member in members)
+        self.user_events.merge(now, state, alone=alone)
+        self._has_pool_state |= not alone
+        self._resume_leave()
 
     def on_push_pull_reply(self, now: float, peer: Member, reply: PushPull, /) -> None:
         """Check whether the peer has pruned this member."""
@@ -424,29 +422,11 @@ class Serf(Delegate):
             self.membership.broadcast_join(now)
         if is_requested:
             self._effects.notify(event)
+        self._resume_leave()
 
-    def _broadcast_leave(self, now: float, name: str, prune: bool, done: OnBroadcastEnd) -> None:
-        """Apply a leave intent, gossip it if there are live peers, and finally call `done(now, timed_out)`.
-
-        Deviation: Serf does not gossip the intent if all other members are leaving. One of them may be healthy, and
-        listed as leaving only because of an operator's force-leave. That member needs the intent in order to refute.
-        """
-        clock = self.membership.clock
-        timers = self._context.timers
-        intent = LeaveIntent(clock.time, name, prune)
-        clock.increment()
-        self.membership.apply_leave_intent(now, intent)
-        if not self.swim.has_live_peers():
-            done(now, False)
-            return
-        timeout = timers.set(self._config.broadcast_timeout, lambda at: done(at, True))
-
-        def on_sent(at: float) -> None:
-            # this runs while Swim builds a packet, so defer the next step
-            if timers.cancel(timeout):
-                timers.set(0.0, lambda later: done(later, False))
-
-        self._context.queues.put(now, User(intent), on_sent)
+    def _resume_leave(self) -> None:
+        if self._leave is not None and not self.is_in_first_join:
+            self._leave.on_join_ended()
 
     def _reconnect(self, now: float) -> None:
         """Try to reach one failed member, and one member that is in the snapshot but has not appeared yet."""

@@ -49,6 +49,10 @@ class RejoinAbandoned(Struct, frozen=True):
     name: str
 
 
+class LeftUnannounced(Struct, frozen=True):
+    """The member is leaving although its first join has no response yet. That pool may list it as failed."""
+
+
 class QueueBacklog(Struct, frozen=True):
     """A broadcast queue is unusually long, because gossip is slow or another host is flooding the pool."""
 
@@ -134,6 +138,7 @@ Event: TypeAlias = (
     | MemberEvent
     | MemberLeaving
     | RejoinAbandoned
+    | LeftUnannounced
     | QueueBacklog
     | UserEventReceived
     | QueryReceived

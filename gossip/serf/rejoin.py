@@ -32,6 +32,11 @@ class Rejoin:
         self._tickets: set[Ticket] = set()
         """The joins that are running."""
 
+    @property
+    def is_running(self) -> bool:
+        """Whether a join is under way."""
+        return bool(self._tickets)
+
     def begin(self, now: float, alive: Mapping[str, Address], failed: Mapping[str, Address]) -> None:
         """Join through the members that were alive, then through the failed ones, several at a time."""
         me = self._context.name

@@ -7,11 +7,12 @@ import pytest
 from moot.agent.go_formats import serf_stats
 from moot.gossip.errors import CommandError, ConfigError
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, QueryParams, UserEvent
-from moot.gossip.messages.swim import Dead
+from moot.gossip.messages.swim import Dead, User
 from moot.gossip.record import Ticket
 from moot.gossip.serf.context import SerfState
-from moot.gossip.serf.events import CommandDone
+from moot.gossip.serf.events import CommandDone, LeftUnannounced
 from moot.gossip.serf.lamport import LTIME_MAX
+from moot.gossip.serf.leave import JOIN_WAIT_MAX
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone
@@ -87,6 +88,31 @@ def test_a_leave_continues_when_broadcasts_time_out() -> None:
     assert done(node) == [(ticket, None)]
 
 
+@pytest.mark.parametrize("from_snapshot", [False, True])
+def test_a_leave_waits_for_the_first_join_and_uses_the_time_of_that_pool(from_snapshot: bool) -> None:
+    node = SerfDriver()
+    if from_snapshot:
+        node.serf.rejoin(0.0, {"b": address(2)}, {})
+    else:
+        node.serf.join(0.0, [address(2), address(3)])  # the second address never responds
+    node.serf.leave(0.0)
+    node.run(2.0)
+    answer_join(node, push_pull(ltime=20))
+    node.run(0.1)
+    assert LeaveIntent(20, "me") in [user.body for _, user in node.sent(User)]
+
+
+@pytest.mark.parametrize(("is_refused", "warnings"), [(True, []), (False, [LeftUnannounced()])])
+def test_a_leave_continues_if_the_first_join_does_not_succeed(is_refused: bool, warnings: list[object]) -> None:
+    node = SerfDriver()
+    node.serf.join(0.0, [address(2)])
+    ticket = node.serf.leave(0.0)
+    if is_refused:
+        node.fail(*node.streams)
+    node.run(JOIN_WAIT_MAX + 1.1)
+    assert (done(node), node.take(LeftUnannounced)) == ([(ticket, None)], warnings)
+
+
 def test_a_member_that_leaves_neither_refutes_nor_joins() -> None:
     node = SerfDriver("b")
     node.serf.join(0.0, [address(2)])
@@ -136,6 +162,16 @@ def test_force_leave_without_peers_ends_immediately(node: SerfDriver) -> None:
     ticket = node.serf.force_leave(node.now, "b")
     assert done(node) == [(ticket, None)]
     assert node.status("b") is LEFT
+
+
+def test_force_leave_is_refused_during_the_first_join_only(node: SerfDriver) -> None:
+    node.serf.join(0.0, [address(2)])
+    with pytest.raises(CommandError, match="still joining"):
+        node.serf.force_leave(0.0, "c", prune=True)
+    answer_join(node, push_pull(ltime=20))
+    node.serf.join(0.0, [address(3)])
+    node.serf.force_leave(0.0, "c", prune=True)
+    assert LeaveIntent(21, "c", True) in node.gossip()
 
 
 def test_the_local_member_refutes_its_own_force_leave() -> None:

@@ -1,0 +1,92 @@
+"""Leave intents, and the steps of a graceful leave."""
+
+from typing import Final
+
+from moot.gossip.messages.serf import LeaveIntent
+from moot.gossip.messages.swim import User
+from moot.gossip.record import Ticket
+from moot.gossip.serf.context import SerfContext, SerfState
+from moot.gossip.serf.events import CommandDone, LeftUnannounced
+from moot.gossip.serf.membership import Membership
+from moot.gossip.swim.core import OnBroadcastEnd
+
+JOIN_WAIT_MAX: Final = 3.0
+"""How long a leave waits for the first join, in seconds. It still ends within the 5 s that an agent allows it."""
+
+
+def broadcast_leave(
+    context: SerfContext, membership: Membership, now: float, name: str, prune: bool, done: OnBroadcastEnd
+) -> None:
+    """Apply a leave intent, gossip it if there are live peers, and finally call `done(now, timed_out)`.
+
+    Deviation: Serf does not gossip the intent if all other members are leaving. One of them may be healthy, and
+    listed as leaving only because of an operator's force-leave. That member needs the intent in order to refute.
+    """
+    timers = context.timers
+    intent = LeaveIntent(membership.clock.time, name, prune)
+    membership.clock.increment()
+    membership.apply_leave_intent(now, intent)
+    if not context.swim.has_live_peers():
+        done(now, False)
+        return
+    timeout = timers.set(context.config.broadcast_timeout, lambda at: done(at, True))
+
+    def on_sent(at: float) -> None:
+        # this runs while Swim builds a packet, so defer the next step
+        if timers.cancel(timeout):
+            timers.set(0.0, lambda later: done(later, False))
+
+    context.queues.put(now, User(intent), on_sent)
+
+
+class Leave:
+    """One leave of the local member. Its steps are the methods below, in order, and the last one emits CommandDone.
+
+    If a step times out, the leave continues, as in current versions of Serf.
+    """
+
+    def __init__(self, context: SerfContext, membership: Membership, ticket: Ticket) -> None:
+        self._context = context
+        self._membership = membership
+        self._ticket = ticket
+        self._join_timer = 0
+
+    def wait_for_join(self) -> None:
+        """Begin once `on_join_ended` is called, or after a timeout.
+
+        Deviation: Serf leaves at once. It then has no peer to send the intent to, and its Lamport time is too old,
+        so the pool that it is joining lists it as failed.
+        """
+
+        def give_up(now: float) -> None:
+            self._context.effects.notify(LeftUnannounced())
+            self.announce(now)
+
+        self._join_timer = self._context.timers.set(JOIN_WAIT_MAX, give_up)
+
+    def on_join_ended(self) -> None:
+        if self._context.timers.cancel(self._join_timer):
+            self._context.timers.set(0.0, self.announce)
+
+    def announce(self, now: float) -> None:
+        """Gossip the leave intent."""
+        broadcast_leave(self._context, self._membership, now, self._context.name, False, self._let_intent_spread)
+
+    def _let_intent_spread(self, now: float, timed_out: bool) -> None:
+        # A peer that gets Swim's dead message before the intent lists us as failed for a moment. Serf's dead
+        # message waits for the next gossip tick, but ours would follow the intent within milliseconds.
+        swim = self._context.swim
+        if timed_out or not swim.has_live_peers():
+            self._leave_swim(now)
+        else:
+            self._context.timers.set(swim.config.gossip_interval, self._leave_swim)
+
+    def _leave_swim(self, now: float) -> None:
+        self._context.swim.leave(now, self._context.config.broadcast_timeout, self._let_leave_spread)
+
+    def _let_leave_spread(self, now: float, timed_out: bool) -> None:
+        self._context.timers.set(self._context.config.leave_propagate_delay, self._finish)
+
+    def _finish(self, now: float) -> None:
+        self._context.state = SerfState.LEFT
+        self._context.effects.notify(CommandDone(self._ticket, None))
