@@ -25,6 +25,7 @@ from moot.gossip.rate_limit import per_subject
 from moot.gossip.record import Address
 from moot.gossip.serf.events import (
     CommandDone,
+    EventsDropped,
     LeftUnannounced,
     MemberChange,
     MemberEvent,
@@ -297,6 +298,8 @@ class EventLog:
                 log.info("could not find a member listed in the snapshot, giving up", name=name)
             case LeftUnannounced():
                 log.warn("leaving before the join has finished; the pool may list this agent as failed")
+            case EventsDropped(count):
+                log.warn("dropped user events that gossip could not send in time", count=count)
             case NameInUse(address):
                 log.error("the pool has another member with this name; exiting", address=address)
 

@@ -179,7 +179,7 @@ class AsyncHandle(_Handle):
     async def leave(self) -> None:
         """End all streams, leave the pool and stop the member, as the end of the block does. A second call is safe.
 
-        This takes one or two seconds, and up to 14 s if the network fails. It cannot be cancelled.
+        This takes one or two seconds, and up to 16 s if the network fails. It cannot be cancelled.
         """
         await self._runner.stop_async()
 

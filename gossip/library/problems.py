@@ -6,7 +6,7 @@ import trio
 
 from moot.gossip.net.event_feed import NodeEvent, PeerUnreadable, SnapshotNote, StreamRefused
 from moot.gossip.rate_limit import per_subject
-from moot.gossip.serf.events import LeftUnannounced
+from moot.gossip.serf.events import EventsDropped, LeftUnannounced
 from moot.gossip.swim.events import MergeRefused, NameConflict, Paused, StreamPingOnly
 from moot.gossip.text import printable
 
@@ -47,4 +47,6 @@ def _describe(event: NodeEvent) -> str | None:
             return f"{member.name} responds over TCP but not over UDP; is UDP blocked?"
         case LeftUnannounced():
             return "leaving before the join has finished; the pool may list this member as failed"
+        case EventsDropped(count):
+            return f"dropped {count} of its events that gossip had no time for; send fewer or smaller events"
     return None

@@ -167,7 +167,7 @@ class Serf(Delegate):
             self._effects.notify(CommandDone(ticket, None))
             return ticket
         self._context.state = SerfState.LEAVING
-        self._leave = Leave(self._context, self.membership, ticket)
+        self._leave = Leave(self._context, self.membership, self.user_events, ticket)
         if self.is_in_first_join:
             self._leave.wait_for_join()
         else:
@@ -337,7 +337,10 @@ class Serf(Delegate):
                 self.counters.refused["user-message"] += 1
 
     def get_broadcasts(self, now: float, overhead: int, limit: int, /) -> list[User]:
-        return self._context.queues.get_broadcasts(now, overhead, limit)
+        messages = self._context.queues.get_broadcasts(now, overhead, limit)
+        if self.user_events.unsent:
+            self.user_events.on_gossiped(messages)
+        return messages
 
     def local_state(self) -> SerfPushPull:
         member_time, event_time, query_time = self.clocks

@@ -53,6 +53,12 @@ class LeftUnannounced(Struct, frozen=True):
     """The member is leaving although its first join has no response yet. That pool may list it as failed."""
 
 
+class EventsDropped(Struct, frozen=True):
+    """The member has left without gossiping `count` of its own user events, because it created them too fast."""
+
+    count: int
+
+
 class QueueBacklog(Struct, frozen=True):
     """A broadcast queue is unusually long, because gossip is slow or another host is flooding the pool."""
 
@@ -139,6 +145,7 @@ Event: TypeAlias = (
     | MemberLeaving
     | RejoinAbandoned
     | LeftUnannounced
+    | EventsDropped
     | QueueBacklog
     | UserEventReceived
     | QueryReceived

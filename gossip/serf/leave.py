@@ -3,15 +3,18 @@
 from typing import Final
 
 from moot.gossip.messages.serf import LeaveIntent
-from moot.gossip.messages.swim import User
+from moot.gossip.messages.swim import PushPull, StreamResult, User
 from moot.gossip.record import Ticket
 from moot.gossip.serf.context import SerfContext, SerfState
-from moot.gossip.serf.events import CommandDone, LeftUnannounced
+from moot.gossip.serf.events import CommandDone, EventsDropped, LeftUnannounced
 from moot.gossip.serf.membership import Membership
+from moot.gossip.serf.user_events import UserEvents
 from moot.gossip.swim.core import OnBroadcastEnd
 
 JOIN_WAIT_MAX: Final = 3.0
 """How long a leave waits for the first join, in seconds. It still ends within the 5 s that an agent allows it."""
+HANDOVER_MAX: Final = 2.0
+"""How long a leave waits for its peers to accept the unsent user events, in seconds."""
 
 
 def broadcast_leave(
@@ -45,9 +48,10 @@ class Leave:
     If a step times out, the leave continues, as in current versions of Serf.
     """
 
-    def __init__(self, context: SerfContext, membership: Membership, ticket: Ticket) -> None:
+    def __init__(self, context: SerfContext, membership: Membership, events: UserEvents, ticket: Ticket) -> None:
         self._context = context
         self._membership = membership
+        self._events = events
         self._ticket = ticket
         self._join_timer = 0
 
@@ -85,8 +89,35 @@ class Leave:
         self._context.swim.leave(now, self._context.config.broadcast_timeout, self._let_leave_spread)
 
     def _let_leave_spread(self, now: float, timed_out: bool) -> None:
-        self._context.timers.set(self._context.config.leave_propagate_delay, self._finish)
+        self._context.timers.set(self._context.config.leave_propagate_delay, self._hand_over_events)
+
+    def _hand_over_events(self, now: float) -> None:
+        """Send the user events that gossip has had no time for. A push/pull contains the whole event buffer.
+
+        Deviation: Serf drops its queue when it shuts down.
+        """
+        swim = self._context.swim
+        timers = self._context.timers
+        running = 0
+
+        def on_end(at: float, reply: StreamResult) -> None:
+            nonlocal running
+            running -= 1
+            if isinstance(reply, PushPull):
+                self._events.unsent.clear()
+            if not running and timers.cancel(timeout):
+                self._finish(at)
+
+        if self._events.unsent:
+            running = swim.push_pulls.begin(swim.config.gossip_nodes, on_end)
+        if running:
+            timeout = timers.set(HANDOVER_MAX, self._finish)
+        else:
+            self._finish(now)
 
     def _finish(self, now: float) -> None:
+        dropped = self._events.expired + len(self._events.unsent)
+        if dropped and self._context.swim.has_live_peers():
+            self._context.effects.notify(EventsDropped(dropped))
         self._context.state = SerfState.LEFT
         self._context.effects.notify(CommandDone(self._ticket, None))

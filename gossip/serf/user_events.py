@@ -1,5 +1,6 @@
 """Sends and receives user events, and buffers recent ones for push/pulls."""
 
+from collections import OrderedDict
 from collections.abc import Sequence
 
 from moot.gossip.errors import MessageTooLarge
@@ -45,6 +46,10 @@ class UserEvents:
         )
         self.ignore_old = not context.config.replay
         """Whether to ignore the events in the next push/pull."""
+        self.unsent: OrderedDict[UserEvent, None] = OrderedDict()
+        """This member's own events that it has not gossiped yet, oldest first."""
+        self.expired = 0
+        """How many of its own events dropped out of the buffer unsent. Peers reject such events as too old."""
         self._joining = False
         self._merged = False
         """Whether a push/pull from another member has been merged yet."""
@@ -64,8 +69,15 @@ class UserEvents:
             raise MessageTooLarge(f"user event exceeds configured limit of {limit} bytes before encoding")
         if len(encode_serf(event)) > limit:
             raise MessageTooLarge(f"encoded user event exceeds configured limit of {limit} bytes after encoding")
+        self.unsent[event] = None
         self._receive(event)
         self._context.queues.put(now, User(event))
+
+    def on_gossiped(self, messages: Sequence[User]) -> None:
+        """Record that these messages are being sent to a peer."""
+        for user in messages:
+            if isinstance(user.body, UserEvent):
+                self.unsent.pop(user.body, None)
 
     def on_message(self, now: float, user: User, event: UserEvent) -> None:
         """Process a gossiped event: deliver and gossip it if it is new."""
@@ -128,4 +140,11 @@ class UserEvents:
         is_new = self.recent.add(event.ltime, (event.name, event.payload), cost)
         if is_new:
             self._context.effects.notify(UserEventReceived(event, self._context.swim.origin))
+        self._expire_unsent()
         return is_new
+
+    def _expire_unsent(self) -> None:
+        oldest_accepted = self.recent.clock.time - self._context.config.event_buffer
+        while self.unsent and next(iter(self.unsent)).ltime < oldest_accepted:
+            self.unsent.popitem(last=False)
+            self.expired += 1

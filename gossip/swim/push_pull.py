@@ -19,7 +19,7 @@ from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone, MergeRefused, PushPullFailed
 from moot.gossip.swim.member_state import MemberStates
 from moot.gossip.swim.members import TableSnapshot
-from moot.gossip.swim.state import SwimState
+from moot.gossip.swim.state import OnStreamEnd, SwimState
 from moot.gossip.swim.validation import Validation
 
 NEW_MEMBERS_DIVISOR = 8
@@ -121,7 +121,7 @@ class PushPullSync:
         """Members of a large push/pull that are still to be merged."""
         self._is_catching_up = False
         """Whether we are merging the table of a large pool that we have just joined; see REGOSSIP_MAX."""
-        self.extra = ExtraPushPulls(state, partial(self._begin, extra=True))
+        self.extra: ExtraPushPulls = ExtraPushPulls(state, lambda: self.begin(1, self.extra.on_end) > 0)
 
     def start(self) -> None:
         """Start the timer. The first push/pull runs after one to two intervals."""
@@ -130,7 +130,7 @@ class PushPullSync:
         state.timers.set(stagger + self._interval(), self.on_tick, Timer.PUSH_PULL)
 
     def on_tick(self, now: float) -> None:
-        self._begin()
+        self.begin(1)
         self._state.timers.set(self._interval(), self.on_tick, Timer.PUSH_PULL)
 
     def on_merge(self, now: float) -> None:
@@ -199,28 +199,28 @@ class PushPullSync:
                 state.counters.guard_refusals += 1
         return refusal
 
-    def _begin(self, *, extra: bool = False) -> bool:
-        """Start a push/pull with a random alive member. Returns False if there is none."""
+    def begin(self, count: int, done: OnStreamEnd | None = None) -> int:
+        """Start push/pulls with up to `count` random alive members, and return how many. `done` gets each result."""
         state = self._state
 
         def accept(member: Member) -> bool:
             return member.status is Status.ALIVE and member.name != state.name and self._validation.is_valid(member)
 
-        peers = state.members.choose(state.rng, 1, accept)
+        peers = state.members.choose(state.rng, count, accept)
         for peer in peers:
             state.counters.push_pulls += 1
             request = self._local_state(join=False)
-            on_end = partial(self._on_end, peer, extra)
+            on_end = partial(self._on_end, peer, done)
             state.open_stream(peer.address, request, state.config.stream_timeout, on_end, peer.name)
-        return bool(peers)
+        return len(peers)
 
-    def _on_end(self, peer: Member, extra: bool, now: float, reply: StreamResult) -> None:
+    def _on_end(self, peer: Member, done: OnStreamEnd | None, now: float, reply: StreamResult) -> None:
         refusal = self._refusal(now, peer.address, reply, is_join=False)
         failure = refusal or self._merge_reply(now, peer.address, reply)
         if failure is not None:
             self._state.delegate.on_event(now, PushPullFailed(peer.address, failure.detail))
-        if extra:
-            self.extra.on_end(now, reply)
+        if done is not None:
+            done(now, reply)
         if isinstance(reply, PushPull) and refusal is None:
             self._state.delegate.on_push_pull_reply(now, peer, reply)
 

@@ -17,6 +17,7 @@ from moot.gossip.net.event_feed import EventsLost, NodeEvent, StreamRefused
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import (
     CommandDone,
+    EventsDropped,
     LeftUnannounced,
     MemberChange,
     MemberEvent,
@@ -168,6 +169,7 @@ async def test_every_event_that_matters_is_one_line() -> None:
         QueryReceived(Query(3, 1, HERE, "db", (), 0, 0, 1, "load"), 9.0),
         QueueBacklog("event", 130, 0),
         LeftUnannounced(),
+        EventsDropped(488),
     ]
     for count, event in enumerate(events, start=1):
         event_log(event)

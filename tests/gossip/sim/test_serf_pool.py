@@ -6,7 +6,16 @@ import pytest
 
 from moot.gossip.faults.model import LinkFault
 from moot.gossip.messages.serf import KeyOperation, QueryParams
-from moot.gossip.serf.events import KeysDone, MemberChange, MemberEvent, QueryAcked, QueryDone, QueryReceived
+from moot.gossip.serf.events import (
+    EventsDropped,
+    KeysDone,
+    MemberChange,
+    MemberEvent,
+    QueryAcked,
+    QueryDone,
+    QueryReceived,
+    UserEventReceived,
+)
 from moot.gossip.sim import SimCluster
 
 SEEDS = (1, 2, 3)
@@ -92,3 +101,28 @@ def test_no_peer_lists_a_leaving_member_as_failed_when_packets_overtake_each_oth
     cluster.leave("n00")
     changes = [event.change for _, _, event in cluster.events_of(MemberEvent)]
     assert (changes.count(MemberChange.FAILED), changes.count(MemberChange.LEAVE)) == (0, 40)
+
+
+@pytest.mark.parametrize(("count", "size"), [(5, 400), (300, 400), (1000, 400), (1000, 0)])
+def test_a_member_that_leaves_sends_its_last_events_and_counts_the_others(count: int, size: int) -> None:
+    cluster = SimCluster(3, seed=1)
+    cluster.boot_cold()
+    cluster.run_for(5.0)
+    for _ in range(count):
+        cluster.serf("n0").user_events.send(cluster.now, "invalidate", bytes(size))
+    cluster.leave("n0")
+    cluster.run_for(1.0)
+    dropped = sum(event.count for _, _, event in cluster.events_of(EventsDropped))
+    receivers = [name for _, name, _ in cluster.events_of(UserEventReceived)]
+    assert receivers.count("n1") == receivers.count("n2") == count - dropped == min(count, 512)
+
+
+def test_a_member_that_leaves_counts_the_events_that_no_peer_accepts() -> None:
+    cluster = SimCluster(2, seed=1)
+    cluster.boot_converged()
+    cluster.pause("n1")
+    for _ in range(300):
+        cluster.serf("n0").user_events.send(cluster.now, "invalidate", bytes(400))
+    cluster.leave("n0")
+    ((_, _, dropped),) = cluster.events_of(EventsDropped)
+    assert 100 < dropped.count < 300
