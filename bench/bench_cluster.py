@@ -21,11 +21,11 @@ import click
 
 from bench.peer import machine
 from bench.peer.table import summary
-from bench.sections import Table, write_option
+from bench.sections import Table, repeats_option, write_option
 from tests.support.processes import MOOT
 
 HEADER = """\
-| agents | command | ready, s | CPU until then, s | PSS per agent, MiB | all see a kill, s |
+| agents | command | ready, s | CPU until then, s | memory per agent, MiB | all see a kill, s |
 | ---: | --- | ---: | ---: | ---: | ---: |"""
 KILL_TIMEOUT = 120.0
 FAILED = b"member failed: name=bench-2.global"
@@ -35,7 +35,7 @@ POLL_INTERVAL = 0.1
 class Figures(NamedTuple):
     ready: float
     cpu: float
-    pss: float
+    mib: float
     kill: float
 
 
@@ -52,11 +52,11 @@ def measure(moot: Sequence[str], size: int, options: Sequence[str]) -> Figures:
         agents = [agent["pid"] for agent in status["agents"]]
         fork_server = _parent(agents[0])
         cpu = sum(map(machine.cpu_seconds, [*agents, fork_server, _parent(fork_server)]))
-        pss = mean(map(machine.pss_mib, agents[:: max(1, size // 20)]))
+        mib = mean(map(machine.memory_mib, agents[:: max(1, size // 20)]))
         folder = Path(os.environ["XDG_STATE_HOME"], "moot", "bench")
         logs = [folder / f"bench-{number}.log" for number in range(1, size + 1) if number != 2]
         os.kill(agents[1], signal.SIGKILL)
-        return Figures(ready, cpu, pss, _time_until_logged(logs))
+        return Figures(ready, cpu, mib, _time_until_logged(logs))
     finally:
         run("cluster", "down")
 
@@ -78,7 +78,7 @@ def _time_until_logged(logs: Sequence[Path]) -> float:
 
 @click.command(help=__doc__)
 @click.option("--size", "sizes", type=click.IntRange(3), multiple=True, default=[100, 200], help="Repeatable.")
-@click.option("--repeats", type=click.IntRange(1), default=3, show_default=True)
+@repeats_option
 @click.option("--joins", is_flag=True, help="Also measure `--start joins`.")
 @click.option("--against", type=click.Path(exists=True), help="Also measure this `moot` command of another version.")
 @write_option

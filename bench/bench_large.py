@@ -18,7 +18,7 @@ import click
 
 from bench.bench_sim import LARGE_PAGES
 from bench.peer.table import number, summary
-from bench.sections import Table, write_option
+from bench.sections import Table, repeats_option, write_option
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.sim import SimCluster
 
@@ -69,7 +69,7 @@ def event_seconds(size: int, seed: int) -> float:
 
 
 @click.command(help=__doc__)
-@click.option("--repeats", type=click.IntRange(1), default=1, show_default=True, help="Samples of each CPU time.")
+@repeats_option
 @click.option(
     "--baseline",
     type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path),

@@ -11,9 +11,9 @@ from pathlib import Path
 import click
 import trio
 
-from bench.peer.machine import cpu_seconds, pss_mib
-from bench.peer.table import number
-from bench.sections import Table, write_option
+from bench.peer.machine import cpu_seconds, memory_mib
+from bench.peer.table import Samples
+from bench.sections import Table, repeats_option, write_option
 from moot.lab.cluster.client import Cluster
 from moot.lab.model.goals import Agreed
 from moot.lab.model.operations.syntax import parse_operation
@@ -62,40 +62,38 @@ async def frame_ms(browser: Chromium) -> float:
     return 1000 * (await metric(browser, "TaskDuration") - before) / FRAMES
 
 
-async def recorded_run(table: Table, file: Path) -> None:
+async def recorded_run(samples: Samples, file: Path) -> None:
     """Replay a partition of 100 members at triple speed."""
     split = Step(do=(parse_operation("partition 1-40"),), at=10.0, lasts=20.0)
     scenario = Scenario(name="split", cluster=ClusterSpec(size=100), steps=(split,), settle=15.0)
     history = simulation.run(scenario, 1).history
     await trio.Path(file).write_text(one_file(history.dump()))
     async with chromium("chromium", {}) as browser:
-        table.add(
-            f"load 100 members, {len(history.records):,} records, ms", number(await load_ms(browser, file.as_uri()))
-        )
-        table.add("script memory, 100 members, MB", number(await metric(browser, "JSHeapUsedSize") / 1e6))
+        samples.add(f"load 100 members, {len(history.records):,} records, ms", await load_ms(browser, file.as_uri()))
+        samples.add("script memory, 100 members, MB", await metric(browser, "JSHeapUsedSize") / 1e6)
         await browser.run("page.player.span = 40; page.seek(11); page.player.changeSpeed(3)")
-        table.add("frame of a replay, 100 members, ms", number(await frame_ms(browser)))
+        samples.add("frame of a replay, 100 members, ms", await frame_ms(browser))
         await browser.run("page.seek(20)")
         await trio.sleep(2.0)
-        table.add("frame without changes, ms", number(await frame_ms(browser)))
+        samples.add("frame without changes, ms", await frame_ms(browser))
 
 
-async def live_page(table: Table, url: str) -> None:
+async def live_page(samples: Samples, url: str) -> None:
     async with chromium("chromium", {}) as browser:
-        table.add("load 5 members, ms", number(await load_ms(browser, url)))
-        table.add("live frame, 5 members, ms", number(await frame_ms(browser)))
+        samples.add("load 5 members, ms", await load_ms(browser, url))
+        samples.add("live frame, 5 members, ms", await frame_ms(browser))
         deciles = statistics.quantiles(await browser.run(EVENT_DELAYS), n=10)
-        table.add("from an agent to the page, median, ms", number(deciles[4]))
-        table.add("from an agent to the page, 90th percentile, ms", number(deciles[8]))
+        samples.add("from an agent to the page, median, ms", deciles[4])
+        samples.add("from an agent to the page, 90th percentile, ms", deciles[8])
 
 
-async def measure(table: Table) -> None:
+async def measure(samples: Samples) -> None:
     script = embedded_modules().encode()
-    table.add("script, kB", number(len(script) / 1000))
-    table.add("script with gzip, kB", number(len(gzip.compress(script)) / 1000))
-    table.add("style, kB", number((ASSETS / "page.css").stat().st_size / 1000))
+    samples.add("script, kB", len(script) / 1000)
+    samples.add("script with gzip, kB", len(gzip.compress(script)) / 1000)
+    samples.add("style, kB", (ASSETS / "page.css").stat().st_size / 1000)
     with tempfile.TemporaryDirectory() as folder:
-        await recorded_run(table, Path(folder) / "run.html")
+        await recorded_run(samples, Path(folder) / "run.html")
     for size in (5, 20, 100):
         spec = ClusterSpec(size=size, pool="nomad").for_interactive_use()
         with Cluster.start(spec, "bench-page") as cluster:
@@ -104,20 +102,25 @@ async def measure(table: Table) -> None:
             pid = cluster.status().pid
             before = cpu_seconds(pid)
             await trio.sleep(IDLE_SECONDS)
-            table.add(
+            samples.add(
                 f"supervisor with {size} agents, % of a core",
-                number(100 * (cpu_seconds(pid) - before) / IDLE_SECONDS),
+                100 * (cpu_seconds(pid) - before) / IDLE_SECONDS,
             )
-            table.add(f"supervisor with {size} agents, PSS, MiB", number(pss_mib(pid)))
+            samples.add(f"supervisor with {size} agents, memory, MiB", memory_mib(pid))
             if size == 5:
-                await live_page(table, cluster.page())
+                await live_page(samples, cluster.page())
 
 
 @click.command(help=__doc__)
+@repeats_option
 @write_option
-def main(write: bool) -> None:
+def main(repeats: int, write: bool) -> None:
+    samples = Samples()
+    for _ in range(repeats):
+        trio.run(measure, samples)
     table = Table("page", "|  | measured |\n| --- | ---: |")
-    trio.run(measure, table)
+    for row in samples.rows():
+        table.add(*row)
     if write:
         table.save()
 

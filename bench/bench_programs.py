@@ -11,8 +11,8 @@ from pathlib import Path
 import click
 
 from bench.peer.machine import cpu_seconds
-from bench.peer.table import number
-from bench.sections import Table, write_option
+from bench.peer.table import Samples
+from bench.sections import Table, repeats_option, write_option
 from moot.lab.cluster.client import Cluster
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Agreed
@@ -24,7 +24,6 @@ NAME = "bench-programs"
 ROUND_TRIPS = 2000
 PAUSE = 0.002
 """Seconds between round trips. The switch falls asleep in between, as it does between real gossip packets."""
-STARTS = 3
 IDLE_SECONDS = 20
 READY_TIMEOUT = 120.0
 
@@ -50,27 +49,24 @@ def round_trip_ms(client: socket.socket, server: socket.socket) -> float:
     return 1000 * statistics.median(times)
 
 
-def measure_switch(table: Table) -> None:
+def measure_switch(samples: Samples) -> None:
     """Compare a round trip between two hosts with one that stays on a host."""
     with Cluster.start(ClusterSpec(size=2, network="namespaces"), NAME) as cluster:
         start_agents(cluster)
         with HostSockets(cluster, "moot-1") as one, HostSockets(cluster, "moot-2") as two:
             added = round_trip_ms(one.udp(), two.udp()) - round_trip_ms(one.udp(), one.udp())
-    table.add("the switch adds to a round trip, median, ms", number(added))
+    samples.add("the switch adds to a round trip, median, ms", added)
 
 
-def measure_start(table: Table) -> None:
+def measure_start(samples: Samples) -> None:
     """Nomad is ready when it has a leader, and all servers see each other."""
-    times = []
-    for _ in range(STARTS):
-        began = time.monotonic()
-        with Cluster.start(ClusterSpec(size=5, program="nomad"), NAME) as cluster:
-            start_agents(cluster)
-            times.append(time.monotonic() - began)
-    table.add(f"five Nomad servers are ready, slowest of {STARTS} starts, s", number(max(times)))
+    began = time.monotonic()
+    with Cluster.start(ClusterSpec(size=5, program="nomad"), NAME) as cluster:
+        start_agents(cluster)
+        samples.add("five Nomad servers are ready, s", time.monotonic() - began)
 
 
-def measure_polling(table: Table) -> None:
+def measure_polling(samples: Samples) -> None:
     with Cluster.start(ClusterSpec(size=30, program="consul"), NAME) as cluster:
         start_agents(cluster)
         supervisor = cluster.status().pid
@@ -79,8 +75,8 @@ def measure_polling(table: Table) -> None:
         time.sleep(IDLE_SECONDS)
         used = cpu_seconds(supervisor) + cpu_seconds(switch) - before
         interval = max(life.coverage.interval for life in cluster.history().of(Life))
-    table.add("30 Consul agents: time between the polls of each, s", number(interval))
-    table.add("30 Consul agents: supervisor and switch, % of a core", number(100 * used / IDLE_SECONDS))
+    samples.add("30 Consul agents: time between the polls of each, s", interval)
+    samples.add("30 Consul agents: supervisor and switch, % of a core", 100 * used / IDLE_SECONDS)
 
 
 def name_of(pid: int) -> str:
@@ -88,12 +84,17 @@ def name_of(pid: int) -> str:
 
 
 @click.command(help=__doc__)
+@repeats_option
 @write_option
-def main(write: bool) -> None:
+def main(repeats: int, write: bool) -> None:
+    samples = Samples()
+    for _ in range(repeats):
+        measure_switch(samples)
+        measure_start(samples)
+        measure_polling(samples)
     table = Table("programs", "|  | measured |\n| --- | ---: |")
-    measure_switch(table)
-    measure_start(table)
-    measure_polling(table)
+    for row in samples.rows():
+        table.add(*row)
     if write:
         table.save()
 

@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 
 import click
 
-from bench.peer.table import number
-from bench.sections import Table, write_option
+from bench.peer.table import number, parse_number, summary
+from bench.sections import Table, repeats_option, write_option
 from moot.gossip.faults.model import LinkFault
 from moot.gossip.sim import SimCluster
 from moot.gossip.sim.network import Traffic
@@ -146,16 +146,18 @@ EXPERIMENTS: Final = {
 @click.command(help=__doc__)
 @click.option("--only", multiple=True, type=click.Choice(list(EXPERIMENTS)), help="Run this experiment. Repeatable.")
 @click.option("--size", type=click.IntRange(3), help="The size of all pools.  [default: as in the paper]")
-@click.option("--seed", default=1, show_default=True, help="The seed for all random choices.")
+@repeats_option
 @write_option
-def main(only: tuple[str, ...], size: int | None, seed: int, write: bool) -> None:
+def main(only: tuple[str, ...], size: int | None, repeats: int, write: bool) -> None:
     header = "| | moot, simulated | memberlist in the paper |\n| --- | ---: | --- |"
     table = Table("rapid", header, parts=list(EXPERIMENTS))
     for name in only or EXPERIMENTS:
         experiment, paper_size = EXPERIMENTS[name]
         began = time.process_time()
-        for figure in experiment(size or paper_size, seed):
-            table.add(f"{name}, {size or paper_size:,}: {figure.title}", figure.moot, figure.paper)
+        runs = [list(experiment(size or paper_size, seed)) for seed in range(1, repeats + 1)]
+        for figures in zip(*runs, strict=True):
+            moot = summary([parse_number(figure.moot) for figure in figures])
+            table.add(f"{name}, {size or paper_size:,}: {figures[0].title}", moot, figures[0].paper)
         if write:
             table.save()
         click.echo(f"{name} took {time.process_time() - began:.0f} s of CPU time", err=True)

@@ -1,6 +1,6 @@
 """Measure the speed of the simulator, and print a table in Markdown.
 
-Each size runs in a fresh process, which measures two pools: an idle pool, and a new pool that runs for 60 virtual
+Each run has a fresh process, which measures two pools: an idle pool, and a new pool that runs for 60 virtual
 seconds while one member crashes and another sends a user event.
 """
 
@@ -13,7 +13,8 @@ from typing import Final
 
 import click
 
-from bench.sections import Table, write_option
+from bench.peer.table import summary
+from bench.sections import Table, repeats_option, write_option
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.sim import SimCluster
 
@@ -59,7 +60,7 @@ def busy(size: int) -> dict[str, float]:
 
 
 def measure(size: int) -> list[float]:
-    return [size, *idle(size).values(), *busy(size).values()]
+    return [*idle(size).values(), *busy(size).values()]
 
 
 @click.command(help=__doc__)
@@ -72,13 +73,15 @@ def measure(size: int) -> list[float]:
     show_default=True,
     help="The size of a pool. Repeatable.",
 )
+@repeats_option
 @write_option
-def main(sizes: tuple[int, ...], write: bool) -> None:
+def main(sizes: tuple[int, ...], repeats: int, write: bool) -> None:
     os.environ.update(LARGE_PAGES)
     table = Table("simulator", HEADER)
     for size in sizes:
-        with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
-            table.add(*(f"{figure:,}" for figure in process.submit(measure, size).result()))
+        with ProcessPoolExecutor(1, multiprocessing.get_context("spawn"), max_tasks_per_child=1) as process:
+            runs = list(process.map(measure, [size] * repeats))
+        table.add(f"{size:,}", *map(summary, zip(*runs, strict=True)))
     if write:
         table.save()
 

@@ -18,6 +18,9 @@ CAPTION: Final = re.compile(r"^- (.*) <!-- (.*) -->$", re.MULTILINE)
 """A caption of a table that is measured in parts. The comment names the parts for which the caption still holds."""
 
 write_option = click.option("--write", is_flag=True, help="Also write the results into docs/benchmarks.md.")
+repeats_option = click.option(
+    "--repeats", type=click.IntRange(1), default=3, show_default=True, help="The number of runs behind each row."
+)
 
 
 class Table:

@@ -2,8 +2,9 @@
 
 import math
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from multiprocessing.pool import ThreadPool
+from statistics import median
 
 from bench.networks import addresses, firewalls, links, restarts
 from bench.networks.trial import Figure, InvalidTrial, Outcome, Trial
@@ -63,19 +64,40 @@ class NotMeasured:
         return [_label(self.case), "", "", "", " ".join(self.reason.replace("|", "/").split()), NOT_MEASURED]
 
 
-def compare(cases: Sequence[Case]) -> Iterator[Comparison | NotMeasured]:
+def compare(cases: Sequence[Case], repeats: int) -> Iterator[Comparison | NotMeasured]:
     """Run cases, several at a time, and yield their results. Each program gets a network of its own."""
-    batches = [[case for case in cases if case not in RUN_ALONE]]
-    batches += [[case] for case in cases if case in RUN_ALONE]
+    together = [case for case in cases if case not in RUN_ALONE]
+    yield from _compare(together, repeats, PARALLEL_TRIALS)
+    yield from _compare([case for case in cases if case in RUN_ALONE], repeats, len(Program))
+
+
+def _compare(cases: Sequence[Case], repeats: int, parallel: int) -> Iterator[Comparison | NotMeasured]:
     # these threads are daemons, so Ctrl-C ends the process at once, and its networks with it
-    with ThreadPool(PARALLEL_TRIALS) as threads:
-        for batch in batches:
-            trials = [[threads.apply_async(_run, (case, program)) for program in Program] for case in batch]
-            for case, (moot, serf) in zip(batch, trials, strict=True):
-                try:
-                    yield Comparison(case, moot.get(), serf.get())
-                except InvalidTrial as error:
-                    yield NotMeasured(case, str(error))
+    with ThreadPool(parallel) as threads:
+        trials = {
+            case: [[threads.apply_async(_run, (case, program)) for program in Program] for _ in range(repeats)]
+            for case in cases
+        }
+        for case, runs in trials.items():
+            try:
+                moot, serf = zip(*([trial.get() for trial in run] for run in runs), strict=True)
+            except InvalidTrial as error:
+                yield NotMeasured(case, str(error))
+            else:
+                yield Comparison(case, combined(moot), combined(serf))
+
+
+def combined(runs: Sequence[Outcome]) -> Outcome:
+    """The sums of the counts, since a median would hide a rare failure, and the medians of the other figures."""
+    return Outcome(
+        sum(run.false_failures for run in runs),
+        sum(run.late_events for run in runs),
+        sum(run.lost_events for run in runs),
+        [
+            replace(figures[0], value=median(figure.value for figure in figures))
+            for figures in zip(*(run.figures for run in runs), strict=True)
+        ],
+    )
 
 
 def _run(case: Case, program: Program) -> Outcome:

@@ -39,10 +39,10 @@ def start(plan: Plan) -> Iterator[Row]:
         with MeasuredPool(plan.poller, [program], fork=False) as pool:
             cpu = pool.cpu_seconds()
             plan.poller.sleep(1.0)
-            return pool.start_seconds, cpu, pool.pss_mib()
+            return pool.start_seconds, cpu, pool.memory_mib()
 
     runs = [[measure(program) for program in PROGRAMS] for _ in range(plan.repeats)]
-    for index, title in enumerate(("first response, s", "CPU until then, s", "PSS, MiB")):
+    for index, title in enumerate(("first response, s", "CPU until then, s", "memory, MiB")):
         yield Row(title, [(moot[index], serf[index]) for moot, serf in runs])
 
 
@@ -62,14 +62,14 @@ def cluster(plan: Plan) -> Iterator[Row]:
             seconds = time.monotonic() - began
             moot.wait(Agreed(), 120.0)
             plan.poller.sleep(5.0)
-            pss = statistics.mean(machine.pss_mib(agent.pid) for agent in agents)
+            mib = statistics.mean(machine.memory_mib(agent.pid) for agent in agents)
         with MeasuredPool(plan.poller, ["serf"] * size) as serf:
             serf.join()
             plan.poller.sleep(2.0)
             times.append((seconds, serf.start_seconds))
-            memory.append((pss, serf.pss_mib()))
+            memory.append((mib, serf.memory_mib()))
     yield Row(f"all respond, {size}, s", times)
-    yield Row(f"PSS per agent, {size}, MiB", memory)
+    yield Row(f"memory per agent, {size}, MiB", memory)
 
 
 def _await_answer(agent: ClusterAgent) -> None:
@@ -87,18 +87,20 @@ def idle(plan: Plan) -> Iterator[Row]:
     agent_seconds = size * IDLE_SECONDS
     with plan.pools(size, fork=False) as pools:
         plan.poller.sleep(IDLE_SECONDS)
-        cpu = []
+        hosts = [{agent.host for agent in pool.agents} for pool in pools]
+        cpu, memory, packets, payload = [], [], [], []
         for _ in range(plan.repeats):
             before = {pool: pool.cpu_seconds() for pool in pools}
             plan.poller.sleep(IDLE_SECONDS)
             cpu.append([100 * (pool.cpu_seconds() - before[pool]) / agent_seconds for pool in pools])
-        yield Row(f"CPU per agent, {size}, % of a core", cpu)
-        yield Row(f"PSS per agent, {size}, MiB", [[pool.pss_mib() for pool in pools]])
-        hosts = [{agent.host for agent in pool.agents} for pool in pools]
-        traffic = machine.count_udp(IDLE_SECONDS, GOSSIP_PORT, hosts)
-    for unit, moot, serf in zip(("packets", "bytes"), *traffic, strict=True):
-        rates = moot / agent_seconds, serf / agent_seconds
-        yield Row(f"UDP {unit} per agent per second", [rates])
+            memory.append([pool.memory_mib() for pool in pools])
+            traffic = machine.count_udp(IDLE_SECONDS, GOSSIP_PORT, hosts)  # the capture costs the agents CPU time
+            packets.append([count / agent_seconds for count, _ in traffic])
+            payload.append([size / agent_seconds for _, size in traffic])
+    yield Row(f"CPU per agent, {size}, % of a core", cpu)
+    yield Row(f"memory per agent, {size}, MiB", memory)
+    yield Row("UDP packets per agent per second", packets)
+    yield Row("UDP bytes per agent per second", payload)
 
 
 def ping(plan: Plan) -> Iterator[Row]:

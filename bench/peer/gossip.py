@@ -25,7 +25,7 @@ def join(plan: Plan) -> Iterator[Row]:
 
     A pool of 99 is a worst case, because it is the largest pool before the retransmit limit goes up.
     """
-    for profile, sizes in (("lan", [30, 60, 99, 100]), ("local", [30, 60, 100])):
+    for profile, sizes in (("lan", [30, 99, 100]), ("local", [100])):
         for size in [plan.size] if plan.size else sizes:
             yield Row(f"all agree, {profile}, {size}, s", _join_times(plan, pool_programs(size), profile))
 
@@ -80,16 +80,24 @@ def _query_time(pool: MeasuredPool) -> float:
 
 def undelivered(plan: Plan) -> Iterator[Row]:
     """Count the user event deliveries that are still missing ten seconds after the last event was sent."""
-    size, events = plan.size or 60, 40 * plan.repeats
+    size, events = plan.size or 60, 80
+
+    def measure(pools: Sequence[MeasuredPool]) -> list[int]:
+        sent = []
+        for _ in range(events):
+            sent.append([_send_event(pool) for pool in pools])
+            plan.poller.sleep(0.12)
+        plan.poller.sleep(EVENT_TIMEOUT)
+        return [
+            sum(size - len(pool.arrivals[payload]) for payload in payloads)
+            for pool, payloads in zip(pools, zip(*sent, strict=True), strict=True)
+        ]
+
     with plan.pools(size, "local") as pools:
         for pool in pools:
             pool.follow_events()
-        for pool in pools * events:
-            _send_event(pool)
-            plan.poller.sleep(0.06)
-        plan.poller.sleep(EVENT_TIMEOUT)
-        missing = [events * size - sum(map(len, pool.arrivals.values())) for pool in pools]
-    yield Row(f"events out of {events * size:,}, local, {size}", [missing])
+        missing = [measure(pools) for _ in range(plan.repeats)]
+    yield Row(f"events out of {events * size:,}, local, {size}", missing)
 
 
 def kill(plan: Plan) -> Iterator[Row]:
@@ -170,16 +178,20 @@ def mixed(plan: Plan) -> Iterator[Row]:
 def pause(plan: Plan) -> Iterator[Row]:
     """Run the Lifeguard paper's experiment: repeatedly pause a third of the agents with SIGSTOP."""
     size = plan.size or 100
+    titles = ("healthy agents failed, {}", "healthy agents suspected, {}", "all agree again, {}, s")
+
+    def measure(programs: Sequence[str], profile: str, paused: float, running: float) -> tuple[int, int, float]:
+        with MeasuredPool(plan.poller, programs, profile) as pool:
+            pool.join()
+            return _pause_repeatedly(pool, paused, running)
+
     for profile, paused, running in (("lan", 16.0, 0.064), ("local", 8.0, 1.0)):
-        results = []
-        for programs in pool_programs(size):
-            with MeasuredPool(plan.poller, programs, profile) as pool:
-                pool.join()
-                results.append(_pause_repeatedly(pool, paused, running))
-        failures, suspicions, recovery = zip(*results, strict=True)
-        yield Row(f"healthy agents failed, {profile}, {size}", [failures])
-        yield Row(f"healthy agents suspected, {profile}, {size}", [suspicions])
-        yield Row(f"all agree again, {profile}, {size}, s", [recovery])
+        runs = [
+            [measure(programs, profile, paused, running) for programs in pool_programs(size)]
+            for _ in range(plan.repeats)
+        ]
+        for index, title in enumerate(titles):
+            yield Row(title.format(f"{profile}, {size}"), [(moot[index], serf[index]) for moot, serf in runs])
 
 
 def _pause_repeatedly(pool: MeasuredPool, paused: float, running: float) -> tuple[int, int, float]:

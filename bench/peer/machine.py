@@ -33,10 +33,13 @@ def cpu_seconds(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | CPUCLOCK_SCHED)
 
 
-def pss_mib(pid: int) -> float:
-    """A process's proportional set size (PSS) in MiB: shared pages are divided among the processes using them."""
+def memory_mib(pid: int) -> float:
+    """A process's heap and stacks in MiB. Pages that it shares with its forks are divided among them.
+
+    Mapped files, such as the interpreter, do not count, because their share depends on what else is running.
+    """
     lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
-    return next(int(line.split()[1]) / 1024 for line in lines if line.startswith("Pss:"))
+    return next(int(line.split()[1]) / 1024 for line in lines if line.startswith("Pss_Anon:"))
 
 
 def isolate() -> bool:

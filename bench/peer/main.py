@@ -41,11 +41,11 @@ def measure_on_loopback(names: Sequence[str], plan: Plan, write: bool) -> bool:
     return is_complete
 
 
-def measure_on_networks(names: Sequence[str], write: bool) -> bool:
+def measure_on_networks(names: Sequence[str], repeats: int, write: bool) -> bool:
     """Returns whether all cases ran."""
     table = Table(networks.SECTION, networks.HEADER, parts=list(networks.CASES))
     is_complete = True
-    for result in networks.compare([networks.CASES[name] for name in names]):
+    for result in networks.compare([networks.CASES[name] for name in names], repeats):
         table.add(*result.cells())
         if isinstance(result, networks.NotMeasured):
             is_complete = False
@@ -68,7 +68,7 @@ def measure_on_networks(names: Sequence[str], write: bool) -> bool:
     metavar="NAME",
     help="Run this case of `networks`; docs/benchmarks.md lists them. Repeatable.",
 )
-@click.option("--repeats", type=click.IntRange(1), help="Samples per row of the first table.  [default: 5]")
+@click.option("--repeats", type=click.IntRange(1), help="The number of runs behind each row.  [default: 3]")
 @click.option("--size", type=click.IntRange(3), help="The size of all pools of the first table.")
 @click.option("--write", is_flag=True, help="Replace the measured rows in docs/benchmarks.md, and keep the others.")
 def main(
@@ -81,11 +81,12 @@ def main(
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # close the pools on SIGTERM, too
     if not only and not cases:
         only = (*BENCHMARKS,) if quick else (*BENCHMARKS, NETWORKS)
+    repeats = repeats or (1 if quick else 3)
     is_complete = True
     if names := [name for name in only if name != NETWORKS]:
-        plan = Plan(Poller(), repeats or (1 if quick else 5), size or (30 if quick else None))
+        plan = Plan(Poller(), repeats, size or (30 if quick else None))
         is_complete &= measure_on_loopback(names, plan, write)
         click.echo()
     if cases or NETWORKS in only:
-        is_complete &= measure_on_networks(cases or list(networks.CASES), write)
+        is_complete &= measure_on_networks(cases or list(networks.CASES), repeats, write)
     sys.exit(not is_complete)

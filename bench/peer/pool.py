@@ -85,9 +85,12 @@ class MeasuredPool(ExitStack):
                 self.poller.sleep(0.005)
         raise OSError(f"{agent.name} did not start: {agent.log.read_text(errors='replace')[-500:]}")
 
-    def time_to_agree(self, began: float, timeout: float) -> float:
-        """Seconds from `began` until every agent counts all agents as alive, or infinity after the timeout."""
-        expected = {b"members": len(self.agents), b"failed": 0, b"left": 0}
+    def time_to_agree(self, began: float, timeout: float, *, failed: int = 0) -> float:
+        """Seconds from `began` until every agent counts all agents as alive, or infinity after the timeout.
+
+        `failed` is the number of further members, which they must count as failed.
+        """
+        expected = {b"members": len(self.agents) + failed, b"failed": failed, b"left": 0}
         waiting = {agent.rpc: agent.rpc.call("stats") for agent in self.agents}
         last = began
         while waiting:
@@ -154,9 +157,9 @@ class MeasuredPool(ExitStack):
         """The CPU time that all agents have used."""
         return sum(machine.cpu_seconds(agent.process.pid) for agent in self.agents)
 
-    def pss_mib(self) -> float:
-        """The mean PSS per agent, in MiB."""
-        return sum(machine.pss_mib(agent.process.pid) for agent in self.agents) / len(self.agents)
+    def memory_mib(self) -> float:
+        """The mean memory per agent, in MiB."""
+        return sum(machine.memory_mib(agent.process.pid) for agent in self.agents) / len(self.agents)
 
 
 @dataclass(frozen=True)

@@ -41,3 +41,17 @@ def summary(values: Sequence[float]) -> str:
     """The median, followed by the range if the values differ."""
     low, high = number(min(values)), number(max(values))
     return low if low == high else f"{number(median(values))} ({low} to {high})"
+
+
+class Samples:
+    """Collects the figures of several runs by their titles."""
+
+    def __init__(self) -> None:
+        self._values: dict[str, list[float]] = {}
+
+    def add(self, title: str, value: float) -> None:
+        self._values.setdefault(title, []).append(value)
+
+    def rows(self) -> list[tuple[str, str]]:
+        """Each title with the summary of its values, in the order of the first run."""
+        return [(title, summary(values)) for title, values in self._values.items()]

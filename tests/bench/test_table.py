@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bench import sections
-from bench.networks.table import CASES, Comparison
+from bench.networks.table import CASES, Comparison, combined
 from bench.networks.trial import Figure, Outcome
 from bench.peer import behind
 from bench.peer.gossip import time_between
@@ -97,6 +97,13 @@ def test_the_list_names_the_rows_in_which_moot_is_behind(page: Path) -> None:
 def test_a_hostile_network_names_the_figures_in_which_moot_did_worse(moot: Outcome, worse: list[str]) -> None:
     serf = Outcome(1, 1, 1, [Figure("healed", 10.0), Figure("acks", 3, more_is_better=True)])
     assert Comparison(CASES["crash"], moot, serf).where_moot_did_worse() == worse
+
+
+def test_the_runs_of_a_hostile_network_keep_a_rare_failure() -> None:
+    runs = [
+        Outcome(count, 2, count, [Figure("healed", seconds)]) for count, seconds in ((0, 1.0), (1, 9.0), (0, 2.0))
+    ]
+    assert combined(runs) == Outcome(1, 6, 1, [Figure("healed", 2.0)])
 
 
 @pytest.mark.live

@@ -32,4 +32,4 @@ def test_a_case_whose_rule_matches_no_packet_is_not_measured() -> None:
     def harmless(trial: Trial) -> None:
         require_packets(trial.network.router.apply(Rule("forward", "", "drop")))
 
-    assert list(compare([harmless])) == [NotMeasured(harmless, "moot: the fault did not take effect")]
+    assert list(compare([harmless], 2)) == [NotMeasured(harmless, "moot: the fault did not take effect")]
