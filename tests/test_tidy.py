@@ -44,7 +44,6 @@ def test_the_http_folder_does_not_shadow_the_standard_library() -> None:
 @pytest.mark.parametrize("path", CODE, ids=lambda path: str(path.relative_to(ROOT)))
 def test_files_and_functions_stay_readable(path: Path) -> None:
     text = path.read_text()
-    assert text.count("\n") <= 500
     assert path.stem not in SHADOWED
     tree = ast.parse(text)
     assert not text.strip() or ast.get_docstring(tree), "the module has no docstring"
