@@ -282,13 +282,20 @@ class EventLog:
                 log.warn("push/pull failed", peer=peer, reason=reason)
             case StreamRefused(peer, reason):
                 log.warn("refused a stream: its label or key is different", peer=peer, reason=reason)
+            case _:
+                self._write_other(event)
+
+    def _write_other(self, event: NodeEvent) -> None:
+        """Write an event that is not about a peer."""
+        log = self._log
+        match event:
             case CommandDone(_, error) if error is not None:
                 log.warn("command failed", reason=error)
             case UserEventReceived(received):
                 log.debug("user event", name=received.name, ltime=received.ltime)
             case QueryReceived(query):
                 log.debug("query", name=query.name, ltime=query.ltime, sender=query.source_node)
-            case QueueBacklog(queue, depth, dropped) if is_new("queue", queue):
+            case QueueBacklog(queue, depth, dropped) if self._is_new("queue", queue):
                 log.warn("gossip queue is long", queue=queue, depth=depth, dropped=dropped)
             case EventsLost(count):
                 log.warn("too many events at once; some were not logged", count=count)

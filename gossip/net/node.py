@@ -122,6 +122,7 @@ class Node:
         self._results: dict[Ticket, trio.MemorySendChannel[Any]] = {}
         """Channels for the events that belong to a command or query."""
         self._namesake: Address | None = None
+        """The address of a live member that has this node's name."""
         self._snapshotter = self._create_snapshotter()
         self._now = 0.0
         self._running = False
@@ -380,13 +381,7 @@ class Node:
                     if snapshotter is not None:
                         self._drive(serf.rejoin, snapshotter.restored.alive, snapshotter.restored.failed)
                         self._nursery.start_soon(snapshotter.run)
-                    if self._keyring_writer is not None:
-                        self._nursery.start_soon(self._keyring_writer.run, self._on_keys_saved)
-                    if self.settings.swim.crash_evidence != "off":
-                        transport.report_refusals(lambda to: self._drive(serf.on_refused, to, "packet"))
-                    self._nursery.start_soon(transport.receive_packets, self._on_packet, timers)
-                    serve = partial(self._streams.serve, answer=self._answer)
-                    self._nursery.start_soon(transport.accept_streams, serve, self._nursery)
+                    self._start_tasks(transport)
                     task_status.started()
                     await timers.run(self._catch_up, lambda duration: self._drive(serf.on_slept, duration))
                 finally:
@@ -404,6 +399,16 @@ class Node:
         if self._namesake is not None:
             other = f"a member named {self.settings.name!r} at {self._namesake}"
             raise NameTaken(f"the pool already has {other}; choose a different name")
+
+    def _start_tasks(self, transport: Transport) -> None:
+        """Start saving keys, and receiving packets and streams."""
+        if self._keyring_writer is not None:
+            self._nursery.start_soon(self._keyring_writer.run, self._on_keys_saved)
+        if self.settings.swim.crash_evidence != "off":
+            transport.report_refusals(lambda to: self._drive(self.serf.on_refused, to, "packet"))
+        self._nursery.start_soon(transport.receive_packets, self._on_packet, self._timers)
+        serve = partial(self._streams.serve, answer=self._answer)
+        self._nursery.start_soon(transport.accept_streams, serve, self._nursery)
 
     def _open_transport(self) -> Transport:
         transport = self._machine.open_transport(self.settings.bind_host, self.settings.bind_port, self.counters)

@@ -118,8 +118,7 @@ class Serf(Delegate):
         """Whether probes update the coordinate. A large simulation saves that time; its acks keep their size."""
         self._joins: set[Ticket] = set()
         """Joins that the program has requested."""
-        self._has_pool_state = False
-        """Whether we have merged the state of another member, which includes its Lamport times."""
+        self._has_pool_state = False  # whether another member's state, with its Lamport times, has been merged
         self._leave: Leave | None = None
         # Swim handles the driver's inputs, and calls the methods of Delegate
         self.on_packet = swim.on_packet

@@ -32,7 +32,7 @@ from moot.lab.model.symptoms import Obstacle
 T = TypeVar("T")
 START_TIMEOUT: Final = 120.0
 OWNER_SILENCE_MAX: Final = 120.0
-"""`SILENCE_MAX` for the process that has started the cluster. A large cluster starves its supervisor while it starts."""
+"""`SILENCE_MAX` for the process that has started the cluster. A large one starves its supervisor at first."""
 EXIT_TIMEOUT: Final = 2.0
 """How many seconds a supervisor may need between closing its connections and releasing its folder."""
 SERVER: Final = (sys.executable, "-P", "-m", "moot.lab.supervise")
