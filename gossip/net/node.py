@@ -34,6 +34,7 @@ from moot.gossip.net.event_feed import (
     Subscription,
 )
 from moot.gossip.net.interfaces import advertised, is_this_host
+from moot.gossip.net.join_batches import JoinBatches
 from moot.gossip.net.machine import Machine
 from moot.gossip.net.message_queue import MessageQueue
 from moot.gossip.net.settings import NodeSettings as NodeSettings
@@ -407,7 +408,8 @@ class Node:
         if self.settings.swim.crash_evidence != "off":
             transport.report_refusals(lambda to: self._drive(self.serf.on_refused, to, "packet"))
         self._nursery.start_soon(transport.receive_packets, self._on_packet, self._timers)
-        serve = partial(self._streams.serve, answer=self._answer)
+        batches = JoinBatches(self.serf.swim, self._answer)
+        serve = partial(self._streams.serve, answer=batches.answer)
         self._nursery.start_soon(transport.accept_streams, serve, self._nursery)
 
     def _open_transport(self) -> Transport:

@@ -8,7 +8,7 @@ import errno
 import os
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
 
@@ -51,7 +51,7 @@ _REPLIES: dict[type, tuple[tuple[type, ...], str]] = {
 _KINDS: dict[type, str] = {}
 """The names of message classes in snake case, such as `push_pull`, for the metrics."""
 
-Responder: TypeAlias = Callable[[Address, StreamMessage], StreamMessage | None]
+Responder: TypeAlias = Callable[[Address, StreamMessage], Awaitable[StreamMessage | None]]
 """A function that takes a peer's address and request, and returns the reply or None to close the connection."""
 
 
@@ -239,7 +239,7 @@ class Streams:
             raise
         if isinstance(message, PushPull):
             track_memory(reader.memory_used)
-        reply = answer(source, message)
+        reply = await answer(source, message)
         if reply is not None:
             await self._send(stream, served, reply, reader.label)
 

@@ -156,7 +156,7 @@ class PushPullSync:
 
         def connect(count: int) -> None:
             for index, peer in islice(untried, count):
-                state.open_stream(peer, self._local_state(join=True), timeout, partial(on_end, index, peer))
+                state.open_stream(peer, self.local_state(join=True), timeout, partial(on_end, index, peer))
 
         def on_end(index: int, peer: Address, now: float, reply: StreamResult) -> None:
             refusal = self._refusal(now, peer, reply, is_join=True)
@@ -186,8 +186,12 @@ class PushPullSync:
         if refusal is not None:
             state.effects.reply_stream(ticket, ErrorReply(refusal.detail))
             return
-        state.effects.reply_stream(ticket, self._local_state(join=request.join))
+        state.effects.reply_stream(ticket, self.local_state(join=request.join))
         self._merge(now, request, None)
+
+    def local_state(self, *, join: bool) -> PushPull:
+        """Our table and the delegate's state, as a request or a reply."""
+        return PushPull(join, self._state.members.snapshot(), self._state.delegate.local_state())
 
     def conflict(self, remote: Collection[Member], *, is_join: bool) -> Refusal | None:
         """The reason why a peer's table must not be merged, or None. Only joins are subject to the guard."""
@@ -209,7 +213,7 @@ class PushPullSync:
         peers = state.members.choose(state.rng, count, accept)
         for peer in peers:
             state.counters.push_pulls += 1
-            request = self._local_state(join=False)
+            request = self.local_state(join=False)
             on_end = partial(self._on_end, peer, done)
             state.open_stream(peer.address, request, state.config.stream_timeout, on_end, peer.name)
         return len(peers)
@@ -226,9 +230,6 @@ class PushPullSync:
 
     def _interval(self) -> float:
         return push_pull_scale(self._state.config.push_pull_interval, len(self._state.members))
-
-    def _local_state(self, *, join: bool) -> PushPull:
-        return PushPull(join, self._state.members.snapshot(), self._state.delegate.local_state())
 
     def _refusal(self, now: float, peer: Address, message: StreamResult, *, is_join: bool) -> Refusal | None:
         """If the peer's pool must not merge with ours, emit MergeRefused and return the reason."""

@@ -49,7 +49,7 @@ class Stranger:
     heard_of: list[str] = field(default_factory=list)
     """The members in the push/pulls that it has received."""
 
-    def answer(self, _source: Address, request: StreamMessage) -> StreamMessage:
+    async def answer(self, _source: Address, request: StreamMessage) -> StreamMessage:
         assert isinstance(request, PushPull)
         self.heard_of += [listed.name for listed in request.members]
         return PushPull(request.join, self.members)

@@ -61,7 +61,7 @@ class Server:
             publish=self.events.append,
         )
 
-    def answer(self, source: Address, message: StreamMessage) -> StreamMessage:
+    async def answer(self, source: Address, message: StreamMessage) -> StreamMessage:
         return Ack(message.seq) if isinstance(message, Ping) else self.reply
 
     async def serve(self, stream: ByteStream) -> None:
