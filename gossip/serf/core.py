@@ -49,6 +49,7 @@ from moot.gossip.swim.events import (
     SwimEvent,
 )
 from moot.gossip.swim.members import NameIndex
+from moot.gossip.swim.push_pull import REGOSSIP_MAX
 from moot.gossip.swim.state import Contacts
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate
@@ -418,13 +419,20 @@ class Serf(Delegate):
             self.user_events.end_join(now)
         stop = joined or self.state is not SerfState.ALIVE
         is_rejoin = self._rejoin.on_join_finished(now, event.ticket, stop=stop)
-        if joined and (is_requested or is_rejoin):
+        if joined and (is_requested or is_rejoin) and self._needs_join_intent():
             # Deviation: Serf sends no join intent after a rejoin, so an old leave intent can still mark the member as
             # leaving
             self.membership.broadcast_join(now)
         if is_requested:
             self._effects.notify(event)
         self._resume_leave()
+
+    def _needs_join_intent(self) -> bool:
+        """A join intent only overrules leave intents. There are none if the pool's Lamport clock has never advanced.
+
+        Deviation: Serf always sends it. When a large pool starts, these intents are most of its gossip.
+        """
+        return self.membership.clock.time > 1 or len(self.table) <= REGOSSIP_MAX
 
     def _resume_leave(self) -> None:
         if self._leave is not None and not self.is_in_first_join:

@@ -1,5 +1,7 @@
 """What keeps large simulated pools fast, and what must still hold in them."""
 
+import pytest
+
 from moot.gossip.messages.swim import PushPull
 from moot.gossip.sim import SimCluster
 from moot.gossip.sim.sizes import MessageSizes
@@ -44,3 +46,20 @@ def test_a_new_member_merges_two_large_pools_that_it_joins_at_once() -> None:
     cluster.add("bridge")
     cluster.start("bridge", [pool[0] for pool in pools])
     cluster.run_until(cluster.converged, 15.0, step=1.0)
+
+
+@pytest.mark.parametrize("prune", [False, True])
+def test_a_large_pool_needs_join_intents_only_once_a_member_was_forced_to_leave(prune: bool) -> None:
+    cluster = SimCluster(REGOSSIP_MAX + 1, seed=1)
+    cluster.boot_converged()
+    cluster.add("new")
+    cluster.start("new", ["n00"])
+    cluster.run_until(cluster.converged, 1.0)
+    assert cluster.serf("n00").stats().member_time == 1
+    cluster.crash("new")
+    cluster.force_leave("n00", "new", prune=prune)
+    assert cluster.all_see({"new": "leaving"})
+    cluster.start("new", ["n01"])
+    cluster.run_until(cluster.converged, 1.0)
+    cluster.run_for(10.0)
+    assert cluster.converged()
