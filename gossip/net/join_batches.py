@@ -17,6 +17,7 @@ from moot.gossip.messages.serf import SerfPushPull
 from moot.gossip.messages.swim import PushPull, StreamMessage
 from moot.gossip.record import Address
 from moot.gossip.swim.core import Swim
+from moot.gossip.swim.push_pull import REGOSSIP_MAX
 
 GAP_MAX: Final = 0.25
 """After this many seconds without a preview or a join, the missing joins are no longer expected."""
@@ -37,9 +38,18 @@ class _Join:
 
 
 class JoinBatches:
-    """Delays joins on their way to `answer_now`, which passes a request to `swim` and returns the reply."""
+    """Delays joins on their way to `answer_now`, which passes a request to `swim` and returns the reply.
 
-    def __init__(self, swim: Swim, answer_now: Callable[[Address, StreamMessage], StreamMessage | None]) -> None:
+    `clock` returns the time on the clock of `swim`.
+    """
+
+    def __init__(
+        self,
+        swim: Swim,
+        answer_now: Callable[[Address, StreamMessage], StreamMessage | None],
+        clock: Callable[[], float],
+    ) -> None:
+        self._clock = clock
         self._swim = swim
         self._answer_now = answer_now
         self._waiting: list[_Join] = []
@@ -90,6 +100,8 @@ class JoinBatches:
             for join in batch:
                 if isinstance(join.reply, PushPull):  # otherwise it was refused
                     join.reply = full_table
+        if len(batch) > REGOSSIP_MAX:
+            self._swim.push_pulls.delay_probes(self._clock())
 
 
 def _is_from_new_moot_agent(join: PushPull) -> bool:

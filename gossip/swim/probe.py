@@ -112,7 +112,7 @@ class Prober:
 
     def on_tick(self, now: float) -> None:
         """Start the next probe, unless a poor health score has kept the previous one running."""
-        if self._probe is None:
+        if self._probe is None and now >= self._state.probes_begin_at:
             interrupted = self._state.members.get(self._interrupted) if self._interrupted else None
             self._interrupted = None
             if interrupted is not None and interrupted.is_live:

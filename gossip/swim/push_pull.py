@@ -47,6 +47,10 @@ REGOSSIP_MAX = 32
 Deviation: in memberlist, a new member gossips the whole table back to the pool that it came from. In a large pool,
 this fills its packets for minutes, and its own intents and events have to wait. Such gossip helps only if the member
 joins several separate pools at once. If those are large, extra push/pulls merge them instead."""
+PROBE_DELAY = 4.0
+"""Seconds without probes after a member has joined such a large pool, or has answered that many joins together.
+
+Deviation: memberlist probes at once, but members that have all just joined may be too busy to ack."""
 MERGE_MAX = 256
 """Maximum number of members merged in one batch. That takes about 20 ms if all are new."""
 MERGE_PAUSE = 0.01
@@ -189,6 +193,10 @@ class PushPullSync:
         state.effects.reply_stream(ticket, self.local_state(join=request.join))
         self._merge(now, request, None)
 
+    def delay_probes(self, now: float) -> None:
+        """Start no regular probe for PROBE_DELAY seconds, because many members have just joined."""
+        self._state.probes_begin_at = now + PROBE_DELAY
+
     def local_state(self, *, join: bool) -> PushPull:
         """Our table and the delegate's state, as a request or a reply."""
         return PushPull(join, self._state.members.snapshot(), self._state.delegate.local_state())
@@ -261,6 +269,8 @@ class PushPullSync:
         members = self._differing(remote.members)
         if not self._unmerged:
             self._is_catching_up = len(members) > REGOSSIP_MAX and not self._state.has_live_peers()
+        if join is not None and len(members) > REGOSSIP_MAX:
+            self.delay_probes(now)
         self._merge_members(now, members)
         self._state.delegate.merge_remote_state(now, remote, join)
 

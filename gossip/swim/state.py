@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from math import inf
 from random import Random
 from typing import TypeAlias
 
@@ -89,6 +90,8 @@ class SwimState:
         """Lifeguard's score; 0 is healthy. Its only effect is to scale the probe deadline by `health_score + 1`."""
         self.leaving = False
         """Set by `leave` and never reset. A leaving member does not refute messages about itself."""
+        self.probes_begin_at = -inf
+        """There are no regular probes before this time; see `push_pull.PROBE_DELAY`."""
         self.incarnation = 0
         """The highest incarnation that we have used."""
         self.origin: Origin | None = None

@@ -7,18 +7,22 @@ from collections.abc import Mapping
 from functools import partial
 
 import pytest
+import trio
 
 from moot.agent.keyring import key_id
-from moot.gossip.config import WireConfig
+from moot.gossip.config import LOCAL, WireConfig
 from moot.gossip.messages.member import Member, Status
 from moot.gossip.messages.serf import SerfPushPull
 from moot.gossip.messages.swim import Alive, PushPull
 from moot.gossip.record import Address
+from moot.gossip.swim.push_pull import REGOSSIP_MAX
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.stream import StreamReader, frame
 from tests.cli.commands import ask, moot
 from tests.interop.pools import SerfAgent, SerfPool
-from tests.support.processes import GOSSIP_PORT, until, within
+from tests.support.pool import open_pool, settings_of
+from tests.support.pool import until as until_async
+from tests.support.processes import GOSSIP_PORT, TIMEOUT, until, within
 
 pytestmark = [pytest.mark.live, pytest.mark.peer]
 
@@ -98,6 +102,25 @@ def test_a_name_that_is_too_long_for_moot_does_not_hide_the_state_of_a_real_agen
     assert [member.name for member in reply.members] == ["s"]
     assert isinstance(reply.state, SerfPushPull)
     assert list(reply.state.status_ltimes) == ["s"]
+
+
+async def test_a_large_mixed_pool_agrees_after_all_have_joined_at_once(pool: SerfPool) -> None:
+    names = [f"m{number}" for number in range(REGOSSIP_MAX + 4)]
+    real = [pool.start("serf", name, "-profile=lan") for name in ("s0", "s1")]
+    expected = dict.fromkeys((*names, "s0", "s1"), "alive")
+    async with open_pool(*(settings_of(name, swim=LOCAL) for name in names)) as nodes:
+        seed = str(nodes["m0"].address)
+        async with trio.open_nursery() as nursery:
+            for name in names[1:]:
+                nursery.start_soon(nodes[name].join, [seed])
+            for agent in real:
+                nursery.start_soon(trio.to_thread.run_sync, agent.output, "join", seed)
+
+        def agree() -> bool:
+            return all(agent.view() == expected for agent in real)
+
+        await until_async(lambda: all(nodes.view(name) == expected for name in names), TIMEOUT)
+        await trio.to_thread.run_sync(until, agree, "the serf agents agree")
 
 
 # ---- keys

@@ -10,6 +10,7 @@ from moot.gossip.admission import PREVIEW
 from moot.gossip.messages.swim import ErrorReply, PushPull, StreamMessage
 from moot.gossip.net.join_batches import BATCH_MAX, GAP_MAX, POOL_MAX, WAIT_MAX, JoinBatches
 from moot.gossip.net.streams import PUSH_PULLS_MAX
+from moot.gossip.swim.push_pull import REGOSSIP_MAX
 from tests.support.serf import SerfDriver, push_pull
 from tests.support.swim import PEER, member
 from tests.support.vectors import load
@@ -21,7 +22,9 @@ class Seed:
 
     def __init__(self, *peers: str) -> None:
         self.node = SerfDriver(*peers)
-        self._batches = JoinBatches(self.node.serf.swim, lambda _, request: self.node.request(request))
+        self._batches = JoinBatches(
+            self.node.serf.swim, lambda _, request: self.node.request(request), lambda: self.node.now
+        )
 
     async def answer(self, request: StreamMessage) -> StreamMessage | None:
         return await self._batches.answer(PEER, request)
@@ -112,6 +115,14 @@ async def test_a_batch_stays_below_the_limit_on_connections(autojump_clock: Mock
     replies = await Seed().join_together([join_of(f"n{number}") for number in range(BATCH_MAX + 5)], apart=0.001)
     assert len(listed(replies[0])) - 1 == BATCH_MAX < PUSH_PULLS_MAX
     assert len(listed(replies[-1])) - 1 == BATCH_MAX + 5
+
+
+@pytest.mark.parametrize(("count", "probes"), [(REGOSSIP_MAX, 1), (REGOSSIP_MAX + 1, 0)])
+async def test_only_a_large_batch_delays_the_probes(count: int, probes: int, autojump_clock: MockClock) -> None:
+    seed = Seed()
+    await seed.join_together([join_of(f"n{number}") for number in range(count)], apart=0.001)
+    seed.node.run(1.0)
+    assert seed.node.serf.counters.probes == probes
 
 
 async def test_a_join_whose_connection_was_closed_is_not_merged(autojump_clock: MockClock) -> None:

@@ -2,10 +2,12 @@
 
 import pytest
 
-from moot.gossip.messages.swim import PushPull
+from moot.gossip.config import PROFILES
+from moot.gossip.messages.swim import Alive, PushPull
 from moot.gossip.sim import SimCluster
 from moot.gossip.sim.sizes import MessageSizes
 from moot.gossip.sim.trace import Sent
+from moot.gossip.swim.events import MemberSuspected
 from moot.gossip.swim.members import PAGE
 from moot.gossip.swim.push_pull import REGOSSIP_MAX
 from moot.gossip.wire.codec import size_of
@@ -63,3 +65,24 @@ def test_a_large_pool_needs_join_intents_only_once_a_member_was_forced_to_leave(
     cluster.run_until(cluster.converged, 1.0)
     cluster.run_for(10.0)
     assert cluster.converged()
+
+
+@pytest.mark.parametrize("profile", ["lan", "local"])
+def test_new_members_of_a_large_pool_detect_a_crash_but_do_not_suspect_each_other_while_busy(profile: str) -> None:
+    cluster = SimCluster(REGOSSIP_MAX + 8, seed=1, swim=PROFILES[profile])
+    seed, *new, crashed = cluster.names
+    for name in cluster.names:
+        cluster.start(name)
+    # The simulator has no batches, so put the first member into the state that it has after one.
+    cluster.hosts[seed].swim.push_pulls.delay_probes(0.0)
+    for name in (*new, crashed):
+        cluster.hosts[seed].swim.member_states.apply_alive(0.0, Alive(cluster.hosts[name].swim.me), is_news=False)
+        cluster.join(name, [seed])
+    cluster.run_until(cluster.converged, 1.0, step=0.01)
+    cluster.crash(crashed, host_down=True)
+    cluster.faults.slow.update(dict.fromkeys(new, 1.5))
+    cluster.run_for(2.0)
+    cluster.faults.slow.clear()
+    cluster.run_until(lambda: cluster.all_see({crashed: "failed"}), 30.0)
+    accused = {event.member.name for _, _, event in cluster.events_of(MemberSuspected)}
+    assert accused == {crashed}
