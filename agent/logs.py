@@ -25,6 +25,8 @@ from moot.gossip.rate_limit import per_subject
 from moot.gossip.record import Address
 from moot.gossip.serf.events import (
     CommandDone,
+    EventsDropped,
+    LeftUnannounced,
     MemberChange,
     MemberEvent,
     MemberLeaving,
@@ -280,13 +282,20 @@ class EventLog:
                 log.warn("push/pull failed", peer=peer, reason=reason)
             case StreamRefused(peer, reason):
                 log.warn("refused a stream: its label or key is different", peer=peer, reason=reason)
+            case _:
+                self._write_other(event)
+
+    def _write_other(self, event: NodeEvent) -> None:
+        """Write an event that is not about a peer."""
+        log = self._log
+        match event:
             case CommandDone(_, error) if error is not None:
                 log.warn("command failed", reason=error)
             case UserEventReceived(received):
                 log.debug("user event", name=received.name, ltime=received.ltime)
             case QueryReceived(query):
                 log.debug("query", name=query.name, ltime=query.ltime, sender=query.source_node)
-            case QueueBacklog(queue, depth, dropped) if is_new("queue", queue):
+            case QueueBacklog(queue, depth, dropped) if self._is_new("queue", queue):
                 log.warn("gossip queue is long", queue=queue, depth=depth, dropped=dropped)
             case EventsLost(count):
                 log.warn("too many events at once; some were not logged", count=count)
@@ -294,6 +303,10 @@ class EventLog:
                 log.warn(text)
             case RejoinAbandoned(name):
                 log.info("could not find a member listed in the snapshot, giving up", name=name)
+            case LeftUnannounced():
+                log.warn("leaving before the join has finished; the pool may list this agent as failed")
+            case EventsDropped(count):
+                log.warn("dropped user events that gossip could not send in time", count=count)
             case NameInUse(address):
                 log.error("the pool has another member with this name; exiting", address=address)
 

@@ -25,12 +25,26 @@ from moot.gossip.net import Node, NodeSettings
 from moot.gossip.net.joining import JoinAttempt, keep_joining
 from moot.gossip.net.machine import Machine
 from moot.gossip.net.transport import Transport
+from moot.gossip.system import time_awake
 
 T = TypeVar("T")
 Args = TypeVarTuple("Args")
 
 JOIN_POLICY: Final = JoinPolicy(merge_interval=30.0)
 """The merge brings back a seed that has restarted, and knows no address but its own."""
+
+
+class _RealClock(trio.abc.Clock):
+    """The clock of a member's thread. trio's own clock stops when the program's tests freeze time."""
+
+    def start_clock(self) -> None:
+        pass
+
+    def current_time(self) -> float:
+        return time_awake()
+
+    def deadline_to_sleep_time(self, deadline: float) -> float:
+        return deadline - time_awake()
 
 
 class _Machine(Machine):
@@ -131,7 +145,7 @@ class Runner:
     def _run_thread(self) -> None:
         _running.add(self)
         try:
-            trio.run(self._run)
+            trio.run(self._run, clock=_RealClock())
         except BaseException as error:  # the program's threads raise it
             while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
                 error = error.exceptions[0]
@@ -160,10 +174,17 @@ class Runner:
                 await wait(self._must_stop)
                 joining.cancel_scope.cancel()
             self.view.end()
-            if node.is_running and node.serf.swim.has_live_peers():
+            if self._must_leave():
                 with suppress(CommandError):  # the node has stopped, and raises its own error
                     await node.leave()
             nursery.cancel_scope.cancel()
+
+    def _must_leave(self) -> bool:
+        """Whether a pool may list the member. A cancelled start does not wait for a seed that has not responded."""
+        if not self.node.is_running:
+            return False
+        serf = self.node.serf
+        return serf.swim.has_live_peers() or (self.started.done() and serf.is_in_first_join)
 
     async def _stay_joined(self, nursery: trio.Nursery) -> None:
         """Make the first attempt to join, complete `started`, and keep the member joined. Raises JoinRefused."""

@@ -49,6 +49,16 @@ class RejoinAbandoned(Struct, frozen=True):
     name: str
 
 
+class LeftUnannounced(Struct, frozen=True):
+    """The member is leaving although its first join has no response yet. That pool may list it as failed."""
+
+
+class EventsDropped(Struct, frozen=True):
+    """The member has left without gossiping `count` of its own user events, because it created them too fast."""
+
+    count: int
+
+
 class QueueBacklog(Struct, frozen=True):
     """A broadcast queue is unusually long, because gossip is slow or another host is flooding the pool."""
 
@@ -134,6 +144,8 @@ Event: TypeAlias = (
     | MemberEvent
     | MemberLeaving
     | RejoinAbandoned
+    | LeftUnannounced
+    | EventsDropped
     | QueueBacklog
     | UserEventReceived
     | QueryReceived

@@ -19,7 +19,7 @@ from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone, MergeRefused, PushPullFailed
 from moot.gossip.swim.member_state import MemberStates
 from moot.gossip.swim.members import TableSnapshot
-from moot.gossip.swim.state import SwimState
+from moot.gossip.swim.state import OnStreamEnd, SwimState
 from moot.gossip.swim.validation import Validation
 
 NEW_MEMBERS_DIVISOR = 8
@@ -47,6 +47,10 @@ REGOSSIP_MAX = 32
 Deviation: in memberlist, a new member gossips the whole table back to the pool that it came from. In a large pool,
 this fills its packets for minutes, and its own intents and events have to wait. Such gossip helps only if the member
 joins several separate pools at once. If those are large, extra push/pulls merge them instead."""
+PROBE_DELAY = 4.0
+"""Seconds without probes after a member has joined such a large pool, or has answered that many joins together.
+
+Deviation: memberlist probes at once, but members that have all just joined may be too busy to ack."""
 MERGE_MAX = 256
 """Maximum number of members merged in one batch. That takes about 20 ms if all are new."""
 MERGE_PAUSE = 0.01
@@ -121,7 +125,7 @@ class PushPullSync:
         """Members of a large push/pull that are still to be merged."""
         self._is_catching_up = False
         """Whether we are merging the table of a large pool that we have just joined; see REGOSSIP_MAX."""
-        self.extra = ExtraPushPulls(state, partial(self._begin, extra=True))
+        self.extra: ExtraPushPulls = ExtraPushPulls(state, lambda: self.begin(1, self.extra.on_end) > 0)
 
     def start(self) -> None:
         """Start the timer. The first push/pull runs after one to two intervals."""
@@ -130,7 +134,7 @@ class PushPullSync:
         state.timers.set(stagger + self._interval(), self.on_tick, Timer.PUSH_PULL)
 
     def on_tick(self, now: float) -> None:
-        self._begin()
+        self.begin(1)
         self._state.timers.set(self._interval(), self.on_tick, Timer.PUSH_PULL)
 
     def on_merge(self, now: float) -> None:
@@ -156,7 +160,7 @@ class PushPullSync:
 
         def connect(count: int) -> None:
             for index, peer in islice(untried, count):
-                state.open_stream(peer, self._local_state(join=True), timeout, partial(on_end, index, peer))
+                state.open_stream(peer, self.local_state(join=True), timeout, partial(on_end, index, peer))
 
         def on_end(index: int, peer: Address, now: float, reply: StreamResult) -> None:
             refusal = self._refusal(now, peer, reply, is_join=True)
@@ -186,8 +190,16 @@ class PushPullSync:
         if refusal is not None:
             state.effects.reply_stream(ticket, ErrorReply(refusal.detail))
             return
-        state.effects.reply_stream(ticket, self._local_state(join=request.join))
+        state.effects.reply_stream(ticket, self.local_state(join=request.join))
         self._merge(now, request, None)
+
+    def delay_probes(self, now: float) -> None:
+        """Start no regular probe for PROBE_DELAY seconds, because many members have just joined."""
+        self._state.probes_begin_at = now + PROBE_DELAY
+
+    def local_state(self, *, join: bool) -> PushPull:
+        """Our table and the delegate's state, as a request or a reply."""
+        return PushPull(join, self._state.members.snapshot(), self._state.delegate.local_state())
 
     def conflict(self, remote: Collection[Member], *, is_join: bool) -> Refusal | None:
         """The reason why a peer's table must not be merged, or None. Only joins are subject to the guard."""
@@ -199,36 +211,33 @@ class PushPullSync:
                 state.counters.guard_refusals += 1
         return refusal
 
-    def _begin(self, *, extra: bool = False) -> bool:
-        """Start a push/pull with a random alive member. Returns False if there is none."""
+    def begin(self, count: int, done: OnStreamEnd | None = None) -> int:
+        """Start push/pulls with up to `count` random alive members, and return how many. `done` gets each result."""
         state = self._state
 
         def accept(member: Member) -> bool:
             return member.status is Status.ALIVE and member.name != state.name and self._validation.is_valid(member)
 
-        peers = state.members.choose(state.rng, 1, accept)
+        peers = state.members.choose(state.rng, count, accept)
         for peer in peers:
             state.counters.push_pulls += 1
-            request = self._local_state(join=False)
-            on_end = partial(self._on_end, peer, extra)
+            request = self.local_state(join=False)
+            on_end = partial(self._on_end, peer, done)
             state.open_stream(peer.address, request, state.config.stream_timeout, on_end, peer.name)
-        return bool(peers)
+        return len(peers)
 
-    def _on_end(self, peer: Member, extra: bool, now: float, reply: StreamResult) -> None:
+    def _on_end(self, peer: Member, done: OnStreamEnd | None, now: float, reply: StreamResult) -> None:
         refusal = self._refusal(now, peer.address, reply, is_join=False)
         failure = refusal or self._merge_reply(now, peer.address, reply)
         if failure is not None:
             self._state.delegate.on_event(now, PushPullFailed(peer.address, failure.detail))
-        if extra:
-            self.extra.on_end(now, reply)
+        if done is not None:
+            done(now, reply)
         if isinstance(reply, PushPull) and refusal is None:
             self._state.delegate.on_push_pull_reply(now, peer, reply)
 
     def _interval(self) -> float:
         return push_pull_scale(self._state.config.push_pull_interval, len(self._state.members))
-
-    def _local_state(self, *, join: bool) -> PushPull:
-        return PushPull(join, self._state.members.snapshot(), self._state.delegate.local_state())
 
     def _refusal(self, now: float, peer: Address, message: StreamResult, *, is_join: bool) -> Refusal | None:
         """If the peer's pool must not merge with ours, emit MergeRefused and return the reason."""
@@ -260,6 +269,8 @@ class PushPullSync:
         members = self._differing(remote.members)
         if not self._unmerged:
             self._is_catching_up = len(members) > REGOSSIP_MAX and not self._state.has_live_peers()
+        if join is not None and len(members) > REGOSSIP_MAX:
+            self.delay_probes(now)
         self._merge_members(now, members)
         self._state.delegate.merge_remote_state(now, remote, join)
 

@@ -15,6 +15,7 @@ from typing import Final, Self, TypeVar
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import natural
 from moot.lab.cluster import control, directory
+from moot.lab.cluster.access import SILENCE_MAX
 from moot.lab.cluster.control import Response
 from moot.lab.cluster.directory import Phase, Purpose
 from moot.lab.cluster.lines import decode_line, encode_line
@@ -33,10 +34,8 @@ from moot.lab.model.symptoms import Obstacle
 
 T = TypeVar("T")
 START_TIMEOUT: Final = 120.0
-SILENCE_MAX: Final = 10.0
-"""How many seconds a command waits for a sign of life from a supervisor."""
 OWNER_SILENCE_MAX: Final = 120.0
-"""The same for the process that has started the cluster. A large cluster starves its supervisor while it starts."""
+"""`SILENCE_MAX` for the process that has started the cluster. A large one starves its supervisor at first."""
 EXIT_TIMEOUT: Final = 2.0
 """How many seconds a supervisor may need between closing its connections and releasing its folder."""
 SERVER: Final = (sys.executable, "-P", "-m", "moot.lab.supervise")
