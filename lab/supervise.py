@@ -33,6 +33,7 @@ from moot.lab.cluster.network.loopback import Loopback
 from moot.lab.cluster.network.namespaces.network import NamespaceAccess, Namespaces
 from moot.lab.cluster.network.shared_host import PortAllocator
 from moot.lab.cluster.processes.fork_server import start_fork_server
+from moot.lab.cluster.processes.host import forget_machine_variables
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.saved import load_cluster
 from moot.lab.cluster.server.control_server import ControlServer
@@ -64,7 +65,7 @@ def create_supervisor(
     """Raises GossipError."""
     token = _token_for(request)
     spec = request.spec if request.saved is None else request.saved.original
-    network = _create_network(request, access, scheduler)
+    network = _create_network(request, folder, access, scheduler)
     files = ClusterFiles(folder.path, spec.keys)
 
     loaded: dict[str, Program] = {}
@@ -99,7 +100,9 @@ def create_supervisor(
     return supervisor
 
 
-def _create_network(request: NewCluster, access: NamespaceAccess | None, scheduler: TrioScheduler) -> Network:
+def _create_network(
+    request: NewCluster, folder: ClusterFolder, access: NamespaceAccess | None, scheduler: TrioScheduler
+) -> Network:
     former = {} if request.saved is None else request.saved.endpoints
     avoid: list[Endpoint] = []
     for name in directory.clusters_in(Phase.STOPPED, Phase.DEAD):
@@ -108,7 +111,7 @@ def _create_network(request: NewCluster, access: NamespaceAccess | None, schedul
     if directory.SHARED_HOST:
         return Loopback(PortAllocator(directory.SHARED_HOST, former, avoid), scheduler)
     addresses = AddressAllocator(former, [endpoint.host for endpoint in avoid])
-    return Loopback(addresses, scheduler) if access is None else Namespaces(access, addresses, scheduler)
+    return Loopback(addresses, scheduler) if access is None else Namespaces(access, addresses, folder.path, scheduler)
 
 
 def _token_for(request: NewCluster) -> str:
@@ -216,6 +219,7 @@ def main() -> None:
         return
     if sys.platform != "linux":
         raise_file_limit()  # macOS allows 256 files by default, which is too few for the fork server
+    forget_machine_variables(has_host=access is not None)
     fork_server = start_fork_server()
     raise_file_limit()  # each agent needs several
     trio.run(supervise, request, folder, fork_server, access)

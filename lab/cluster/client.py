@@ -16,7 +16,7 @@ from moot.lab.cluster import control, directory
 from moot.lab.cluster.control import Response
 from moot.lab.cluster.directory import Phase, Purpose
 from moot.lab.cluster.lines import decode_line, encode_line
-from moot.lab.cluster.model import ClusterStatus, HistoryLocation, OperationResult, SavedCluster
+from moot.lab.cluster.model import ClusterStatus, HistoryLocation, HostLocation, OperationResult, SavedCluster
 from moot.lab.cluster.saved import describe_end
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Goal
@@ -38,7 +38,7 @@ EXIT_TIMEOUT: Final = 2.0
 """How many seconds a supervisor may need between closing its connections and releasing its folder."""
 SERVER: Final = (sys.executable, "-P", "-m", "moot.lab.supervise")
 """The supervisor's command line. The option -P prevents imports from the current directory."""
-FILES_PER_AGENT: Final = {"loopback": 3, "namespaces": 6}
+FILES_PER_AGENT: Final = {"loopback": 3, "namespaces": 8}
 FILES_SPARE: Final = 64
 """The supervisor needs this many file descriptors, besides those for its agents."""
 
@@ -135,9 +135,9 @@ class Cluster:
         """The token for a running agent's HTTP or RPC address (`ip:port`). Empty without encryption."""
         return self._ask(control.GetToken(address), str)
 
-    def host_of(self, agent: str) -> control.HostLocation:
+    def host_of(self, agent: str) -> HostLocation:
         """Where an agent runs, for `enter_host`. Raises ClusterError on the loopback network."""
-        return self._ask(control.GetHost(agent), control.HostLocation)
+        return self._ask(control.GetHost(agent), HostLocation)
 
     def do(self, operation: Operation) -> OperationResult:
         """Run an operation, and return once it has finished. Raises Refused if nothing changed, or ClusterError."""

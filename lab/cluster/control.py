@@ -138,14 +138,6 @@ class Envelope(Struct):
     request: Request
 
 
-class HostLocation(Struct):
-    """The response to GetHost: an agent's name, and the paths of its namespaces in /proc."""
-
-    name: str
-    user_namespace: str
-    network_namespace: str
-
-
 class Failure(Struct):
     """`kind` is `refused` if an operation has changed nothing, and `unsupported` if it could never take effect."""
 

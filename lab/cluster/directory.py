@@ -36,6 +36,8 @@ RUNNING = "running.json"
 STOPPED = "stopped.json"
 PREVIOUS = ".previous"
 CLUSTER_VARIABLE = "MOOT_CLUSTER"
+PROXY_VARIABLES = ("http_proxy", "https_proxy", "ftp_proxy", "grpc_proxy", "all_proxy", "no_proxy")
+"""Programs read them in either case."""
 IP_PREFIXES = ("127.77.", "127.78.")
 """How the IP addresses of all cluster agents begin, unless they share one."""
 SHARED_HOST = None if sys.platform == "linux" else "127.0.0.1"

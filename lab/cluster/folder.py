@@ -95,7 +95,7 @@ class ClusterFolder:
             return
         _reduce_to_run(self.path)
         with _changing_folders():
-            _remove(_previous(self.path))
+            remove_tree(_previous(self.path))
             self.release()
             _tidy_old_runs()
 
@@ -113,7 +113,7 @@ def discard(name: str) -> None:
     with _explaining_errors(), _changing_folders() as root:
         _check_can_start(root / name)
         _reduce_to_run(root / name)
-        _remove(_previous(root / name))
+        remove_tree(_previous(root / name))
         os.utime(root / name / RUN)  # it is the latest old run now
         _tidy_old_runs()
 
@@ -150,13 +150,13 @@ def _make_room(path: Path) -> None:
                 f"`moot cluster down --name {name}`, or choose another --name"
             )
         case Phase.DEAD | Phase.ENDED:
-            _remove(_previous(path))
+            remove_tree(_previous(path))
             os.utime(path / RUN)  # it is the latest old run now
             path.rename(_previous(path))
         case None:
             if os.path.isdir(path) and any(path.iterdir()) and not _has_had_supervisor(path):
                 raise ConfigError(f"{path} is not the folder of a cluster; move it, or choose another --name")
-            _remove(path)
+            remove_tree(path)
 
 
 def _has_had_supervisor(path: Path) -> bool:
@@ -168,7 +168,7 @@ def _previous(path: Path) -> Path:
 
 
 def _restore_previous(path: Path) -> None:
-    _remove(path)
+    remove_tree(path)
     with suppress(FileNotFoundError):
         _previous(path).rename(path)
 
@@ -181,7 +181,7 @@ def _tidy_old_runs() -> None:
     for path in folders:
         with suppress(OSError):  # one damaged folder must not keep other clusters from starting
             if path in old_runs[RUNS_MAX:] or (path in temporary and phase_of(path) is None):
-                _remove(path)
+                remove_tree(path)
             elif path in temporary and path in old_runs:
                 _reduce_to_run(path)
 
@@ -191,14 +191,15 @@ def _reduce_to_run(path: Path) -> None:
         (path / description).unlink(missing_ok=True)
     for entry in path.iterdir():
         if entry.suffix != ".log" and entry.name not in (RUN, directory.HISTORY):
-            _remove(entry)
+            remove_tree(entry)
 
 
-def _remove(path: Path) -> None:
+def remove_tree(path: Path) -> None:
     """Remove a file or a folder, if it exists. Links are not followed."""
     if path.is_symlink() or not path.is_dir():
         path.unlink(missing_ok=True)
         return
+    path.chmod(0o700)
     for parent, children, _ in os.walk(path):
         for child in (Path(parent, name) for name in children):
             if not child.is_symlink():

@@ -30,6 +30,37 @@ class Endpoint(NamedTuple):
     ports: dict[str, int]
 
 
+class HostNeeds(NamedTuple):
+    """What a program needs from its host: to be root there, and to see these paths even if they are in /tmp."""
+
+    is_root: bool = False
+    paths: tuple[str, ...] = ()
+
+
+class HostMounts(Struct):
+    """The files of a host. All paths are those in the mount namespace `namespace`.
+
+    `replacements` has the host's own file or folder for each of the machine's that it replaces. Of such a folder,
+    only the entries remain that hold a path in `visible`.
+    """
+
+    namespace: str
+    replacements: dict[str, str]
+    visible: list[str]
+
+
+class HostLocation(Struct):
+    """All that `enter_host` needs: a host's name, and the paths of its namespaces in /proc."""
+
+    name: str
+    network_namespace: str
+    ipc_namespace: str
+    root_namespace: str | None
+    """The user namespace in which the host's processes are root, if they are."""
+    mounts: HostMounts | None
+    """None if the machine forbids mounts."""
+
+
 class ClusterAgent(Struct):
     """An agent, its addresses and its process. After a restart, a new object describes the new process.
 
@@ -37,6 +68,7 @@ class ClusterAgent(Struct):
     as its original. `program` is a short name such as `moot` or `nomad`, or `client` for a client-only moot agent.
     `ports` has the numbers of the program's ports by name. `applies_faults` is true if the process applies faults
     itself, as moot's agents do. `transports` are those on its peer port, once the supervisor has found any.
+    `moved_ports` has the machine's numbers of those ports that are forwarded from another number, by name.
     """
 
     name: str
@@ -50,6 +82,7 @@ class ClusterAgent(Struct):
     pid: int = 0
     state: ProcessState = ProcessState.NEW
     transports: tuple[Transport, ...] = ()
+    moved_ports: dict[str, int] = {}
 
     @property
     def is_running(self) -> bool:
@@ -80,6 +113,10 @@ class ClusterAgent(Struct):
         """0 if the program has no port named `http`."""
         return self.ports.get("http", 0)
 
+    def port_on_machine(self, name: str) -> int:
+        """The number at which the machine reaches a port. 0 if the program has no port of this name."""
+        return (self.ports | self.moved_ports).get(name, 0)
+
     @property
     def gossip(self) -> str:
         """The advertised address, `ip:port`."""
@@ -87,13 +124,13 @@ class ClusterAgent(Struct):
 
     @property
     def rpc(self) -> str:
-        """The address of the agent's RPC port: Nomad's RPC in a nomad pool, or Serf's RPC for a real serf agent."""
-        return f"{self.host}:{self.rpc_port}"
+        """Where the machine reaches the RPC port: Nomad's RPC in a nomad pool, or Serf's for a real serf agent."""
+        return f"{self.host}:{self.port_on_machine('rpc')}"
 
     @property
     def http(self) -> str:
-        """The address of the agent's HTTP port, `ip:port`."""
-        return f"{self.host}:{self.http_port}"
+        """Where the machine reaches the agent's HTTP port, `ip:port`."""
+        return f"{self.host}:{self.port_on_machine('http')}"
 
     @property
     def url(self) -> str:
@@ -130,6 +167,8 @@ class ClusterStatus(Struct, kw_only=True):
     """The agents that did not start with the others, because they had exited before the cluster was stopped."""
     warnings: list[str] = []
     """What the cluster fails to record, such as a capture whose disk is full."""
+    notes: list[str] = []
+    """How the cluster has adapted to the machine, for example to a port that is taken."""
 
     @property
     def members(self) -> list[ClusterAgent]:

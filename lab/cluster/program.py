@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol, TypeAlias
 
-from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.model import ClusterAgent, HostNeeds
 from moot.lab.cluster.processes import Launch
 from moot.lab.model.backend import Startup
 from moot.lab.model.coverage import Coverage
@@ -25,6 +25,9 @@ class Program(Protocol):
     @property
     def ports(self) -> Mapping[str, int]:
         """The ports that an agent wants, by name. Peers join the one named `gossip`."""
+
+    @property
+    def host_needs(self) -> HostNeeds: ...
 
     @property
     def applies_faults(self) -> bool:

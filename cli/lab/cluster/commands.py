@@ -1,10 +1,12 @@
 """`moot cluster env` and `exec`: point other commands at a cluster."""
 
 import os
+import shlex
 import signal
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 import click
+from msgspec.structs import replace
 
 from moot.cli.console import (
     STOP_SIGNALS,
@@ -15,7 +17,7 @@ from moot.cli.lab.options import complete_agent, name_option
 from moot.gossip import text
 from moot.gossip.system import wait_for_signal
 from moot.lab.cluster.client import Cluster, find
-from moot.lab.cluster.directory import CLUSTER_VARIABLE
+from moot.lab.cluster.directory import CLUSTER_VARIABLE, PROXY_VARIABLES, SHARED_HOST
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.model.selectors import parse_selector
 
@@ -38,12 +40,14 @@ def env(name: str | None) -> None:
     to the first running agent. For Consul, CONSUL_HTTP_ADDR replaces NOMAD_ADDR. Programs other than moot, Nomad and
     Consul get only MOOT_ADDR.
 
-    For an encrypted cluster, the command also sets NOMAD_TOKEN, MOOT_TOKEN and SERF_RPC_AUTH.
+    For an encrypted cluster, the command also sets NOMAD_TOKEN, MOOT_TOKEN and SERF_RPC_AUTH. If you use a proxy,
+    it adds the cluster's addresses to no_proxy.
     """
     cluster = find(name)
     members = cluster.status().members
     first = min(members, key=lambda agent: (not agent.url, not agent.is_running))
-    click.echo(f"export {' '.join(f'{key}={value}' for key, value in variables_of(cluster, first).items())}")
+    variables = variables_of(cluster, first) | proxy_exceptions(members)
+    click.echo(f"export {' '.join(f'{key}={shlex.quote(value)}' for key, value in variables.items())}")
 
 
 @click.command("exec")
@@ -51,7 +55,7 @@ def env(name: str | None) -> None:
 @click.argument("command", metavar="-- COMMAND...", nargs=-1, required=True)
 @name_option
 def exec_command(member: str, command: tuple[str, ...], name: str | None) -> int:
-    """Run COMMAND at the address of MEMBER, behind its faults, and exit with its code.
+    """Run COMMAND on the host of MEMBER, behind its faults, and exit with its code.
 
     MEMBER is a name or a number. The cluster must use `--network namespaces`. COMMAND reaches only the cluster's
     agents, and the variables of `moot cluster env` point to MEMBER. Signals and exit codes are as for
@@ -60,13 +64,14 @@ def exec_command(member: str, command: tuple[str, ...], name: str | None) -> int
     from moot.lab.cluster.network.namespaces.entry import visiting  # slow to import
 
     cluster = find(name)
+    status = cluster.status()
     with usage_errors():
-        chosen = cluster.status().select(parse_selector(member))
+        chosen = status.select(parse_selector(member))
     if len(chosen) != 1:
         raise click.UsageError(f"{member} selects {text.count(len(chosen), 'agent')}; choose one")
-    variables = variables_of(cluster, chosen[0])
+    variables = variables_of(cluster, chosen[0], is_inside=True)
     host = cluster.host_of(chosen[0].name)
-    with cluster.connect() as connection, visiting(host, connection):
+    with cluster.connect() as connection, visiting(host, command[0], status.pid, connection):
         return exit_code_of(command, variables)
 
 
@@ -97,14 +102,30 @@ def exit_code_of(command: tuple[str, ...], variables: Mapping[str, str]) -> int:
             os.kill(pid, number)
 
 
-def variables_of(cluster: Cluster, agent: ClusterAgent) -> dict[str, str]:
-    """The environment variables that point API clients to this agent, with the token of an encrypted cluster."""
+def proxy_exceptions(agents: Iterable[ClusterAgent]) -> dict[str, str]:
+    """The environment variables that keep requests to these agents from the user's proxy, if there is one."""
+    if not any(name.lower() in PROXY_VARIABLES for name in os.environ):
+        return {}
+    # Many clients know no ranges, and agents that are added or moved get further addresses of these networks.
+    networks = dict.fromkeys(agent.host.rpartition(".")[0] for agent in agents)
+    hosts = [SHARED_HOST] if SHARED_HOST else [f"{network}.{last}" for network in networks for last in range(1, 255)]
+    names = ("no_proxy", "NO_PROXY")
+    former = [entry.strip() for name in names for entry in os.environ.get(name, "").split(",") if entry.strip()]
+    return dict.fromkeys(names, "*" if "*" in former else ",".join(dict.fromkeys([*former, *hosts])))
+
+
+def variables_of(cluster: Cluster, agent: ClusterAgent, *, is_inside: bool = False) -> dict[str, str]:
+    """The environment variables that point API clients to this agent, with the token of an encrypted cluster.
+
+    `is_inside` is true for clients on a member's host, which do not use the forwarded ports.
+    """
+    url = replace(agent, moved_ports={}).url if is_inside else agent.url
     variables = {CLUSTER_VARIABLE: cluster.name}
-    if not agent.url:
+    if not url:
         return variables
     if agent.program not in ADDRESS_VARIABLES:
-        return variables | {"MOOT_ADDR": agent.url}
-    variables |= {ADDRESS_VARIABLES[agent.program]: agent.url, "MOOT_ADDR": agent.url}
+        return variables | {"MOOT_ADDR": url}
+    variables |= {ADDRESS_VARIABLES[agent.program]: url, "MOOT_ADDR": url}
     if token := cluster.token_for(agent.http):
         variables |= {"NOMAD_TOKEN": token, "MOOT_TOKEN": token, "SERF_RPC_AUTH": token}
     return variables

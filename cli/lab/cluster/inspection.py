@@ -13,7 +13,7 @@ from moot.cli.console import (
     print_table,
     usage_errors,
 )
-from moot.cli.lab.cluster.tables import matrix, print_warnings, status_json, table
+from moot.cli.lab.cluster.tables import matrix, print_notes, print_warnings, status_json, table
 from moot.cli.lab.options import complete_agent, name_option
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
@@ -83,6 +83,7 @@ def _print_status(status: ClusterStatus) -> None:
 
 
 def _print_problems(status: ClusterStatus) -> None:
+    print_notes(status.notes)
     print_warnings(status)
     for name, reason in status.unobservable.items():
         for line in f"{name} can no longer be observed, so its view may be out of date: {reason}".splitlines():

@@ -19,7 +19,7 @@ from moot.cli.console import (
     print_table,
     usage_errors,
 )
-from moot.cli.lab.cluster.commands import exit_code_of, variables_of
+from moot.cli.lab.cluster.commands import exit_code_of, proxy_exceptions, variables_of
 from moot.cli.lab.cluster.description import (
     Description,
     agent_options,
@@ -27,7 +27,7 @@ from moot.cli.lab.cluster.description import (
     size_or_file,
     with_config_file,
 )
-from moot.cli.lab.cluster.tables import majority, print_warnings, status_json, table
+from moot.cli.lab.cluster.tables import majority, print_notes, print_warnings, status_json, table
 from moot.cli.lab.options import name_option, open_in_browser, page_host_option
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
@@ -72,7 +72,7 @@ timeout_option = click.option(
     "--timeout",
     type=click.FloatRange(min=0.1),
     metavar="SECONDS",
-    help="Give up if the agents' views do not converge in time.  [default: 30 + N]",
+    help="Give up if the agents are not ready and agreed in time.  [default: 30 + N]",
 )
 open_option = click.option("--open", "in_browser", is_flag=True, help="Open the live page in the browser.")
 
@@ -158,7 +158,8 @@ def run(
         _await_agreement(cluster, began, within, quiet=False)
         status = cluster.status()
         click.echo(_ready_line(status, time.monotonic() - began), err=True)
-        return exit_code_of(command, variables_of(cluster, status.agents[0]))
+        print_notes(status.notes)
+        return exit_code_of(command, variables_of(cluster, status.agents[0]) | proxy_exceptions(status.agents))
 
 
 @contextmanager
@@ -221,6 +222,7 @@ def _announce(status: ClusterStatus, page: str, elapsed: float, *, in_browser: b
         click.echo(_ready_line(status, elapsed))
         print_table(*table(status))
         click.echo(f"live page: {page}")
+    print_notes(status.notes)
     if in_browser:
         open_in_browser(page)
 
@@ -262,8 +264,10 @@ def add(
     """
     cluster = find(name)
     operation = Add(count, program, no_join, region, datacenter, config, tuple(tags.items()))
-    names = cluster.do(with_config_file(operation, cluster.status().spec)).agents
+    before = cluster.status()
+    names = cluster.do(with_config_file(operation, before.spec)).agents
     click.echo(f"cluster {cluster.name}: added {', '.join(names)}")
+    print_notes(note for note in cluster.status().notes if note not in before.notes)
 
 
 @click.command("stop")

@@ -1,7 +1,7 @@
 """The output of `moot cluster status` and `views`: tables and JSON."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import click
@@ -32,6 +32,7 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
         "encrypted": status.encrypted,
         "faults": status.faults,
         "warnings": status.warnings,
+        "notes": status.notes,
         "agents": [
             {
                 "name": agent.name,
@@ -43,6 +44,7 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
                 "http": agent.url or None,
                 "rpc": agent.rpc if agent.rpc_port else None,
                 "ports": agent.ports,
+                "moved_ports": agent.moved_ports,
                 "view": status.views.get(agent.name),
                 "unobservable": status.unobservable.get(agent.name),
                 "suspects": sorted(status.suspects.get(agent.name, ()), key=natural),
@@ -51,6 +53,11 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
         ],
         "groups": groups(status.views),
     }
+
+
+def print_notes(notes: Iterable[str]) -> None:
+    for note in notes:
+        echo(f"note: {note}", err=True)
 
 
 def print_warnings(status: ClusterStatus) -> None:

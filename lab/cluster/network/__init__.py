@@ -8,7 +8,7 @@ from typing import Protocol
 
 import trio
 
-from moot.lab.cluster.model import ClusterAgent, Endpoint
+from moot.lab.cluster.model import ClusterAgent, Endpoint, HostLocation, HostNeeds
 from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.model.history.records import Overload, Sample
 from moot.lab.model.operations import Fault
@@ -37,6 +37,10 @@ class Network(Protocol):
     def capture_problem(self) -> str | None:
         """Why the capture has ended early, if there is one and it has."""
 
+    @property
+    def notes(self) -> list[str]:
+        """How the network has adapted to the machine, as sentences for the user."""
+
     async def run(self, report: Callable[[Sample | Overload], None]) -> None:
         """Report every second what each agent has sent since `admit`, and the network's own failures.
 
@@ -52,20 +56,23 @@ class Network(Protocol):
     def check(self, fault: Fault, members: Sequence[ClusterAgent]) -> None:
         """Raise Unsupported, with the reason, if a resolved fault cannot take effect on these members."""
 
-    async def attach(self, name: str, ports: Mapping[str, int]) -> Endpoint:
+    async def attach(self, name: str, ports: Mapping[str, int], needs: HostNeeds) -> Endpoint:
         """Give an agent an address that no agent has had before. Raises GossipError.
 
-        The agent gets the ports that it asks for, unless another program on the machine has taken one of them.
+        The agent gets the ports that it asks for, unless it runs in the machine's network and one of them is taken.
         """
 
+    async def wipe(self, agent: ClusterAgent) -> None:
+        """Discard the temporary files on an agent's host. Raises OSError."""
+
     async def admit(self, agent: ClusterAgent) -> None:
-        """Make an agent's ports reachable from the machine, before its process starts. Raises OSError."""
+        """Forward an agent's ports, and set its `moved_ports`, before its process starts. Raises OSError."""
 
     def release(self, agent: ClusterAgent) -> None:
         """Undo `admit`, because the agent's process has exited."""
 
-    def namespace(self, agent: ClusterAgent) -> int | None:
-        """A file descriptor of the agent's network namespace, or None if it runs in the machine's network."""
+    def host_of(self, agent: ClusterAgent) -> HostLocation | None:
+        """None if the agent runs on the machine itself."""
 
     async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent]) -> None:
         """Replace the whole state, and wait until it applies to every running member. Raises GossipError.

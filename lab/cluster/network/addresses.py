@@ -10,7 +10,7 @@ from moot.lab.cluster.model import Endpoint
 
 NETWORKS: Final = [f"{prefix}{number}" for prefix in IP_PREFIXES for number in range(250)]
 FALLBACK_OFFSET: Final = 20_000
-"""If a port is taken on all addresses, as by a real Nomad agent, an agent's ports are shifted by this much."""
+"""If a port is taken on all addresses, as by a real Nomad agent, the machine uses one that is higher by this much."""
 CLAIM_PORT: Final = 24_649
 ATTACKER_HOST: Final = 253
 """The last octet of the IP address that `flood` sends from."""
@@ -55,6 +55,10 @@ class AddressAllocator:
             host = self._next_host()
             if all(is_free(host, port) for port in ports.values()):
                 return Endpoint(host, dict(ports))
+
+    def next_host(self, name: str) -> str:
+        """Like `next`, for an agent whose ports are not those of the machine."""
+        return self._former.pop(name).host if name in self._former else self._next_host()
 
     def _next_host(self) -> str:
         if self._last + 1 == ATTACKER_HOST:

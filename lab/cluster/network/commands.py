@@ -4,6 +4,7 @@ import os
 import signal
 import subprocess
 import sys
+from collections.abc import Callable
 from typing import IO, Final
 
 import trio
@@ -16,8 +17,11 @@ OUTPUT_MAX: Final = 4 * 1024 * 1024
 EXIT_POLL_INTERVAL: Final = 0.01
 
 
-def start_command(command: Execute) -> "subprocess.Popen[bytes]":
-    """Start a command in a process group of its own. This blocks briefly. Raises OSError."""
+def start_command(command: Execute, prepare: Callable[[], None] | None = None) -> "subprocess.Popen[bytes]":
+    """Start a command in a process group of its own. This blocks briefly. Raises OSError.
+
+    The new process calls `prepare` first, which must take no lock. If that fails, this raises SubprocessError.
+    """
     return subprocess.Popen(
         command.command,
         cwd=command.folder,
@@ -26,6 +30,7 @@ def start_command(command: Execute) -> "subprocess.Popen[bytes]":
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         start_new_session=True,
+        preexec_fn=prepare,
     )
 
 

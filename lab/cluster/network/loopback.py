@@ -10,7 +10,7 @@ from subprocess import CompletedProcess
 
 import trio
 
-from moot.lab.cluster.model import ClusterAgent, Endpoint
+from moot.lab.cluster.model import ClusterAgent, Endpoint, HostNeeds
 from moot.lab.cluster.network import HttpExchange
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command, start_command
@@ -36,6 +36,7 @@ class Loopback:
     capture_problem = None
 
     def __init__(self, addresses: AddressAllocator | PortAllocator, scheduler: Scheduler) -> None:
+        self.notes: list[str] = []
         self._scheduler = scheduler
         self._addresses = addresses
         self._feed = FaultFeed(scheduler)
@@ -61,8 +62,11 @@ class Loopback:
                     f"network, only moot agents can apply this fault; {USE_NAMESPACES}"
                 )
 
-    async def attach(self, name: str, ports: Mapping[str, int]) -> Endpoint:
+    async def attach(self, name: str, ports: Mapping[str, int], needs: HostNeeds) -> Endpoint:
         return self._addresses.next(name, ports)
+
+    async def wipe(self, agent: ClusterAgent) -> None:
+        """Agents share the machine's temporary files."""
 
     async def admit(self, agent: ClusterAgent) -> None:
         """Agents listen on the machine itself."""
@@ -70,7 +74,7 @@ class Loopback:
     def release(self, agent: ClusterAgent) -> None:
         """The agent's ports have closed with its process."""
 
-    def namespace(self, agent: ClusterAgent) -> None:
+    def host_of(self, agent: ClusterAgent) -> None:
         return None
 
     async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent]) -> None:

@@ -13,7 +13,7 @@ import trio
 
 from moot.gossip.system import signal_group
 from moot.lab.cluster.lines import decode_line, encode_line, read_lines
-from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.model import ClusterAgent, HostLocation
 from moot.lab.cluster.processes.fork_server import (
     LENGTH_SIZE,
     Call,
@@ -87,21 +87,19 @@ class Processes:
         for copy in self._in_transit.pop(name, ()):
             copy.close()
 
-    async def start(self, agent: ClusterAgent, launch: Launch, log: Path, network: int | None) -> None:
+    async def start(self, agent: ClusterAgent, launch: Launch, log: Path, host: HostLocation | None) -> None:
         """Ask the fork server for a process. The agent's state stays NEW until it exists.
 
-        If `network` is the file descriptor of a network namespace, the process runs there, in its own PID namespace.
+        If the agent has a `host`, the process runs there, in its own PID namespace.
         """
         descriptors = [inherited.fileno() for inherited in launch.sockets]
-        if network is not None:
-            descriptors.append(network)
         try:
             if sys.platform != "linux":
                 # macOS fails to send sockets if the buffer is full, and may lose those that no process has open.
                 await self._scheduler.until(lambda: not self._in_transit)
                 self._in_transit[agent.name] = [inherited.dup() for inherited in launch.sockets]
             self._agents[agent.name] = agent
-            await self._send(Fork(agent.name, str(log), launch.body, is_isolated=network is not None), descriptors)
+            await self._send(Fork(agent.name, str(log), launch.body, host), descriptors)
         except BaseException:  # including a cancellation
             self._close_copies(agent.name)
             raise

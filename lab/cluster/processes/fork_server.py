@@ -1,6 +1,6 @@
 """The fork server starts the agents of a cluster, and reports when one of them exits, pauses or resumes.
 
-It also copies their output from pipes to their logs, so that no program can write more than a log may hold.
+It also copies their output to their logs, so that no program can write more than a log may hold.
 
 The server inherits every module that the supervisor has imported. A program that is one of these modules therefore
 starts in tens of milliseconds, and its agents share that memory. To make forking safe, the server has a single thread
@@ -17,6 +17,7 @@ On macOS, every agent is a new program; see `call`.
 import contextlib
 import encodings.idna  # noqa: F401  # preloaded, because binding a socket imports it
 import gc
+import io
 import os
 import pkgutil
 import select
@@ -25,6 +26,7 @@ import socket
 import sys
 import tempfile
 import traceback
+import tty
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -34,6 +36,7 @@ from msgspec import Struct
 
 from moot.gossip.system import close_descriptors, signal_group, signal_process
 from moot.lab.cluster.lines import decode_line, encode_line
+from moot.lab.cluster.model import HostLocation
 from moot.lab.cluster.processes import linux, logs
 from moot.lab.cluster.processes.isolation import Init, start_isolated
 from moot.lab.cluster.processes.orphans import KERNEL_KILLS_ORPHANS, die_with
@@ -53,7 +56,9 @@ OFTEN_IGNORED: Final = (signal.SIGPIPE, signal.SIGXFSZ, signal.SIGINT, signal.SI
 INHERITED_MAX: Final = 8
 """How many file descriptors a request can pass to a new process."""
 OUTPUT_MAX: Final = 1024 * 1024
-"""How many bytes to read from a pipe at once. No pipe holds more, unless root has raised the limit."""
+"""How many bytes of one agent's output to read at once. No pipe holds more, unless root has raised the limit."""
+PLAIN_OUTPUT: Final = {"NO_COLOR": "1", "TERM": "dumb"}
+"""These variables ask a program not to write escape sequences, although its output is a terminal."""
 
 
 class Execute(Struct, tag=True):
@@ -74,13 +79,13 @@ class Call(Struct, tag=True):
 class Fork(Struct, tag=True):
     """Start a process, and append its output to the file `log`. It inherits the descriptors of the request.
 
-    If `is_isolated` is true, the last descriptor is instead the network namespace in which the process runs.
+    If there is a `host`, the process runs there, and is isolated.
     """
 
     name: str
     log: str
     body: Execute | Call
-    is_isolated: bool = False
+    host: HostLocation | None = None
 
 
 class SendSignal(Struct, tag=True):
@@ -175,7 +180,7 @@ class ForkServer:
         self._exits: dict[int, ProcessChange] = {}
         """The exits of isolated agents, by the id of their init. Once that has exited too, no process is left."""
         self._logs: dict[int, Path] = {}
-        """The log of each pipe that has an agent's output."""
+        """The log of each pipe or terminal that has an agent's output."""
         self._poller = select.poll()
 
     def run(self) -> None:
@@ -231,9 +236,9 @@ class ForkServer:
 
     def _copy_output(self, ready: set[int]) -> None:
         for pipe in ready & self._logs.keys():
-            if data := os.read(pipe, OUTPUT_MAX):
-                logs.append(self._logs[pipe], data)
-            else:
+            data, is_open = _read_output(pipe)
+            logs.append(self._logs[pipe], data)
+            if not is_open:
                 self._poller.unregister(pipe)
                 del self._logs[pipe]
                 os.close(pipe)
@@ -277,7 +282,8 @@ class ForkServer:
         log = Path(request.log)
         logs.append(log, b"")
         try:
-            pipe, output = os.pipe()
+            pipe, output = _open_output(request.body)
+            os.set_blocking(pipe, False)
             self._logs[pipe] = log
             self._poller.register(pipe, select.POLLIN)
             try:
@@ -295,10 +301,8 @@ class ForkServer:
 
     def _fork(self, request: Fork, fds: list[int], output: int) -> _Child:
         leads_group = isinstance(request.body, Execute)
-        if request.is_isolated:
-            *inherited, network = fds
-            run = partial(self._run_child, request, inherited, output, None)
-            pid, init = start_isolated(request.name, network, run)
+        if request.host is not None:
+            pid, init = start_isolated(request.host, partial(self._run_child, request, fds, output, None))
             return _Child(request.name, pid, init, leads_group)
         server = os.getpid()
         pid = os.fork()
@@ -325,7 +329,8 @@ class ForkServer:
                 os.chdir(request.body.folder)
                 for number in OFTEN_IGNORED:
                     signal.signal(number, signal.SIG_DFL)
-                os.execvpe(request.body.command[0], request.body.command, os.environ | request.body.environment)
+                environment = os.environ | PLAIN_OUTPUT | request.body.environment
+                os.execvpe(request.body.command[0], request.body.command, environment)
             if not IS_FORK_SAFE:
                 _execute_call(request.name, request.body, fds)
             linux.set_process_name(request.name)
@@ -336,6 +341,34 @@ class ForkServer:
             sys.stdout.flush()
             sys.stderr.flush()
             os._exit(code)
+
+
+def _open_output(body: Execute | Call) -> tuple[int, int]:
+    """The ends for reading and for writing. Most programs hold their output back, unless it goes to a terminal."""
+    if isinstance(body, Call) or sys.platform != "linux":
+        return os.pipe()
+    try:
+        reading, writing = os.openpty()
+    except OSError:  # the machine has no terminals left
+        return os.pipe()
+    tty.setraw(writing)
+    return reading, writing
+
+
+def _read_output(pipe: int) -> tuple[bytes, bool]:
+    """The output that is waiting, and whether more can follow. A terminal returns only 4 KiB at a time."""
+    data = bytearray()
+    while len(data) < OUTPUT_MAX:
+        try:
+            part = os.read(pipe, io.DEFAULT_BUFFER_SIZE)
+        except BlockingIOError:
+            break
+        except OSError:  # this is how a terminal ends
+            part = b""
+        if not part:
+            return bytes(data), False
+        data += part
+    return bytes(data), True
 
 
 def _execute_call(name: str, call: Call, fds: list[int]) -> NoReturn:

@@ -16,7 +16,9 @@ from dataclasses import dataclass
 from typing import Final, NoReturn
 
 from moot.gossip.system import close_descriptors
+from moot.lab.cluster.model import HostLocation
 from moot.lab.cluster.processes import linux
+from moot.lab.cluster.processes.host import enter_host
 from moot.lab.cluster.processes.linux import Namespace
 
 ALL_PROCESSES: Final = -1
@@ -40,10 +42,10 @@ class Init:
             self.channel.recv(1)
 
 
-def start_isolated(host_name: str, network: int, run: Callable[[], NoReturn]) -> tuple[int, Init]:
-    """Call `run` in a new process without capabilities, and return its id and its init. Raises OSError.
+def start_isolated(host: HostLocation, run: Callable[[], NoReturn]) -> tuple[int, Init]:
+    """Call `run` in a new process on a host, and return its id and its init. Raises OSError.
 
-    `network` is the file descriptor of a network namespace. The caller must have a single thread.
+    The process has no capabilities, until it executes a program as root. The caller must have a single thread.
     """
     linux.adopt_orphans()
     ours, theirs = socket.socketpair()
@@ -51,7 +53,7 @@ def start_isolated(host_name: str, network: int, run: Callable[[], NoReturn]) ->
         # A process cannot return to its old namespaces, so a short-lived one creates the new ones.
         creator = os.fork()
         if creator == 0:
-            _create(host_name, network, theirs, run)
+            _create(host, theirs, run)
     _, status = os.waitpid(creator, 0)
     if code := os.waitstatus_to_exitcode(status):
         ours.close()
@@ -61,14 +63,13 @@ def start_isolated(host_name: str, network: int, run: Callable[[], NoReturn]) ->
     return program, Init(init, ours)
 
 
-def _create(host_name: str, network: int, channel: socket.socket, run: Callable[[], NoReturn]) -> NoReturn:
+def _create(host: HostLocation, channel: socket.socket, run: Callable[[], NoReturn]) -> NoReturn:
     """Start both processes, and send their ids. The exit code is 0, or the number of the error."""
     code = 1
     try:
         signal.set_wakeup_fd(-1)
-        linux.enter(network)
-        linux.unshare(Namespace.PID | Namespace.HOST_NAME)
-        socket.sethostname(host_name)
+        enter_host(host)
+        linux.unshare(Namespace.PID)
         init = os.fork()
         if init == 0:
             _be_init(channel)

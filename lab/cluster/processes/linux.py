@@ -12,6 +12,8 @@ PR_SET_CHILD_SUBREAPER: Final = 36
 SECBIT_NOROOT_AND_LOCKED: Final = 0x3
 CAPABILITY_VERSION_3: Final = 0x20080522
 MS_NOSUID_NODEV_NOEXEC: Final = 0xE
+MS_NOSUID_NODEV: Final = 0x6
+MS_BIND_REC: Final = 0x5000
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -19,6 +21,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 class Namespace(enum.IntFlag):
     MOUNT = 0x20000
     HOST_NAME = 0x4000000
+    IPC = 0x8000000
     USER = 0x10000000
     PID = 0x20000000
     NETWORK = 0x40000000
@@ -34,10 +37,45 @@ def enter(namespace: int) -> None:
     _check(_libc.setns(namespace, 0))
 
 
+def enter_at(path: str) -> None:
+    """Like `enter`, for a namespace in /proc."""
+    with Path(path).open("rb") as namespace:
+        enter(namespace.fileno())
+
+
+def keep_namespace(path: str) -> int:
+    """A file descriptor of a namespace in /proc, which keeps it alive."""
+    return os.open(path, os.O_RDONLY)
+
+
+def path_of_namespace(namespace: int) -> str:
+    """The path at which other processes of this user can open a namespace from `keep_namespace`."""
+    return f"/proc/{os.getpid()}/fd/{namespace}"
+
+
+def unshare_user(user: int, group: int) -> None:
+    """Move this process into a new user namespace, in which it has these ids. It must have a single thread."""
+    outer_user = os.geteuid()
+    outer_group = os.getegid()
+    unshare(Namespace.USER)
+    Path("/proc/self/setgroups").write_text("deny")
+    Path("/proc/self/uid_map").write_text(f"{user} {outer_user} 1")
+    Path("/proc/self/gid_map").write_text(f"{group} {outer_group} 1")
+
+
+def bind(source: int, target: Path) -> None:
+    """Show an open file or folder at another path, with the mounts below it."""
+    _mount(f"/proc/self/fd/{source}", target, "", MS_BIND_REC)
+
+
+def mount_tmpfs(target: Path) -> None:
+    _mount("tmpfs", target, "tmpfs", MS_NOSUID_NODEV)
+
+
 def mount_proc() -> None:
     """Give this process a /proc that matches its PID namespace."""
     unshare(Namespace.MOUNT)
-    _check(_libc.mount(b"proc", b"/proc", b"proc", ctypes.c_ulong(MS_NOSUID_NODEV_NOEXEC), None))
+    _mount("proc", Path("/proc"), "proc", MS_NOSUID_NODEV_NOEXEC)
 
 
 def withhold_capabilities_from_programs() -> None:
@@ -59,6 +97,10 @@ def adopt_orphans() -> None:
 def set_process_name(name: str) -> None:
     """Set the name that `ps` and `top` show."""
     Path("/proc/self/comm").write_text(name)
+
+
+def _mount(source: str, target: Path, kind: str, flags: int) -> None:
+    _check(_libc.mount(source.encode(), bytes(target), kind.encode(), ctypes.c_ulong(flags), None))
 
 
 def _prctl(option: int, value: int) -> None:

@@ -22,7 +22,7 @@ from moot.lab.model.errors import ClusterError
 from moot.lab.model.history.records import Record
 
 READY_TIMEOUT: Final = 60.0
-"""How long to wait for a new process to listen, in seconds."""
+"""How long to wait for a new process to listen, in seconds, unless the cluster's start was given more time."""
 READY_TIME_EACH: Final = 0.5
 """Additional seconds for each other process that starts at the same time."""
 
@@ -73,6 +73,7 @@ class Launcher:
         self, directory: Path, network: Network, fork_server: socket.socket, scheduler: Scheduler, listener: Listener
     ) -> None:
         self.processes = Processes(fork_server, scheduler, self._on_change)
+        self._ready_timeout = READY_TIMEOUT
         self._directory = directory
         self._network = network
         self._scheduler = scheduler
@@ -96,7 +97,7 @@ class Launcher:
             await self._network.admit(agent)
             launch = await prepare()  # last, because the program expects the process from then on
             self._listener.on_starting(agent)
-            await self.processes.start(agent, launch, log, self._network.namespace(agent))
+            await self.processes.start(agent, launch, log, self._network.host_of(agent))
             executed = launch.body if isinstance(launch.body, Execute) else Execute([], "")
             self._latest[agent.name] = _Process(agent, program, executed.command, executed.environment, log_start)
             self._scheduler.spawn(partial(self._observe, self._latest[agent.name]))
@@ -137,10 +138,14 @@ class Launcher:
 
     # waiting
 
+    def allow_for_start(self, seconds: float) -> None:
+        """Give each new process at least this long to become ready, from now on."""
+        self._ready_timeout = max(READY_TIMEOUT, seconds)
+
     async def wait_until_ready(self, agents: Sequence[ClusterAgent]) -> None:
         """Wait until agents that have just been launched are listening."""
         processes = [self._latest[agent.name] for agent in agents]
-        within = READY_TIMEOUT + READY_TIME_EACH * (len(agents) - 1)
+        within = self._ready_timeout + READY_TIME_EACH * (len(agents) - 1)
         with trio.move_on_after(within) as scope:
             await self._wait_for(lambda program: program.ready, processes, may_exit_after=True)
         if scope.cancelled_caught:
@@ -206,7 +211,7 @@ class Launcher:
         agent = process.agent
         secrets = Secrets(process.command, process.environment)
         lines = [problem]
-        if not agent.has_ended and self._network.namespace(agent) is not None:
+        if not agent.has_ended and self._network.host_of(agent) is not None:
             lines += await trio.to_thread.run_sync(describe_listeners, agent.pid)
         if process.command:
             lines.append(f"command: {describe_command(process.command, secrets)}")

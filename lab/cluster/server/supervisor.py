@@ -15,19 +15,21 @@ import trio
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.lab.cluster.control import CheckScenario, HostLocation, NewCluster
+from moot.lab.cluster.control import CheckScenario, NewCluster
 from moot.lab.cluster.folder import ClusterFolder
 from moot.lab.cluster.model import (
     ClusterAgent,
     ClusterStatus,
     Endpoint,
     HistoryLocation,
+    HostLocation,
     OperationResult,
     RunSummary,
     SavedCluster,
 )
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes.fork_server import ProcessChange
+from moot.lab.cluster.processes.host import working_directory
 from moot.lab.cluster.processes.sockets import bound_transports
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.server.force_leave import PATIENCE, ForceLeaveWatch
@@ -89,7 +91,7 @@ class Supervisor:
         self._saved = request.saved
         self._not_started = [] if request.saved is None else request.saved.exited
         """These agents get an address, but stay down until an operation starts them."""
-        self._working_directory = _working_directory()
+        self._working_directory = working_directory()
         self._sent_signals: dict[str, int] = {}
         """The last signal that a recipe's operation has sent to each process."""
         self.support = Support(spec, programs, network)
@@ -149,6 +151,7 @@ class Supervisor:
             age=self._scheduler.now,
             busy=interpreter.is_busy,
             warnings=[problem for problem in (self.store.problem, self._network.capture_problem) if problem],
+            notes=self._network.notes,
         )
 
     def _outline(self) -> ClusterStatus:
@@ -203,13 +206,12 @@ class Supervisor:
         """Raises ClusterError if there is no such agent, or if it has no network of its own."""
         if name not in self.agents:
             raise ClusterError(f"there is no agent {name}")
-        namespace = self._network.namespace(self.agents[name])
-        if namespace is None:
+        host = self._network.host_of(self.agents[name])
+        if host is None:
             raise ClusterError(
                 f"on the loopback network, the faults of {name} cannot apply to a command; {USE_NAMESPACES}"
             )
-        supervisor = f"/proc/{os.getpid()}"
-        return HostLocation(name, f"{supervisor}/ns/user", f"{supervisor}/fd/{namespace}")
+        return host
 
     def check_scenario(self, request: CheckScenario) -> None:
         """Raises Unsupported if a scenario does not apply, and ConfigError if one of its programs cannot run."""
@@ -221,6 +223,7 @@ class Supervisor:
         """Start all agents, and wait up to `within` seconds until they are listening. Raises GossipError."""
         if self._saved is None:
             await self.store.open()
+        self.launcher.allow_for_start(within)
         with trio.move_on_after(within) as scope:
             await self.interpreter.start_cluster()
             await self.launcher.wait_until_serving([agent for agent in self._started() if agent.is_member])
@@ -397,7 +400,11 @@ class Supervisor:
             raise Refused(str(error)) from None
 
     async def attach(self, agent: AgentSpec) -> None:
-        endpoint = await self._network.attach(agent.name, self._programs(agent.program).ports)
+        program = self._programs(agent.program)
+        needs = program.host_needs
+        if agent.group.config:
+            needs = needs._replace(paths=(*needs.paths, agent.group.config))
+        endpoint = await self._network.attach(agent.name, program.ports, needs)
         is_first_address = agent.name not in self.agents
         self.agents[agent.name] = self.support.describe(agent, endpoint)
         if is_first_address and agent.name in self._not_started:
@@ -456,6 +463,8 @@ class Supervisor:
                 agent = self.agents[startup.name]
                 program = self._program_of(agent.name)
                 spec = self.interpreter.roster.agents[agent.name]
+                if startup.wipe:
+                    await self._network.wipe(agent)
                 prepare = partial(program.launch, agent, spec, startup, self._attached(startup.peers))
                 await self.launcher.launch(agent, program, prepare)
                 launched.append(agent)
@@ -463,10 +472,3 @@ class Supervisor:
             await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in launched))
             await self.set_faults(self.interpreter.faults)
             await self.launcher.wait_until_ready(launched)
-
-
-def _working_directory() -> str:
-    try:
-        return os.getcwd()
-    except FileNotFoundError:
-        return "/"

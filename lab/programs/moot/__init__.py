@@ -11,7 +11,7 @@ from typing import Any
 import trio
 
 from moot.lab.cluster.lines import encode_line, read_lines
-from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.model import ClusterAgent, HostNeeds
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes import Launch
 from moot.lab.cluster.processes.fork_server import Call
@@ -51,6 +51,7 @@ class MootProgram:
 
     coverage = MOOT
     ports: Mapping[str, int] = {"http": 4646, "rpc": 4647, "gossip": 4648}
+    host_needs = HostNeeds()
     applies_faults = True
     joins_peers = True
     speaks_memberlist = True
@@ -163,7 +164,7 @@ class MootProgram:
             "moot.token": self._token,
         }
         if not agent.is_member:
-            servers = [peer.rpc for peer in peers]
+            servers = [f"{peer.host}:{peer.rpc_port}" for peer in peers]
             return options | {"server.enabled": False, "client.enabled": True, "client.servers": servers}
         options |= pool_options(self._spec, group)
         options |= {"moot.label": agent.label, "moot.snapshot": str(self._files.snapshot(agent.name))}

@@ -78,7 +78,7 @@ async def _probe(agent: ClusterAgent, token: str, report: Report) -> None:
     began = time.monotonic()
     seconds = None
     with suppress(OSError, trio.BrokenResourceError), trio.move_on_after(PROBE_TIMEOUT):
-        async with await trio.open_tcp_stream(agent.host, agent.http_port) as stream:
+        async with await trio.open_tcp_stream(agent.host, agent.port_on_machine("http")) as stream:
             headers = f"Host: {agent.host}\r\nX-Nomad-Token: {token}\r\nConnection: close\r\n"
             await stream.send_all(f"GET /v1/agent/members HTTP/1.1\r\n{headers}\r\n".encode())
             if await stream.receive_some():

@@ -140,9 +140,11 @@ def _check_names(recipe: Recipe) -> None:
     for name, number in recipe.ports.items():
         if not 1 <= number <= 65_535:
             raise InvalidField(f"ports.{name}", "must be between 1 and 65535")
-        if number < UNPRIVILEGED_PORT_MIN:
+        if number < UNPRIVILEGED_PORT_MIN and not recipe.root:
             problem = f"members have no privileges, so they cannot listen on ports below {UNPRIVILEGED_PORT_MIN}"
-            raise InvalidField(f"ports.{name}", f"{problem}; choose another port, such as {8000 + number}")
+            raise InvalidField(
+                f"ports.{name}", f"{problem}; choose another port, such as {8000 + number}, or set `root`"
+            )
     for table, keys in (("values", list(recipe.values)), ("operations", list(recipe.operations))):
         for name in keys:
             if not _NAME.fullmatch(name):

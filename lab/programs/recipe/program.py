@@ -13,7 +13,7 @@ from typing import Final, Protocol
 import trio
 
 from moot.lab.cluster.directory import SHARED_HOST
-from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.model import ClusterAgent, HostNeeds
 from moot.lab.cluster.network import HttpExchange, Network
 from moot.lab.cluster.processes import Launch
 from moot.lab.cluster.processes.fork_server import Execute
@@ -38,7 +38,7 @@ from moot.lab.programs.recipe.polling import (
     ValuePoller,
     poll_interval,
 )
-from moot.lab.programs.recipe.requirements import check_group, check_on_shared_host, executable_of
+from moot.lab.programs.recipe.requirements import check_group, check_on_shared_host, executable_of, paths_of
 from moot.lab.programs.recipe.variables import (
     Variables,
     fill,
@@ -108,6 +108,7 @@ class RecipeProgram:
         self._processes: dict[str, _Process] = {}
         self._interval = poll_interval(recipe, spec.size)
         self.ports: Mapping[str, int] = recipe.ports
+        self.host_needs = HostNeeds(recipe.root, paths_of(recipe))
         self.speaks_memberlist = recipe.speaks_memberlist
         used = used_variables(recipe)
         self.joins_peers = any(name in used and items.of == "peers" for name, items in recipe.all_lists.items())

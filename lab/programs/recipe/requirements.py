@@ -1,13 +1,16 @@
 """Checks that a cluster can run its recipes, before any process starts."""
 
+import re
 import shutil
 import sys
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
+import msgspec
+
 from moot.gossip.errors import ConfigError
 from moot.lab.model.errors import Unsupported, UnsupportedOption
-from moot.lab.model.spec import ClusterSpec, Group, program_name
+from moot.lab.model.spec import USE_NAMESPACES, ClusterSpec, Group, program_name
 from moot.lab.programs.recipe.file import used_variables, variables_in
 from moot.lab.programs.recipe.model import Recipe, Words, word_groups
 from moot.lab.programs.recipe.variables import fill, names_in
@@ -16,6 +19,8 @@ from moot.lab.programs.recipe.variables import fill, names_in
 def check_recipe(recipe: Recipe, spec: ClusterSpec) -> None:
     """Raises ConfigError if a recipe's program is not installed, and UnsupportedOption if it ignores an option."""
     executable_of(recipe)
+    if recipe.root and spec.network_kind == "loopback":
+        raise ConfigError(f"{recipe.file}: root: no member can be root on the loopback network; {USE_NAMESPACES}")
     for key, action in recipe.actions().items():
         if action.run:
             find_executable(recipe, f"{key}.run", action.run)
@@ -60,6 +65,14 @@ def check_together(programs: Collection[str], recipes: Iterable[Recipe]) -> None
             excluded.add("moot")  # Nomad would take moot agents for servers, and add them to its Raft cluster
         if conflicts := sorted(excluded & names):
             raise ConfigError(f"{recipe.name} and {conflicts[0]} agents never share a pool; start two clusters")
+
+
+def paths_of(recipe: Recipe) -> tuple[str, ...]:
+    """The recipe's file, its executables, and the files that it names as `$here/NAME`. Raises ConfigError."""
+    commands = [find_executable(recipe, key, action.run) for key, action in recipe.actions().items() if action.run]
+    names = re.findall(r"\$(?:here|\{here\})/([\w.+@-]+)", msgspec.json.encode(recipe, enc_hook=str).decode())
+    files = [recipe.file, *(recipe.file.parent / name for name in names)]
+    return (*map(str, files), *filter(None, [executable_of(recipe), *commands]))
 
 
 def executable_of(recipe: Recipe) -> str | None:

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import replace_file
-from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.model import ClusterAgent, HostNeeds
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes import Launch
 from moot.lab.cluster.processes.fork_server import Execute
@@ -60,6 +60,10 @@ class SerfProgram:
         self._scheduler = scheduler
         self._token = token
         self._config_file = files.directory / "serf.json"
+
+    @property
+    def host_needs(self) -> HostNeeds:
+        return HostNeeds(paths=(serf_path(),))
 
     def member_name(self, agent: AgentSpec) -> str:
         return self._spec.member_name(agent)
@@ -125,7 +129,7 @@ class SerfProgram:
             "agent",
             f"-node={original_of(agent.name)}",
             f"-bind={agent.gossip}",
-            f"-rpc-addr={agent.rpc}",
+            f"-rpc-addr={agent.host}:{agent.rpc_port}",
             f"-profile={self._spec.profile}",
             f"-snapshot={self._files.snapshot(agent.name)}",
             f"-retry-interval={RETRY_INTERVAL}",

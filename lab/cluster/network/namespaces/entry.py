@@ -1,6 +1,7 @@
 """Lets another process of the same user enter an agent's host, as `moot cluster exec` does."""
 
 import os
+import shutil
 import signal
 import socket
 import sys
@@ -9,16 +10,25 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from moot.lab.cluster.control import HostLocation
+from moot.lab.cluster.model import HostLocation
 from moot.lab.cluster.processes import linux
-from moot.lab.cluster.processes.linux import Namespace
+from moot.lab.cluster.processes.host import enter_host, forget_machine_variables, paths_in_use
 from moot.lab.model.errors import ClusterError
 
 
 @contextmanager
-def visiting(host: HostLocation, supervisor: socket.socket) -> Iterator[None]:
-    """Like `enter_host`, but kills the processes that the block has started if the supervisor disconnects."""
-    enter_host(host)
+def visiting(host: HostLocation, program: str, supervisor_pid: int, supervisor: socket.socket) -> Iterator[None]:
+    """Move this process to a host for good, to run a program. It must have a single thread. Raises ClusterError.
+
+    If the supervisor disconnects, this kills the processes that the block has started.
+    """
+    try:
+        linux.enter_at(f"/proc/{supervisor_pid}/ns/user")
+        linux.withhold_capabilities_from_programs()
+        enter_host(host, [shutil.which(program) or program, *paths_in_use()])
+    except OSError as error:
+        raise ClusterError(f"cannot enter the host of {host.name}: {error.strerror}") from None
+    forget_machine_variables(has_host=True)
     is_over = threading.Event()
 
     def watch() -> None:
@@ -57,19 +67,3 @@ def _kill_visitors() -> None:
                     os.kill(pid, signal.SIGKILL)
                     seen.add(pid)
                     has_killed = True
-
-
-def enter_host(host: HostLocation) -> None:
-    """Move this process behind an agent's faults, for good. It must have a single thread. Raises ClusterError.
-
-    Programs that it starts afterwards have no capabilities.
-    """
-    try:
-        with Path(host.user_namespace).open("rb") as user, Path(host.network_namespace).open("rb") as network:
-            linux.enter(user.fileno())
-            linux.enter(network.fileno())
-        linux.unshare(Namespace.HOST_NAME)
-        socket.sethostname(host.name)
-        linux.withhold_capabilities_from_programs()
-    except OSError as error:
-        raise ClusterError(f"cannot enter the network of {host.name}: {error.strerror}") from None

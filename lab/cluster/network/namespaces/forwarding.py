@@ -14,11 +14,13 @@ import trio
 
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import HttpExchange
+from moot.lab.cluster.network.addresses import FALLBACK_OFFSET
 from moot.lab.cluster.network.namespaces.http_gate import Forbidden, HttpGate, MemberPorts
 from moot.lab.cluster.network.namespaces.http_tap import HttpTap
 from moot.lab.cluster.network.namespaces.owner import OwnerCheck
 from moot.lab.model.backend import Scheduler
 
+PORT_MAX: Final = 65_535
 ACCEPT_PAUSE: Final = 0.1
 """Seconds to wait after a connection could not be accepted."""
 LAST_DATA_TIMEOUT: Final = 1.0
@@ -32,7 +34,7 @@ RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 class ForwardedPorts:
     """Listens on the machine until `close`, on all ports of an agent except `gossip`. Raises OSError.
 
-    `connect` opens a connection to a port on the agent's host.
+    `connect` opens a connection to a port on the agent's host. `ports` maps its ports to those of the machine.
     """
 
     def __init__(
@@ -44,7 +46,7 @@ class ForwardedPorts:
         scheduler: Scheduler,
     ) -> None:
         self.agent = agent
-        self.ports = set(agent.ports.values()) - {agent.gossip_port}
+        self.ports: dict[int, int] = {}
         self.http_watcher: Callable[[HttpExchange], None] | None = None
         """The function that learns of the requests to the port `http`."""
         self._owner = owner
@@ -53,8 +55,10 @@ class ForwardedPorts:
         self._serving: list[trio.CancelScope] = []
         self._listeners: dict[int, trio.SocketListener] = {}
         try:
-            for port in self.ports:
-                listening = socket.create_server((agent.host, port), backlog=socket.SOMAXCONN)
+            # From the top, so that a port that moves cannot take the number of another one.
+            for port in sorted(set(agent.ports.values()) - {agent.gossip_port}, reverse=True):
+                listening = _listen(agent.host, port)
+                self.ports[port] = listening.getsockname()[1]
                 self._listeners[port] = trio.SocketListener(trio.socket.from_stdlib_socket(listening))
         except OSError:
             self.close()
@@ -118,6 +122,15 @@ class ForwardedPorts:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_copy, client, server, nursery.cancel_scope, from_client)
             nursery.start_soon(_copy, server, client, nursery.cancel_scope, from_server)
+
+
+def _listen(host: str, port: int) -> socket.socket:
+    """Listen at this port if the machine allows it, and otherwise at another one."""
+    for candidate in (port, port + FALLBACK_OFFSET):
+        if candidate <= PORT_MAX:
+            with suppress(OSError):  # it is taken, or reserved for root
+                return socket.create_server((host, candidate), backlog=socket.SOMAXCONN)
+    return socket.create_server((host, 0), backlog=socket.SOMAXCONN)
 
 
 async def _refuse(client: trio.SocketStream, reason: str) -> None:

@@ -8,6 +8,7 @@ import fcntl
 import os
 import socket
 import struct
+from contextlib import suppress
 from typing import Final
 
 # The names are those of the kernel's headers; see rtnetlink(7).
@@ -25,10 +26,14 @@ IFLA_AF_SPEC: Final = 26
 IFLA_INFO_KIND: Final = 1
 IFLA_INFO_DATA: Final = 2
 IFLA_INET_CONF: Final = 1
+IFLA_INET6_ADDR_GEN_MODE: Final = 8
+IN6_ADDR_GEN_MODE_NONE: Final = 1
 VETH_INFO_PEER: Final = 1
 IPV4_DEVCONF_ROUTE_LOCALNET: Final = 26
 IFA_LOCAL: Final = 2
-RTA_DST: Final = 1
+IFA_BROADCAST: Final = 4
+IFA_FLAGS: Final = 8
+IFA_F_NOPREFIXROUTE: Final = 0x200
 RTA_OIF: Final = 4
 RTA_GATEWAY: Final = 5
 RTA_PREFSRC: Final = 7
@@ -62,19 +67,36 @@ def route_localnet(link: str) -> None:
     _request(RTM_NEWLINK, _link_header(), _name(link), _attribute(IFLA_AF_SPEC, _attribute(socket.AF_INET, setting)))
 
 
+def omit_ipv6_address(link: str) -> None:
+    """Keep a link from getting an IPv6 address, which programs would try to use. Call this before `set_up`."""
+    setting = _attribute(socket.AF_INET6, _attribute(IFLA_INET6_ADDR_GEN_MODE, bytes([IN6_ADDR_GEN_MODE_NONE])))
+    with suppress(OSError):  # the kernel may lack IPv6
+        _request(RTM_NEWLINK, _link_header(), _name(link), _attribute(IFLA_AF_SPEC, setting))
+
+
 def add_address(link: str, address: str, prefix: int) -> None:
     _request(RTM_NEWADDR, _address(link, address, prefix), flags=NLM_F_CREATE)
+
+
+def add_address_without_route(link: str, address: str, prefix: int, *, broadcast: str) -> None:
+    """Packets to the other addresses of the network then take the default route."""
+    _request(
+        RTM_NEWADDR,
+        _address(link, address, prefix),
+        _attribute(IFA_BROADCAST, socket.inet_aton(broadcast)),
+        _attribute(IFA_FLAGS, struct.pack("I", IFA_F_NOPREFIXROUTE)),
+        flags=NLM_F_CREATE,
+    )
 
 
 def remove_address(link: str, address: str, prefix: int) -> None:
     _request(RTM_DELADDR, _address(link, address, prefix))
 
 
-def add_route(link: str, network: str, prefix: int, *, gateway: str, source: str) -> None:
+def add_default_route(link: str, *, gateway: str, source: str) -> None:
     _request(
         RTM_NEWROUTE,
-        struct.pack("BBxxBBxBI", socket.AF_INET, prefix, RT_TABLE_MAIN, RTPROT_STATIC, RTN_UNICAST, RTNH_F_ONLINK),
-        _attribute(RTA_DST, socket.inet_aton(network)),
+        struct.pack("BBxxBBxBI", socket.AF_INET, 0, RT_TABLE_MAIN, RTPROT_STATIC, RTN_UNICAST, RTNH_F_ONLINK),
         _attribute(RTA_GATEWAY, socket.inet_aton(gateway)),
         _attribute(RTA_PREFSRC, socket.inet_aton(source)),
         _attribute(RTA_OIF, struct.pack("I", socket.if_nametoindex(link))),

@@ -12,7 +12,7 @@ import trio
 from msgspec.structs import replace
 
 from moot.gossip.faults.model import Faults, LinkFault
-from moot.lab.cluster.model import ClusterAgent, Endpoint
+from moot.lab.cluster.model import ClusterAgent, Endpoint, HostLocation, HostNeeds
 from moot.lab.cluster.network import HttpExchange
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command
@@ -34,6 +34,10 @@ from moot.lab.model.operations.faults import ActiveFaults, effects, flooded
 
 ATTACKER: Final = "the attacker"
 """The name of the host that floods come from. No agent can have it."""
+WITHOUT_MOUNTS: Final = (
+    "this machine forbids mounts, so the members' names do not resolve, and all members share /tmp, /run and "
+    "/dev/shm; in Docker, add --security-opt apparmor=unconfined"
+)
 
 
 class NamespaceAccess:
@@ -49,7 +53,7 @@ class NamespaceAccess:
 
 
 class Namespaces:
-    """Implements `Network`. Raises ConfigError.
+    """Implements `Network`, and keeps the files of the hosts in the cluster's `folder`. Raises ConfigError.
 
     A host stays when its agent exits, so its kernel refuses packets. When the agent moves, its old host is removed,
     and packets to that address are dropped silently, like those to a pod that has been replaced.
@@ -57,19 +61,31 @@ class Namespaces:
 
     counts_traffic = True
 
-    def __init__(self, access: NamespaceAccess, addresses: AddressAllocator, scheduler: Scheduler) -> None:
+    def __init__(
+        self, access: NamespaceAccess, addresses: AddressAllocator, folder: Path, scheduler: Scheduler
+    ) -> None:
         self.capture_problem: str | None = None
         self._switch = access.switch
         self._owner = access.owner
         self._scheduler = scheduler
         self._addresses = addresses
         self._feed = FaultFeed(scheduler)
-        self._hosts = Hosts()
+        self._hosts = Hosts(folder)
         self._host_of: dict[str, Host] = {}
         self._forwarded: dict[str, ForwardedPorts] = {}
         self._victims: list[ClusterAgent] = []
         self._is_flooding = False
         self._sampling = trio.CancelScope()
+
+    @property
+    def notes(self) -> list[str]:
+        pairs = {ports for forwarded in self._forwarded.values() for ports in forwarded.ports.items()}
+        notes = [
+            f"port {port} is not available on this machine, so connect to {other} instead; members still use {port}"
+            for port, other in sorted(pairs)
+            if other != port
+        ]
+        return [WITHOUT_MOUNTS, *notes] if self._hosts.lacks_mounts else notes
 
     async def run(self, report: Callable[[Sample | Overload], None]) -> None:
         with self._sampling:
@@ -101,21 +117,29 @@ class Namespaces:
             if link.port is not None:
                 _check_port(link, members)
 
-    async def attach(self, name: str, ports: Mapping[str, int]) -> Endpoint:
-        endpoint = self._addresses.next(name, ports)
-        await self._add_host(name, endpoint)
+    async def attach(self, name: str, ports: Mapping[str, int], needs: HostNeeds) -> Endpoint:
+        endpoint = Endpoint(self._addresses.next_host(name), dict(ports))
+        await self._add_host(name, endpoint, needs)
         return endpoint
+
+    async def wipe(self, agent: ClusterAgent) -> None:
+        await self._hosts.wipe(agent.name)
 
     async def admit(self, agent: ClusterAgent) -> None:
         await self._switch.ask(ResetTraffic(agent.name))
         self.release(agent)
-        self._forwarded[agent.name] = ForwardedPorts(
+        forwarded = self._forwarded[agent.name] = ForwardedPorts(
             agent, partial(self.connect, agent), self._owner, self._forwarded_ports, self._scheduler
         )
+        agent.moved_ports = {
+            name: forwarded.ports[port]
+            for name, port in agent.ports.items()
+            if forwarded.ports.get(port, port) != port
+        }
 
     def _forwarded_ports(self) -> MemberPorts:
         return {
-            name.lower(): forwarded.ports
+            name.lower(): forwarded.ports.values()
             for forwarded in self._forwarded.values()
             for name in (forwarded.agent.name, forwarded.agent.member, forwarded.agent.host)
         }
@@ -124,8 +148,8 @@ class Namespaces:
         if agent.name in self._forwarded:
             self._forwarded.pop(agent.name).close()
 
-    def namespace(self, agent: ClusterAgent) -> int:
-        return self._host_of[agent.name].namespace
+    def host_of(self, agent: ClusterAgent) -> HostLocation:
+        return self._host_of[agent.name].location
 
     async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent]) -> None:
         everything = effects(faults)
@@ -156,13 +180,13 @@ class Namespaces:
     async def run_command(self, agent: ClusterAgent, command: Execute) -> CompletedProcess[bytes]:
         return await finish_command(await self._hosts.start_command(self._host_of[agent.name], command))
 
-    async def _add_host(self, name: str, endpoint: Endpoint) -> None:
+    async def _add_host(self, name: str, endpoint: Endpoint, needs: HostNeeds | None) -> None:
         try:
-            host, wire = await self._hosts.create(endpoint.host)
+            host, wire = await self._hosts.create(name, endpoint.host, needs)
         except OSError as error:
             raise ClusterError(
-                f"cannot create a network namespace for {name} ({error.strerror}); check the sysctl "
-                "user.max_net_namespaces and the kernel module veth, or use --network loopback"
+                f"cannot create a host for {name} ({error.strerror}); check the sysctls user.max_*_namespaces, "
+                "the kernel module veth and the free space in the state folder, or use --network loopback"
             ) from None
         old = self._host_of.get(name)
         self._host_of[name] = host
@@ -177,7 +201,7 @@ class Namespaces:
             self._is_flooding = True
             try:
                 if ATTACKER not in self._host_of:
-                    await self._add_host(ATTACKER, Endpoint(self._addresses.attacker, {}))
+                    await self._add_host(ATTACKER, Endpoint(self._addresses.attacker, {}), None)
             except BaseException:  # also on cancellation, so that the next call tries again
                 self._is_flooding = False
                 raise

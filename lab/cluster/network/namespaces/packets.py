@@ -11,6 +11,8 @@ HEADER: Final = struct.Struct("!BxHHHxBxx4s4s")
 """Version and header length, total length, identification, flags and fragment offset, protocol, and the addresses."""
 PORTS: Final = struct.Struct("!HH")
 TRANSPORTS: Final[dict[int, Transport]] = {socket.IPPROTO_UDP: "packet", socket.IPPROTO_TCP: "stream"}
+FIRST_MULTICAST: Final = 224
+"""The first octet of the lowest multicast address."""
 MORE_FRAGMENTS: Final = 0x2000
 FRAGMENT_OFFSET: Final = 0x1FFF
 FRAGMENTED_MAX: Final = 1024
@@ -30,6 +32,21 @@ class Header(NamedTuple):
     source_port: int | None
     to_port: int | None
     is_later_fragment: bool
+
+    @property
+    def is_for_all(self) -> bool:
+        """Whether this is a multicast, or a broadcast to 255.255.255.255."""
+        return self.to[0] >= FIRST_MULTICAST
+
+    @property
+    def is_for_network(self) -> bool:
+        """Whether this is a broadcast to the sender's /24 network."""
+        return self.to == self.source[:3] + b"\xff"
+
+    @property
+    def gets_errors(self) -> bool:
+        """Whether an ICMP error may answer the packet; see RFC 1122, section 3.2.2."""
+        return not (self.is_later_fragment or self.is_for_all or self.is_for_network)
 
 
 class HeaderReader:

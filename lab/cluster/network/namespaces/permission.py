@@ -1,7 +1,6 @@
 """Gains the right to create namespaces as an ordinary user, or says why that is impossible."""
 
 import os
-from pathlib import Path
 
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.processes import linux
@@ -13,13 +12,8 @@ def enter_user_namespace() -> None:
 
     The process keeps its user id, and stays in the machine's network. Programs that it starts have no special rights.
     """
-    user = os.geteuid()
-    group = os.getegid()
     try:
-        linux.unshare(Namespace.USER)
-        Path("/proc/self/setgroups").write_text("deny")
-        Path("/proc/self/uid_map").write_text(f"{user} {user} 1")
-        Path("/proc/self/gid_map").write_text(f"{group} {group} 1")
+        linux.unshare_user(os.geteuid(), os.getegid())
         linux.unshare(Namespace.HOST_NAME)  # AppArmor grants a user namespace, but then denies its use
         linux.withhold_capabilities_from_programs()
     except OSError as error:

@@ -21,6 +21,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.gossip.faults.model import Faults
+from moot.lab.cluster.directory import IP_PREFIXES
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.network.namespaces.hosts import ETHERNET_HEADER
 from moot.lab.cluster.network.namespaces.overloads import Overloads, take_drops, time_in_queue
@@ -201,16 +202,25 @@ class Switch:
             self._forward(packet, header, source)
 
     def _forward(self, packet: bytes, header: Header, source: _Link) -> None:
-        to = self._by_address.get(header.to)
-        if to is None:
+        if to := self._by_address.get(header.to):
+            self._forward_to(to, packet, header, source)
+        elif header.is_for_all or header.is_for_network:
+            for to in self._by_name.values():
+                if to is not source and (header.is_for_all or to.address[:3] == header.to[:3]):
+                    self._forward_to(to, packet, header, source)
+        else:
             self._record(packet, is_lost=True)
-            return
+            # An unused address of the cluster is silent. Silence from the outside would hold up each DNS query.
+            if header.gets_errors and not socket.inet_ntoa(header.to).startswith(IP_PREFIXES):
+                self._send(port_unreachable(packet, header), source, [0.0], Faults())
+
+    def _forward_to(self, to: _Link, packet: bytes, header: Header, source: _Link) -> None:
         are_members = source.name in self._members and to.name in self._members
         faults = self._faults if are_members else self._faults_of_outsiders
         ports = source.names_of(header.source_port) + to.names_of(header.to_port) if faults.links else []
         if header.transport is not None and faults.is_rejected(source.name, to.name, header.transport, ports):
             self._record(packet, is_lost=True)
-            if not header.is_later_fragment:
+            if header.gets_errors:
                 error = port_unreachable(packet, header)
                 self._send(error, source, faults.rejection(source.name, to.name, self._rng), faults)
             return

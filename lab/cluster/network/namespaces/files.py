@@ -1,0 +1,84 @@
+"""The files that hosts have instead of the machine's. `moot.lab.cluster.processes.host` mounts them.
+
+tmp/NAME/           a host's /tmp. It is on the disk, so it survives a stop like the agent's other files
+memory/             a tmpfs that only the hosts see
+  NAME/run, shm     a host's /run and /dev/shm
+  hosts             the /etc/hosts of all hosts
+  nsswitch.conf     makes programs read that file
+"""
+
+import re
+import stat
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from moot.lab.cluster.folder import remove_tree
+from moot.lab.cluster.model import HostMounts
+from moot.lab.cluster.processes import linux
+from moot.lab.cluster.processes.host import paths_in_use, with_link_targets
+from moot.lab.cluster.processes.linux import Namespace
+
+HOSTS: Final = Path("/etc/hosts")
+NSSWITCH: Final = Path("/etc/nsswitch.conf")
+OPEN_TO_ALL: Final = 0o777 | stat.S_ISVTX
+LONGEST_ADDRESS: Final = len("255.255.255.255")
+
+
+class HostFiles:
+    """Keeps the files in a cluster's `folder`. All methods block, and raise OSError.
+
+    Creating this moves the thread into a new mount namespace, so no other thread can use it. That raises
+    PermissionError if the machine forbids mounts.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._memory = folder / "memory"
+        self._addresses = {"localhost": "127.0.0.1"}
+        self._needed_by_all = with_link_targets([str(folder), *paths_in_use()])
+        self._memory.mkdir(exist_ok=True)
+        linux.unshare(Namespace.MOUNT)
+        linux.mount_tmpfs(self._memory)
+        self._namespace = linux.keep_namespace("/proc/thread-self/ns/mnt")
+        (self._memory / HOSTS.name).touch()
+        with suppress(FileNotFoundError):  # some systems ask a service of the machine first
+            sources = re.sub(rb"(?m)^hosts:.*", b"hosts: files dns", NSSWITCH.read_bytes())
+            (self._memory / NSSWITCH.name).write_bytes(sources)
+
+    def add(self, name: str, address: str, needed: Sequence[str]) -> HostMounts:
+        """Let a name resolve to an address, and create the host's folders unless it has them already."""
+        self._addresses[name] = address
+        self._write_addresses()
+        self._create_folders(name)
+        replacements = {file: self._memory / file.name for file in (HOSTS, NSSWITCH)} | self._folders_of(name)
+        return HostMounts(
+            linux.path_of_namespace(self._namespace),
+            {str(place): str(own) for place, own in replacements.items() if place.exists()},
+            sorted(self._needed_by_all | with_link_targets(needed)),
+        )
+
+    def wipe(self, name: str) -> None:
+        """Empty a host's folders."""
+        for folder in self._folders_of(name).values():
+            remove_tree(folder)
+        self._create_folders(name)
+
+    def _folders_of(self, name: str) -> dict[Path, Path]:
+        return {
+            Path("/tmp"): self._folder / "tmp" / name,
+            Path("/run"): self._memory / name / "run",
+            Path("/dev/shm"): self._memory / name / "shm",
+        }
+
+    def _create_folders(self, name: str) -> None:
+        for place, folder in self._folders_of(name).items():
+            folder.mkdir(parents=True, exist_ok=True)
+            folder.chmod(0o755 if place.name == "run" else OPEN_TO_ALL)
+
+    def _write_addresses(self) -> None:
+        # Mounts would keep showing a file that was replaced. Since no line moves, readers can read on meanwhile.
+        lines = [f"{address:{LONGEST_ADDRESS}} {name}\n" for name, address in self._addresses.items()]
+        with (self._memory / HOSTS.name).open("r+", encoding="utf-8") as file:
+            file.write("".join(lines))
