@@ -9,7 +9,7 @@ from subprocess import run
 from moot.lab.cluster.client import Cluster
 from tests.support.processes import MOOT, TIMEOUT
 
-SOCKETS_OF_EACH_KIND = 16
+SOCKETS_OF_EACH_KIND = 24
 SEND_SOCKETS = f"""
 import socket
 kinds = [socket.SOCK_STREAM, socket.SOCK_DGRAM]
@@ -38,17 +38,17 @@ class HostSockets:
         for each in self._all:
             each.close()
 
-    def udp(self, port: int = 0) -> socket.socket:
-        return self._take(socket.SOCK_DGRAM, port)
+    def udp(self, port: int = 0, host: str | None = None) -> socket.socket:
+        return self._take(socket.SOCK_DGRAM, host or self.agent.host, port)
 
     def tcp(self) -> socket.socket:
-        return self._take(socket.SOCK_STREAM, 0)
+        return self._take(socket.SOCK_STREAM, self.agent.host, 0)
 
-    def _take(self, kind: socket.SocketKind, port: int) -> socket.socket:
+    def _take(self, kind: socket.SocketKind, host: str, port: int) -> socket.socket:
         taken = next(each for each in self._unused if each.type == kind)
         self._unused.remove(taken)
         taken.settimeout(TIMEOUT)
-        taken.bind((self.agent.host, port))
+        taken.bind((host, port))
         return taken
 
 

@@ -18,11 +18,12 @@ import pytest
 from msgspec import convert
 
 from moot.agent.serf_rpc.client import RpcClient, RpcError
+from moot.cli.lab.cluster.commands import proxy_exceptions
 from moot.cli.lab.cluster.tables import majority, matrix, status_json, table
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.access import cluster_token, connect
 from moot.lab.cluster.client import find
-from moot.lab.cluster.directory import Phase, clusters_in, running_clusters
+from moot.lab.cluster.directory import SHARED_HOST, Phase, clusters_in, running_clusters
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.operations.syntax import format_operation
@@ -354,6 +355,16 @@ from moot.cli.lab.cluster.commands import exit_code_of
 for command in ("sh", "-c", "exit 7"), ("sh", "-c", "kill -9 $$"), ("no-such-command",), ("/etc/passwd",):
     print(exit_code_of(command, {}))
 """
+
+
+def test_no_proxy_is_extended_once_and_covers_later_members(monkeypatch: pytest.MonkeyPatch) -> None:
+    agents = [ClusterAgent("a", "a", "moot", "127.77.3.1", {})]
+    monkeypatch.setattr(os, "environ", {})
+    assert proxy_exceptions(agents) == {}
+    os.environ.update(HTTP_PROXY="http://proxy", NO_PROXY="example.com")
+    os.environ.update(proxy_exceptions(agents))
+    assert proxy_exceptions(agents)["no_proxy"] == os.environ["NO_PROXY"]
+    assert {"example.com", SHARED_HOST or "127.77.3.9"} <= set(os.environ["no_proxy"].split(","))
 
 
 def test_the_exit_code_of_a_command_is_what_a_shell_would_return() -> None:

@@ -78,6 +78,26 @@ def test_reject_refuses_tcp_and_udp(pair: Pair) -> None:
         sender.recv(1)
 
 
+@pytest.mark.parametrize("address", ["192.0.2.1", "127.99.0.1"])
+def test_the_outside_refuses_at_once(pair: Pair, address: str) -> None:
+    with pytest.raises(ConnectionRefusedError):
+        pair.one.tcp().connect((address, 53))
+
+
+def test_multicast_and_broadcast_meet_the_faults_of_each_link(pair: Pair) -> None:
+    group = "239.255.0.1"
+    sender = pair.one.udp()
+    sender.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+    receiver = pair.two.udp(host="0.0.0.0")
+    receiver.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton(group) + bytes(4))
+    addresses = [group, "255.255.255.255", f"{pair.one.agent.host.rpartition('.')[0]}.255"]
+    for operation in ("reject 1>2", "heal"):
+        do(pair.cluster, operation)
+        for address in addresses:
+            sender.sendto(f"{operation} {address}".encode(), (address, receiver.getsockname()[1]))
+    assert [receiver.recv(99).decode() for _ in addresses] == [f"heal {address}" for address in addresses]
+
+
 def test_a_forwarded_port_refuses_web_pages_and_closed_sockets(pair: Pair) -> None:
     agent = pair.two.agent
 

@@ -1,7 +1,6 @@
 """The supervisor survives simultaneous, invalid and failing requests, and its history is complete."""
 
 import os
-import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import pairwise
@@ -89,8 +88,9 @@ def test_a_failed_start_holds_up_no_other_agent() -> None:
     with run_cluster(size=3, network="namespaces") as cluster:
         do(cluster, "kill 2,3")
         reach(cluster, "2,3 failed")
-        third = cluster.status().agents[2]
-        with socket.create_server((third.host, third.http_port)), pytest.raises(ClusterError, match="in use"):
+        (cluster.folder / "moot-3.log").unlink()
+        (cluster.folder / "moot-3.log").mkdir()
+        with pytest.raises(ClusterError, match="Is a directory"):
             do(cluster, "start 2,3")
         do(cluster, "add")
         # An agent that is never allowed to join gives up waiting after 30 s.

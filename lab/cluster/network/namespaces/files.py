@@ -1,36 +1,44 @@
 """The files that hosts have instead of the machine's. `moot.lab.cluster.processes.host` mounts them.
 
-tmp/NAME/           a host's /tmp. It is on the disk, so it survives a stop like the agent's other files
-memory/             a tmpfs that only the hosts see
-  NAME/run, shm     a host's /run and /dev/shm
-  hosts             the /etc/hosts of all hosts
-  nsswitch.conf     makes programs read that file
+They are in the cluster's folder:
+
+    tmp/NAME/           a host's /tmp. It is on the disk, so it survives a stop like the agent's other files
+    memory/             a tmpfs that only the hosts see
+      NAME/run, shm     a host's /run and /dev/shm
+      hosts             the /etc/hosts of all hosts
+      nsswitch.conf     makes programs read that file
+      passwd, group     the accounts on hosts whose programs are root
 """
 
 import re
 import stat
-from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from moot.lab.cluster.folder import remove_tree
-from moot.lab.cluster.model import HostMounts
+from moot.lab.cluster.model import HostMounts, HostNeeds
 from moot.lab.cluster.processes import linux
 from moot.lab.cluster.processes.host import paths_in_use, with_link_targets
 from moot.lab.cluster.processes.linux import Namespace
 
 HOSTS: Final = Path("/etc/hosts")
 NSSWITCH: Final = Path("/etc/nsswitch.conf")
+PASSWD: Final = Path("/etc/passwd")
+GROUP: Final = Path("/etc/group")
 OPEN_TO_ALL: Final = 0o777 | stat.S_ISVTX
 LONGEST_ADDRESS: Final = len("255.255.255.255")
+
+
+class MountsForbidden(Exception):
+    """The machine lets users create network namespaces, but not mount anything, as in some containers."""
 
 
 class HostFiles:
     """Keeps the files in a cluster's `folder`. All methods block, and raise OSError.
 
     Creating this moves the thread into a new mount namespace, so no other thread can use it. That raises
-    PermissionError if the machine forbids mounts.
+    MountsForbidden if the machine does not allow it.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -39,24 +47,29 @@ class HostFiles:
         self._addresses = {"localhost": "127.0.0.1"}
         self._needed_by_all = with_link_targets([str(folder), *paths_in_use()])
         self._memory.mkdir(exist_ok=True)
-        linux.unshare(Namespace.MOUNT)
-        linux.mount_tmpfs(self._memory)
+        try:
+            linux.unshare(Namespace.MOUNT)
+            linux.mount_tmpfs(self._memory)
+        except OSError as error:
+            raise MountsForbidden from error
         self._namespace = linux.keep_namespace("/proc/thread-self/ns/mnt")
         (self._memory / HOSTS.name).touch()
-        with suppress(FileNotFoundError):  # some systems ask a service of the machine first
-            sources = re.sub(rb"(?m)^hosts:.*", b"hosts: files dns", NSSWITCH.read_bytes())
-            (self._memory / NSSWITCH.name).write_bytes(sources)
+        self._copy(NSSWITCH, rb"^hosts:.*", b"hosts: files dns")  # some systems ask a service of the machine first
+        # No other id than root's exists on such a host, but daemons give their files to an account of their own.
+        self._copy(PASSWD, rb"^([^:\n]*:[^:\n]*):\d+:\d+:", rb"\1:0:0:")
+        self._copy(GROUP, rb"^([^:\n]*:[^:\n]*):\d+:", rb"\1:0:")
 
-    def add(self, name: str, address: str, needed: Sequence[str]) -> HostMounts:
+    def add(self, name: str, address: str, needs: HostNeeds) -> HostMounts:
         """Let a name resolve to an address, and create the host's folders unless it has them already."""
         self._addresses[name] = address
         self._write_addresses()
         self._create_folders(name)
-        replacements = {file: self._memory / file.name for file in (HOSTS, NSSWITCH)} | self._folders_of(name)
+        files = (HOSTS, NSSWITCH, PASSWD, GROUP) if needs.is_root else (HOSTS, NSSWITCH)
+        replacements = {file: self._memory / file.name for file in files} | self._folders_of(name)
         return HostMounts(
             linux.path_of_namespace(self._namespace),
             {str(place): str(own) for place, own in replacements.items() if place.exists()},
-            sorted(self._needed_by_all | with_link_targets(needed)),
+            sorted(self._needed_by_all | with_link_targets(needs.paths)),
         )
 
     def wipe(self, name: str) -> None:
@@ -64,6 +77,12 @@ class HostFiles:
         for folder in self._folders_of(name).values():
             remove_tree(folder)
         self._create_folders(name)
+
+    def _copy(self, file: Path, pattern: bytes, replacement: bytes) -> None:
+        """Copy a file of the machine, if it has it, and change the lines that match."""
+        with suppress(FileNotFoundError):
+            content = re.sub(pattern, replacement, file.read_bytes(), flags=re.MULTILINE)
+            (self._memory / file.name).write_bytes(content)
 
     def _folders_of(self, name: str) -> dict[Path, Path]:
         return {

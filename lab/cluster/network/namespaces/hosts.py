@@ -22,7 +22,7 @@ from moot.lab.cluster.model import HostLocation, HostMounts, HostNeeds
 from moot.lab.cluster.network.addresses import CLAIM_HOST
 from moot.lab.cluster.network.commands import start_command
 from moot.lab.cluster.network.namespaces import netlink
-from moot.lab.cluster.network.namespaces.files import HostFiles
+from moot.lab.cluster.network.namespaces.files import HostFiles, MountsForbidden
 from moot.lab.cluster.processes import linux
 from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.cluster.processes.host import enter_host
@@ -101,9 +101,9 @@ class Hosts:
         if self._files is None and not self.lacks_mounts:
             try:
                 self._files = HostFiles(self._folder)
-            except PermissionError:
+            except MountsForbidden:
                 self.lacks_mounts = True
-        return None if self._files is None else self._files.add(name, address, needs.paths)
+        return None if self._files is None else self._files.add(name, address, needs)
 
     async def wipe(self, name: str) -> None:
         if self._files is not None:
