@@ -18,6 +18,12 @@ socket.send_fds(socket.socket(fileno=0), [b"."], [each.fileno() for each in sock
 """
 
 
+def receive_sockets(channel: socket.socket) -> list[socket.socket]:
+    """The sockets from one run of `SEND_SOCKETS`."""
+    _, descriptors, _, _ = socket.recv_fds(channel, 1, 2 * SOCKETS_OF_EACH_KIND)
+    return [socket.socket(fileno=descriptor) for descriptor in descriptors]
+
+
 class HostSockets:
     """A supply of sockets that `moot cluster exec` has opened on a member's host. Leaving the block closes them."""
 
@@ -27,8 +33,7 @@ class HostSockets:
         with ours, theirs:
             command = [*MOOT, "cluster", "exec", "--name", cluster.name, name, "--", sys.executable]
             run([*command, "-c", SEND_SOCKETS], stdin=theirs.fileno(), check=True, timeout=TIMEOUT)
-            _, descriptors, _, _ = socket.recv_fds(ours, 1, 2 * SOCKETS_OF_EACH_KIND)
-        self._all = [socket.socket(fileno=descriptor) for descriptor in descriptors]
+            self._all = receive_sockets(ours)
         self._unused = list(self._all)
 
     def __enter__(self) -> "HostSockets":

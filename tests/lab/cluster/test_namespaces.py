@@ -132,6 +132,29 @@ def test_mtu_drops_large_packets_silently(pair: Pair) -> None:
         do(pair.cluster, "mtu 1500")
 
 
+def test_an_open_connection_sends_single_segments_while_a_fault_needs_them(pair: Pair) -> None:
+    listener = pair.two.tcp()
+    listener.listen()
+    sender = pair.one.tcp()
+    sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1200)
+    sender.connect(listener.getsockname())
+    data = os.urandom(30_000)
+    with listener.accept()[0] as receiver, receiver.makefile("rb") as received:
+        receiver.settimeout(TIMEOUT)
+        for operation in ("mtu 1280", "heal", "mtu 1280"):
+            do(pair.cluster, operation)
+            sender.sendall(data)
+            assert received.read(len(data)) == data
+
+
+def test_full_and_small_packets_keep_their_order(pair: Pair) -> None:
+    sender, receiver = pair.udp()
+    sizes = [1500 - UDP_HEADERS, 10] * 20
+    for size in sizes:
+        sender.send(bytes(size))
+    assert [len(receiver.recv(1500)) for _ in sizes] == sizes
+
+
 def test_a_fault_on_one_port_leaves_the_others_alone(pair: Pair) -> None:
     do(pair.cluster, "cut 2 port rpc")
     pair.connect("http")

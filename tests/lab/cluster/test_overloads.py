@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab.cluster.network.namespaces.hosts import WIRE_BUFFER
 from moot.lab.cluster.network.namespaces.overloads import Overloads
+from moot.lab.cluster.network.namespaces.wire import WIRE_BUFFER
 from moot.lab.cluster.server.stalls import Clocks, StallWatch
 from moot.lab.model.history.records import Overload
 from tests.support.agents import do, run_cluster

@@ -23,18 +23,13 @@ from moot.lab.cluster.network.addresses import CLAIM_HOST
 from moot.lab.cluster.network.commands import start_command
 from moot.lab.cluster.network.namespaces import netlink
 from moot.lab.cluster.network.namespaces.files import HostFiles, MountsForbidden
+from moot.lab.cluster.network.namespaces.wire import MAC, open_queues
 from moot.lab.cluster.processes import linux
 from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.cluster.processes.host import enter_host
 from moot.lab.cluster.processes.linux import Namespace
 
 T = TypeVar("T")
-MAC: Final = bytes.fromhex("020000000001")
-ETH_P_IP: Final = 0x0800
-ETHERNET_HEADER: Final = MAC + MAC + ETH_P_IP.to_bytes(2)
-LINK_MTU: Final = 1500
-"""The kernel's default for Ethernet, in bytes. Larger datagrams travel in fragments."""
-WIRE_BUFFER: Final = 4 * 1024 * 1024
 _WAIT: Final = "import signal, sys; signal.signal(signal.SIGCHLD, signal.SIG_IGN); sys.stdin.read()"
 IDLE: Final = (sys.executable, "-I", "-S", "-c", _WAIT)
 """A process that only holds namespaces. It lets the kernel reap orphans, and exits when its input closes."""
@@ -77,14 +72,14 @@ class Hosts:
         self._thread = ThreadPoolExecutor(1, "hosts")
         self._init: subprocess.Popen[bytes] | None = None
 
-    async def create(self, name: str, address: str, needs: HostNeeds | None) -> tuple[Host, socket.socket]:
-        """Return a new host, and its wire: a socket that receives and sends the host's Ethernet frames.
+    async def create(self, name: str, address: str, needs: HostNeeds | None) -> tuple[Host, list[socket.socket]]:
+        """Return a new host, and the queues for its `Wire`.
 
         It takes over the name and the files of an earlier host. `needs` is None if no program will run there.
         """
         return await self._call(partial(self._create, name, address, needs))
 
-    def _create(self, name: str, address: str, needs: HostNeeds | None) -> tuple[Host, socket.socket]:
+    def _create(self, name: str, address: str, needs: HostNeeds | None) -> tuple[Host, list[socket.socket]]:
         mounts = None if needs is None else self._add_files(name, address, needs)
         root = None
         if needs is not None and needs.is_root:
@@ -92,10 +87,10 @@ class Hosts:
         else:
             linux.unshare(Namespace.NETWORK)
         linux.unshare(Namespace.IPC)
-        wire = _set_up_network(address)
+        queues = _set_up_network(address)
         network = linux.keep_namespace("/proc/thread-self/ns/net")
         ipc = linux.keep_namespace("/proc/thread-self/ns/ipc")
-        return Host(name, address, network, ipc, root, mounts), wire
+        return Host(name, address, network, ipc, root, mounts), queues
 
     def _add_files(self, name: str, address: str, needs: HostNeeds) -> HostMounts | None:
         if self._files is None and not self.lacks_mounts:
@@ -171,13 +166,12 @@ def _enter_network_of_new_root() -> int:
             holder.kill()
 
 
-def _set_up_network(address: str) -> socket.socket:
-    """Give the thread's network its links and its address, and return the wire."""
+def _set_up_network(address: str) -> list[socket.socket]:
+    """Give the thread's network its links and its address, and return the queues of its wire."""
     netlink.set_up("lo")
     netlink.remove_address("lo", "127.0.0.1", 8)  # it would cover the addresses of the other hosts
     netlink.add_address("lo", "127.0.0.1", 16)
     netlink.add_veth("eth0", MAC, peer="wire")
-    netlink.disable_offload("eth0")
     netlink.route_localnet("eth0")
     for link in ("eth0", "wire"):
         netlink.omit_ipv6_address(link)
@@ -186,8 +180,4 @@ def _set_up_network(address: str) -> socket.socket:
     netlink.add_address_without_route("eth0", address, 24, broadcast=f"{network}.255")
     # With a gateway, a host needs one neighbour entry. All namespaces share a table of 1,024 entries by default.
     netlink.add_default_route("eth0", gateway=f"{network}.{CLAIM_HOST}", source=address)
-    wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)  # type: ignore[attr-defined, unused-ignore]  # Linux only
-    wire.setblocking(False)
-    wire.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, WIRE_BUFFER)
-    wire.bind(("wire", ETH_P_IP))
-    return wire
+    return open_queues()

@@ -44,7 +44,12 @@ RTNH_F_ONLINK: Final = 4
 IFF_UP: Final = 0x1
 IFF_NOARP: Final = 0x80
 SIOCETHTOOL: Final = 0x8946
-ETHTOOL_STXCSUM: Final = 0x17
+ETHTOOL_GFEATURES: Final = 0x3A
+ETHTOOL_SFEATURES: Final = 0x3B
+NETIF_F_SG: Final = 1 << 0
+NETIF_F_HW_CSUM: Final = 1 << 3
+NETIF_F_GSO: Final = 1 << 11
+NETIF_F_TSO: Final = 1 << 16
 MESSAGE_HEADER: Final = struct.Struct("IHHII")
 ATTRIBUTE_HEADER: Final = struct.Struct("HH")
 
@@ -104,12 +109,23 @@ def add_default_route(link: str, *, gateway: str, source: str) -> None:
     )
 
 
-def disable_offload(link: str) -> None:
-    """Make the kernel compute checksums, and therefore also split TCP data into segments that fit the MTU."""
-    command = array.array("I", [ETHTOOL_STXCSUM, 0])
+def set_tcp_offload(on_host: socket.socket, link: str, *, is_on: bool) -> None:
+    """Let a link in a socket's network take over checksums and the splitting of TCP data, or nothing at all."""
+    _, words = _ethtool(on_host, link, [ETHTOOL_GFEATURES, 0])
+    changeable = _ethtool(on_host, link, [ETHTOOL_GFEATURES, words, *[0] * 4 * words])[2::4]
+    wanted = NETIF_F_SG | NETIF_F_HW_CSUM | NETIF_F_GSO | NETIF_F_TSO if is_on else 0
+    command = [ETHTOOL_SFEATURES, words]
+    for word, features in enumerate(changeable):
+        command += [features, features & (wanted >> 32 * word)]
+    _ethtool(on_host, link, command)
+
+
+def _ethtool(on_host: socket.socket, link: str, words: list[int]) -> list[int]:
+    """The kernel writes its answer over the command."""
+    command = array.array("I", words)
     pointer, _ = command.buffer_info()
-    with socket.socket() as any_socket:
-        fcntl.ioctl(any_socket, SIOCETHTOOL, struct.pack("16sP16x", link.encode(), pointer))
+    fcntl.ioctl(on_host, SIOCETHTOOL, struct.pack("16sP16x", link.encode(), pointer))
+    return command.tolist()
 
 
 def _link_header(flags: int = 0) -> bytes:

@@ -19,12 +19,13 @@ from moot.lab.cluster.network.commands import finish_command
 from moot.lab.cluster.network.feed import FaultFeed
 from moot.lab.cluster.network.flood import check_flood, flood
 from moot.lab.cluster.network.namespaces.forwarding import ForwardedPorts
-from moot.lab.cluster.network.namespaces.hosts import LINK_MTU, Host, Hosts
+from moot.lab.cluster.network.namespaces.hosts import Host, Hosts
 from moot.lab.cluster.network.namespaces.http_gate import MemberPorts
 from moot.lab.cluster.network.namespaces.owner import OwnerCheck
 from moot.lab.cluster.network.namespaces.permission import enter_user_namespace
 from moot.lab.cluster.network.namespaces.switch import GetTraffic, Plug, ResetTraffic, SetFaults, TakeOverloads
 from moot.lab.cluster.network.namespaces.switch_process import SwitchProcess
+from moot.lab.cluster.network.namespaces.wire import LINK_MTU
 from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.model.backend import Scheduler
 from moot.lab.model.errors import ClusterError, Unsupported
@@ -182,7 +183,7 @@ class Namespaces:
 
     async def _add_host(self, name: str, endpoint: Endpoint, needs: HostNeeds | None) -> None:
         try:
-            host, wire = await self._hosts.create(name, endpoint.host, needs)
+            host, queues = await self._hosts.create(name, endpoint.host, needs)
         except OSError as error:
             raise ClusterError(
                 f"cannot create a host for {name} ({error.strerror}); check the sysctls user.max_*_namespaces, "
@@ -190,8 +191,11 @@ class Namespaces:
             ) from None
         old = self._host_of.get(name)
         self._host_of[name] = host
-        with wire:
-            await self._switch.ask(Plug(name, endpoint.host, endpoint.ports), wire)
+        try:
+            await self._switch.ask(Plug(name, endpoint.host, endpoint.ports), queues)
+        finally:
+            for queue in queues:
+                queue.close()
         if old is not None:
             await self._hosts.remove(old)
 

@@ -1,18 +1,6 @@
 """The switch's account of its own failures: the packets that it has lost or held up although no fault said so."""
 
-import fcntl
-import socket
-import struct
-import time
-from typing import Final
-
 from moot.lab.model.history.records import STALL_MIN, Overload
-
-SOL_PACKET: Final = 263
-PACKET_STATISTICS: Final = 6
-SIOCGSTAMP: Final = 0x8906
-STATISTICS: Final = struct.Struct("II")
-TIMEVAL: Final = struct.Struct("ll")
 
 
 class Overloads:
@@ -44,18 +32,3 @@ class Overloads:
         self._taken_at = now
         self._stalls = []
         return overloads
-
-
-def take_drops(wire: socket.socket) -> int:
-    """How many frames the kernel has dropped since the previous call, because the wire's queue was full."""
-    _, dropped = STATISTICS.unpack(wire.getsockopt(SOL_PACKET, PACKET_STATISTICS, STATISTICS.size))
-    return int(dropped)
-
-
-def time_in_queue(wire: socket.socket) -> float:
-    """For how many seconds the frame that was read last had waited. The first call turns the timestamps on."""
-    try:
-        seconds, microseconds = TIMEVAL.unpack(fcntl.ioctl(wire, SIOCGSTAMP, bytes(TIMEVAL.size)))
-    except FileNotFoundError:  # no frame has been read yet
-        return 0.0
-    return time.time() - float(seconds + microseconds / 1e6)

@@ -10,6 +10,8 @@ Ports: TypeAlias = tuple[int | None, int | None]
 HEADER: Final = struct.Struct("!BxHHHxBxx4s4s")
 """Version and header length, total length, identification, flags and fragment offset, protocol, and the addresses."""
 PORTS: Final = struct.Struct("!HH")
+TCP_DATA_OFFSET: Final = 12
+"""The position of the byte in a TCP header whose upper half has the header's length."""
 TRANSPORTS: Final[dict[int, Transport]] = {socket.IPPROTO_UDP: "packet", socket.IPPROTO_TCP: "stream"}
 FIRST_MULTICAST: Final = 224
 """The first octet of the lowest multicast address."""
@@ -72,6 +74,12 @@ class HeaderReader:
                 if len(self._fragmented) > FRAGMENTED_MAX:
                     del self._fragmented[next(iter(self._fragmented))]
         return Header(source, to, transport, *ports, is_later_fragment)
+
+
+def size_of_tcp_headers(packet: bytes) -> int:
+    """The bytes before the data of a TCP segment, including the IP header."""
+    ip_header = 4 * (packet[0] & 0xF)
+    return ip_header + 4 * (packet[ip_header + TCP_DATA_OFFSET] >> 4)
 
 
 def port_unreachable(packet: bytes, header: Header) -> bytes:

@@ -7,12 +7,13 @@ line of JSON. The switch answers with a line once the request has taken effect.
 import errno
 import heapq
 import itertools
-import os
 import select
 import socket
 import struct
 import time
 from collections import deque
+from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
 from typing import Final, TypeAlias, assert_never
@@ -23,13 +24,12 @@ from msgspec.structs import replace
 from moot.gossip.faults.model import Faults
 from moot.lab.cluster.directory import IP_PREFIXES
 from moot.lab.cluster.lines import decode_line, encode_line
-from moot.lab.cluster.network.namespaces.hosts import ETHERNET_HEADER
-from moot.lab.cluster.network.namespaces.overloads import Overloads, take_drops, time_in_queue
+from moot.lab.cluster.network.namespaces.overloads import Overloads
 from moot.lab.cluster.network.namespaces.packets import Header, HeaderReader, port_unreachable
 from moot.lab.cluster.network.namespaces.pcap import CaptureWriter
+from moot.lab.cluster.network.namespaces.wire import Packet, Wire
 from moot.lab.model.history.records import Overload
 
-FRAME_MAX: Final = 2048
 READ_SIZE: Final = 64 * 1024
 BURST: Final = 64
 """How many frames to read from one host before the others get a turn."""
@@ -38,7 +38,7 @@ DELAYED_MAX: Final = 50_000
 
 
 class Plug(Struct, tag=True):
-    """Connect a host, whose wire comes with the request. It replaces an earlier host with the same name."""
+    """Connect a host, whose two queues come with the request. It replaces an earlier host with the same name."""
 
     name: str
     address: str
@@ -85,14 +85,14 @@ class Answer(Struct):
     capture_problem: str | None = None
 
 
-@dataclass
+@dataclass(eq=False)
 class _Link:
     """The connection to one host."""
 
     name: str
     address: bytes
     ports: dict[str, int]
-    wire: socket.socket
+    wire: Wire
     sent: Traffic = field(default_factory=Traffic)
 
     def names_of(self, port: int | None) -> list[str]:
@@ -108,15 +108,17 @@ class Switch:
         self._poller = select.epoll()  # type: ignore[attr-defined, unused-ignore]  # Linux only
         self._poller.register(control, select.POLLIN)
         self._unread = b""
-        self._new_wires: deque[int] = deque()
+        self._new_queues: deque[int] = deque()
         self._by_name: dict[str, _Link] = {}
         self._by_address: dict[bytes, _Link] = {}
         self._by_descriptor: dict[int, _Link] = {}
+        self._backlog: set[_Link] = set()
+        """The links that may have packets."""
         self._faults = Faults()
         self._faults_of_outsiders = Faults()
         self._members: frozenset[str] = frozenset()
         self._headers = HeaderReader()
-        self._delayed: list[tuple[float, int, _Link, bytes]] = []
+        self._delayed: list[tuple[float, int, _Link, Packet]] = []
         self._order = itertools.count()
         self._rng = Random()
         self._overloads = Overloads(time.monotonic())
@@ -125,12 +127,12 @@ class Switch:
         is_open = True
         while is_open:
             timeout = max(0.0, self._delayed[0][0] - time.monotonic()) if self._delayed else None
-            ready = [descriptor for descriptor, _ in self._poller.poll(timeout)]
+            ready = [descriptor for descriptor, _ in self._poller.poll(0 if self._backlog else timeout)]
             woke_at = time.monotonic()
             self._deliver_due()
-            for descriptor in ready:
-                if descriptor in self._by_descriptor:
-                    self._read_packets(self._by_descriptor[descriptor])
+            self._backlog.update(self._by_descriptor[each] for each in ready if each in self._by_descriptor)
+            for link in list(self._backlog):
+                self._read_packets(link)
             if self._control.fileno() in ready:
                 is_open = self._read_requests()
             if self._capture is not None:
@@ -141,8 +143,8 @@ class Switch:
 
     def _read_requests(self) -> bool:
         """Returns False once the supervisor has closed the socket."""
-        data, wires, _, _ = socket.recv_fds(self._control, READ_SIZE, 1)
-        self._new_wires.extend(wires)
+        data, queues, _, _ = socket.recv_fds(self._control, READ_SIZE, 2)
+        self._new_queues.extend(queues)
         *lines, self._unread = (self._unread + data).split(b"\n")
         for line in lines:
             self._control.sendall(encode_line(self._handle(decode_line(line, Envelope).request)))
@@ -151,18 +153,19 @@ class Switch:
     def _handle(self, request: Request) -> Answer:
         match request:
             case Plug(name, address, ports):
-                wire = socket.socket(fileno=self._new_wires.popleft())
+                wire = Wire([socket.socket(fileno=self._new_queues.popleft()) for _ in range(2)])
                 self._plug(_Link(name, socket.inet_aton(address), ports, wire))
             case SetFaults(faults, members):
                 self._faults = faults
                 self._faults_of_outsiders = replace(faults, sides={})
                 self._members = members
+                self._set_offload(self._by_name.values())
             case ResetTraffic(name):
                 self._by_name[name].sent = Traffic()
             case GetTraffic():
                 return Answer(traffic={name: link.sent for name, link in self._by_name.items()})
             case TakeOverloads():
-                self._overloads.dropped += sum(take_drops(link.wire) for link in self._by_name.values())
+                self._overloads.dropped += sum(link.wire.take_drops() for link in self._by_name.values())
                 capture_problem = None if self._capture is None else self._capture.problem
                 return Answer(overloads=self._overloads.take(time.monotonic()), capture_problem=capture_problem)
             case _:
@@ -172,36 +175,50 @@ class Switch:
     def _plug(self, link: _Link) -> None:
         if (old := self._by_name.get(link.name)) is not None:
             del self._by_address[old.address]
-            del self._by_descriptor[old.wire.fileno()]
-            self._poller.unregister(old.wire)
-            self._overloads.dropped += take_drops(old.wire)
-            old.wire.close()
+            self._backlog.discard(old)
+            self._overloads.dropped += old.wire.take_drops()
+            for queue in old.wire.queues:
+                del self._by_descriptor[queue.fileno()]
+                self._poller.unregister(queue)
+                queue.close()
         self._by_name[link.name] = link
         self._by_address[link.address] = link
-        self._by_descriptor[link.wire.fileno()] = link
-        self._poller.register(link.wire, select.POLLIN)
-        time_in_queue(link.wire)
+        for queue in link.wire.queues:
+            self._by_descriptor[queue.fileno()] = link
+            self._poller.register(queue, select.POLLIN)
+        self._set_offload([link])
+
+    def _set_offload(self, links: Iterable[_Link]) -> None:
+        """A capture needs each segment by itself, and so does every fault on a link that lets some packets pass."""
+        is_allowed = self._capture is None and all(fault.loss == 1 for fault in self._faults.links.values())
+        for link in links:
+            with suppress(OSError):  # a member that is root has removed its link
+                link.wire.allow_offload(is_allowed)
 
     # packets
 
     def _read_packets(self, source: _Link) -> None:
         for number in range(BURST):
-            try:
-                packet = os.read(source.wire.fileno(), FRAME_MAX)[len(ETHERNET_HEADER) :]
-                header = self._headers.read(packet)
-            except (OSError, struct.error):  # there are no more frames, or this one is not from the kernel
+            packet = source.wire.receive()
+            if packet is None:
+                self._backlog.remove(source)
                 return
             if number == 0:  # it has waited longest
-                waited = time_in_queue(source.wire)
+                waited = time.time() - packet.sent_at
                 now = time.monotonic()
                 self._overloads.note_delay(now - waited, now)
-            source.sent.packets += 1
+            try:
+                header = self._headers.read(packet.data)
+                packets, size = packet.on_ethernet()
+            except (struct.error, IndexError):  # it is not from the kernel
+                continue
+            source.sent.packets += packets
             if header.transport == "packet":
                 source.sent.datagrams += 1
-            source.sent.bytes += len(packet)
+            source.sent.bytes += size
             self._forward(packet, header, source)
 
-    def _forward(self, packet: bytes, header: Header, source: _Link) -> None:
+    def _forward(self, packet: Packet, header: Header, source: _Link) -> None:
         if to := self._by_address.get(header.to):
             self._forward_to(to, packet, header, source)
         elif header.is_for_all or header.is_for_network:
@@ -212,30 +229,30 @@ class Switch:
             self._record(packet, is_lost=True)
             # An unused address of the cluster is silent. Silence from the outside would hold up each DNS query.
             if header.gets_errors and not socket.inet_ntoa(header.to).startswith(IP_PREFIXES):
-                self._send(port_unreachable(packet, header), source, [0.0], Faults())
+                self._send(Packet(port_unreachable(packet.data, header)), source, [0.0], Faults())
 
-    def _forward_to(self, to: _Link, packet: bytes, header: Header, source: _Link) -> None:
+    def _forward_to(self, to: _Link, packet: Packet, header: Header, source: _Link) -> None:
         are_members = source.name in self._members and to.name in self._members
         faults = self._faults if are_members else self._faults_of_outsiders
         ports = source.names_of(header.source_port) + to.names_of(header.to_port) if faults.links else []
         if header.transport is not None and faults.is_rejected(source.name, to.name, header.transport, ports):
             self._record(packet, is_lost=True)
             if header.gets_errors:
-                error = port_unreachable(packet, header)
+                error = Packet(port_unreachable(packet.data, header))
                 self._send(error, source, faults.rejection(source.name, to.name, self._rng), faults)
             return
         delays = faults.packet(
-            source.name, to.name, self._rng, size=len(packet), transport=header.transport, ports=ports
+            source.name, to.name, self._rng, size=len(packet.data), transport=header.transport, ports=ports
         )
         self._send(packet, to, delays, faults)
 
-    def _send(self, packet: bytes, to: _Link, delays: list[float], faults: Faults) -> None:
+    def _send(self, packet: Packet, to: _Link, delays: list[float], faults: Faults) -> None:
         """Deliver one copy of a packet for each delay, and record it."""
         slowness = faults.slow.get(to.name, 0.0)
         delivered = [self._deliver(packet, to, delay + slowness) for delay in delays]
         self._record(packet, is_lost=not any(delivered))
 
-    def _deliver(self, packet: bytes, to: _Link, delay: float) -> bool:
+    def _deliver(self, packet: Packet, to: _Link, delay: float) -> bool:
         """Returns False, and drops the packet, if too many are delayed already."""
         if not delay:
             self._write(packet, to)
@@ -252,13 +269,13 @@ class Switch:
             self._overloads.note_delay(due, now)
             self._write(packet, to)
 
-    def _write(self, packet: bytes, to: _Link) -> None:
+    def _write(self, packet: Packet, to: _Link) -> None:
         try:
-            to.wire.send(ETHERNET_HEADER + packet)
+            to.wire.send(packet)
         except OSError as error:
             if error.errno in (errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM):  # otherwise the host is gone
                 self._overloads.dropped += 1
 
-    def _record(self, packet: bytes, *, is_lost: bool) -> None:
+    def _record(self, packet: Packet, *, is_lost: bool) -> None:
         if self._capture is not None:
-            self._capture.add(packet, is_lost=is_lost)
+            self._capture.add(packet.data, is_lost=is_lost)

@@ -5,13 +5,14 @@ import os
 import signal
 import socket
 import traceback
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
 import trio
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.system import close_descriptors
+from moot.gossip.system import close_descriptors, raise_file_limit
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.network.namespaces.pcap import CaptureWriter
 from moot.lab.cluster.network.namespaces.switch import READ_SIZE, Answer, Envelope, Request, Switch
@@ -42,13 +43,13 @@ class SwitchProcess:
         self._control = trio.socket.from_stdlib_socket(ours)
         self._asking = trio.Lock()
 
-    async def ask(self, request: Request, wire: socket.socket | None = None) -> Answer:
+    async def ask(self, request: Request, queues: Sequence[socket.socket] = ()) -> Answer:
         """Send a request, and wait until it has taken effect. Raises ClusterError."""
         async with self._asking:
             # Shielded, because the next request would get the answer to a cancelled one.
             with trio.CancelScope(relative_deadline=ANSWER_TIMEOUT, shield=True):
                 try:
-                    await self._send(encode_line(Envelope(request)), wire)
+                    await self._send(encode_line(Envelope(request)), queues)
                     return decode_line(await self._receive(), Answer)
                 except OSError:
                     raise ClusterError("the process moot-switch, which carries all packets, has exited") from None
@@ -62,8 +63,9 @@ class SwitchProcess:
             os.kill(self._pid, signal.SIGCONT)
             await trio.to_thread.run_sync(os.waitpid, self._pid, 0)
 
-    async def _send(self, line: bytes, wire: socket.socket | None) -> None:
-        rights = [] if wire is None else [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", [wire.fileno()]))]
+    async def _send(self, line: bytes, queues: Sequence[socket.socket]) -> None:
+        descriptors = array.array("i", [queue.fileno() for queue in queues])
+        rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, descriptors)] if queues else []
         sent = await self._control.sendmsg([line], rights)
         while sent < len(line):
             sent += await self._control.send(line[sent:])
@@ -82,6 +84,7 @@ def _run_switch(control: socket.socket, capture: CaptureWriter | None, superviso
     try:
         die_with(supervisor)
         close_descriptors(keep=[file.fileno() for file in (control, capture) if file is not None])
+        raise_file_limit()  # each host needs two
         linux.set_process_name("moot-switch")
         Switch(control, capture).run()
     except BaseException:  # must not unwind into the parent's code
