@@ -31,7 +31,7 @@ class Endpoint(NamedTuple):
 
 
 class HostNeeds(NamedTuple):
-    """What a program needs from its host: to be root there, and to see these paths even if they are in /tmp."""
+    """Whether a program must be root on its host, and the paths that it must see even if they are in /tmp."""
 
     is_root: bool = False
     paths: tuple[str, ...] = ()
