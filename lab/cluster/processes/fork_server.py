@@ -57,6 +57,8 @@ INHERITED_MAX: Final = 8
 """How many file descriptors a request can pass to a new process."""
 OUTPUT_MAX: Final = 1024 * 1024
 """How many bytes of one agent's output to read at once. No pipe holds more, unless root has raised the limit."""
+LOGS_FROM_TERMINALS: Final = sys.platform == "linux"
+"""Whether a terminal is known to keep unread output after its program has exited."""
 PLAIN_OUTPUT: Final = {"NO_COLOR": "1", "TERM": "dumb"}
 """These variables ask a program not to write escape sequences, although its output is a terminal."""
 
@@ -345,7 +347,7 @@ class ForkServer:
 
 def _open_output(body: Execute | Call) -> tuple[int, int]:
     """The ends for reading and for writing. Most programs hold their output back, unless it goes to a terminal."""
-    if isinstance(body, Call) or sys.platform != "linux":
+    if isinstance(body, Call) or not LOGS_FROM_TERMINALS:
         return os.pipe()
     try:
         reading, writing = os.openpty()
