@@ -9,13 +9,19 @@ from subprocess import run
 from moot.lab.cluster.client import Cluster
 from tests.support.processes import MOOT, TIMEOUT
 
-SOCKETS_OF_EACH_KIND = 16
+SOCKETS_OF_EACH_KIND = 24
 SEND_SOCKETS = f"""
 import socket
 kinds = [socket.SOCK_STREAM, socket.SOCK_DGRAM]
 sockets = [socket.socket(type=kind) for kind in kinds for _ in range({SOCKETS_OF_EACH_KIND})]
 socket.send_fds(socket.socket(fileno=0), [b"."], [each.fileno() for each in sockets])
 """
+
+
+def receive_sockets(channel: socket.socket) -> list[socket.socket]:
+    """The sockets from one run of `SEND_SOCKETS`."""
+    _, descriptors, _, _ = socket.recv_fds(channel, 1, 2 * SOCKETS_OF_EACH_KIND)
+    return [socket.socket(fileno=descriptor) for descriptor in descriptors]
 
 
 class HostSockets:
@@ -27,8 +33,7 @@ class HostSockets:
         with ours, theirs:
             command = [*MOOT, "cluster", "exec", "--name", cluster.name, name, "--", sys.executable]
             run([*command, "-c", SEND_SOCKETS], stdin=theirs.fileno(), check=True, timeout=TIMEOUT)
-            _, descriptors, _, _ = socket.recv_fds(ours, 1, 2 * SOCKETS_OF_EACH_KIND)
-        self._all = [socket.socket(fileno=descriptor) for descriptor in descriptors]
+            self._all = receive_sockets(ours)
         self._unused = list(self._all)
 
     def __enter__(self) -> "HostSockets":
@@ -38,17 +43,17 @@ class HostSockets:
         for each in self._all:
             each.close()
 
-    def udp(self, port: int = 0) -> socket.socket:
-        return self._take(socket.SOCK_DGRAM, port)
+    def udp(self, port: int = 0, host: str | None = None) -> socket.socket:
+        return self._take(socket.SOCK_DGRAM, host or self.agent.host, port)
 
     def tcp(self) -> socket.socket:
-        return self._take(socket.SOCK_STREAM, 0)
+        return self._take(socket.SOCK_STREAM, self.agent.host, 0)
 
-    def _take(self, kind: socket.SocketKind, port: int) -> socket.socket:
+    def _take(self, kind: socket.SocketKind, host: str, port: int) -> socket.socket:
         taken = next(each for each in self._unused if each.type == kind)
         self._unused.remove(taken)
         taken.settimeout(TIMEOUT)
-        taken.bind((self.agent.host, port))
+        taken.bind((host, port))
         return taken
 
 

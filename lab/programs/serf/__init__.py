@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.net.disk.files import replace_file
-from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.model import ClusterAgent, HostNeeds
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes import Launch
 from moot.lab.cluster.processes.fork_server import Execute
@@ -63,6 +63,10 @@ class SerfProgram:
         self._joins: dict[str, tuple[ClusterAgent, op.Join]] = {}
         """The join with which each agent has last started."""
         self._have_all_joined = False
+
+    @property
+    def host_needs(self) -> HostNeeds:
+        return HostNeeds(paths=(serf_path(),))
 
     def member_name(self, agent: AgentSpec) -> str:
         return self._spec.member_name(agent)
@@ -143,7 +147,7 @@ class SerfProgram:
             "agent",
             f"-node={original_of(agent.name)}",
             f"-bind={agent.gossip}",
-            f"-rpc-addr={agent.rpc}",
+            f"-rpc-addr={agent.host}:{agent.rpc_port}",
             f"-profile={self._spec.profile}",
             f"-snapshot={self._files.snapshot(agent.name)}",
             f"-retry-interval={RETRY_INTERVAL}",

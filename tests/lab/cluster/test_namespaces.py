@@ -78,6 +78,26 @@ def test_reject_refuses_tcp_and_udp(pair: Pair) -> None:
         sender.recv(1)
 
 
+@pytest.mark.parametrize("address", ["192.0.2.1", "127.99.0.1"])
+def test_the_outside_refuses_at_once(pair: Pair, address: str) -> None:
+    with pytest.raises(ConnectionRefusedError):
+        pair.one.tcp().connect((address, 53))
+
+
+def test_multicast_and_broadcast_meet_the_faults_of_each_link(pair: Pair) -> None:
+    group = "239.255.0.1"
+    sender = pair.one.udp()
+    sender.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+    receiver = pair.two.udp(host="0.0.0.0")
+    receiver.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton(group) + bytes(4))
+    addresses = [group, "255.255.255.255", f"{pair.one.agent.host.rpartition('.')[0]}.255"]
+    for operation in ("reject 1>2", "heal"):
+        do(pair.cluster, operation)
+        for address in addresses:
+            sender.sendto(f"{operation} {address}".encode(), (address, receiver.getsockname()[1]))
+    assert [receiver.recv(99).decode() for _ in addresses] == [f"heal {address}" for address in addresses]
+
+
 def test_a_forwarded_port_refuses_web_pages_and_closed_sockets(pair: Pair) -> None:
     agent = pair.two.agent
 
@@ -110,6 +130,29 @@ def test_mtu_drops_large_packets_silently(pair: Pair) -> None:
     assert sender.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == 0
     with pytest.raises(Refused, match="choose a smaller MTU"):
         do(pair.cluster, "mtu 1500")
+
+
+def test_an_open_connection_sends_single_segments_while_a_fault_needs_them(pair: Pair) -> None:
+    listener = pair.two.tcp()
+    listener.listen()
+    sender = pair.one.tcp()
+    sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1200)
+    sender.connect(listener.getsockname())
+    data = os.urandom(30_000)
+    with listener.accept()[0] as receiver, receiver.makefile("rb") as received:
+        receiver.settimeout(TIMEOUT)
+        for operation in ("mtu 1280", "heal", "mtu 1280"):
+            do(pair.cluster, operation)
+            sender.sendall(data)
+            assert received.read(len(data)) == data
+
+
+def test_full_and_small_packets_keep_their_order(pair: Pair) -> None:
+    sender, receiver = pair.udp()
+    sizes = [1500 - UDP_HEADERS, 10] * 20
+    for size in sizes:
+        sender.send(bytes(size))
+    assert [len(receiver.recv(1500)) for _ in sizes] == sizes
 
 
 def test_a_fault_on_one_port_leaves_the_others_alone(pair: Pair) -> None:

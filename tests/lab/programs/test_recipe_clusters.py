@@ -126,9 +126,12 @@ def test_members_without_a_check_start_together_and_show_their_state(tmp_path: P
 
 @pytest.mark.slow
 def test_commands_know_that_a_service_is_not_an_agent(tmp_path: Path) -> None:
-    with cluster_of(tmp_path, SERVICE):
-        assert "`moot cluster views" in moot("members").stderr
-        assert "NOMAD_ADDR" not in moot("cluster", "env").stdout
+    with cluster_of(tmp_path, SERVICE) as cluster:
+        name = cluster.cluster.name
+        assert "`moot cluster views" in moot("members", MOOT_CLUSTER=name).stderr
+        exported = moot("cluster", "env", "--name", name).stdout
+        assert "MOOT_ADDR" in exported
+        assert "NOMAD_ADDR" not in exported
 
 
 @pytest.mark.slow
@@ -148,7 +151,7 @@ def test_a_later_mismatch_ends_waits_and_leaves_a_gap_in_the_history(tmp_path: P
         with pytest.raises(ClusterError, match="the status 'dozing' is unknown"):
             cluster.until("1 failed")
         assert [listing.is_readable for listing in cluster.history().of(Listing)] == [False]
-        assert "moot-1 can no longer be observed" in moot("cluster", "views").stdout
+        assert "moot-1 can no longer be observed" in moot("cluster", "views", "--name", cluster.cluster.name).stdout
 
 
 @pytest.mark.slow

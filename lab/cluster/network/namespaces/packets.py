@@ -10,7 +10,11 @@ Ports: TypeAlias = tuple[int | None, int | None]
 HEADER: Final = struct.Struct("!BxHHHxBxx4s4s")
 """Version and header length, total length, identification, flags and fragment offset, protocol, and the addresses."""
 PORTS: Final = struct.Struct("!HH")
+TCP_DATA_OFFSET: Final = 12
+"""The position of the byte in a TCP header whose upper half has the header's length."""
 TRANSPORTS: Final[dict[int, Transport]] = {socket.IPPROTO_UDP: "packet", socket.IPPROTO_TCP: "stream"}
+FIRST_MULTICAST: Final = 224
+"""The first octet of the lowest multicast address."""
 MORE_FRAGMENTS: Final = 0x2000
 FRAGMENT_OFFSET: Final = 0x1FFF
 FRAGMENTED_MAX: Final = 1024
@@ -30,6 +34,21 @@ class Header(NamedTuple):
     source_port: int | None
     to_port: int | None
     is_later_fragment: bool
+
+    @property
+    def is_for_all(self) -> bool:
+        """Whether this is a multicast, or a broadcast to 255.255.255.255."""
+        return self.to[0] >= FIRST_MULTICAST
+
+    @property
+    def is_for_network(self) -> bool:
+        """Whether this is a broadcast to the sender's /24 network."""
+        return self.to == self.source[:3] + b"\xff"
+
+    @property
+    def gets_errors(self) -> bool:
+        """Whether an ICMP error may answer the packet; see RFC 1122, section 3.2.2."""
+        return not (self.is_later_fragment or self.is_for_all or self.is_for_network)
 
 
 class HeaderReader:
@@ -55,6 +74,12 @@ class HeaderReader:
                 if len(self._fragmented) > FRAGMENTED_MAX:
                     del self._fragmented[next(iter(self._fragmented))]
         return Header(source, to, transport, *ports, is_later_fragment)
+
+
+def size_of_tcp_headers(packet: bytes) -> int:
+    """The bytes before the data of a TCP segment, including the IP header."""
+    ip_header = 4 * (packet[0] & 0xF)
+    return ip_header + 4 * (packet[ip_header + TCP_DATA_OFFSET] >> 4)
 
 
 def port_unreachable(packet: bytes, header: Header) -> bytes:
