@@ -12,7 +12,7 @@ from typing import Any
 from msgspec import Struct
 
 from moot.gossip.config import LAN, SwimConfig
-from moot.gossip.sim.cluster import SimCluster
+from moot.gossip.sim.cluster import VirtualPool
 from moot.gossip.sim.host import Host
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.effects import Timer
@@ -81,7 +81,7 @@ class BlockedHost(Host):
             call()
 
 
-class BlockedCluster(SimCluster):
+class BlockedCluster(VirtualPool):
     host_type = BlockedHost
 
     def blocked(self, name: str) -> BlockedHost:

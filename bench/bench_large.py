@@ -20,7 +20,7 @@ from bench.bench_sim import LARGE_PAGES
 from bench.peer.table import number, summary
 from bench.sections import Table, repeats_option, write_option
 from moot.gossip.serf.events import UserEventReceived
-from moot.gossip.sim import SimCluster
+from moot.gossip.sim import VirtualPool
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 SCENARIO: Final = ROOT / "bench" / "lossy-wan.toml"
@@ -55,7 +55,7 @@ def minute_seconds(size: int, checkout: Path) -> float:
 
 def event_seconds(size: int, seed: int) -> float:
     """A member joins, and sends an event a second later. Returns the virtual time until all members have it."""
-    cluster = SimCluster(seed=seed)
+    cluster = VirtualPool(seed=seed)
     for index in range(size):
         cluster.add(f"n{index}", tags=TAGS)
     cluster.boot_converged()

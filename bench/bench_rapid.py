@@ -15,7 +15,7 @@ import click
 from bench.peer.table import number, parse_number, summary
 from bench.sections import Table, repeats_option, write_option
 from moot.gossip.faults.model import LinkFault
-from moot.gossip.sim import SimCluster
+from moot.gossip.sim import VirtualPool
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import MemberGone, MemberJoined
 
@@ -35,13 +35,13 @@ class Figure(NamedTuple):
     paper: str = ""
 
 
-def sizes_seen(cluster: SimCluster, observers: Sequence[str]) -> set[int]:
+def sizes_seen(cluster: VirtualPool, observers: Sequence[str]) -> set[int]:
     return {cluster.hosts[name].swim.members.live_count for name in observers}
 
 
 def join(size: int, seed: int) -> Iterator[Figure]:
     """All members join the first one at the same moment."""
-    cluster = SimCluster(size, seed=seed, serf=None)
+    cluster = VirtualPool(size, seed=seed, serf=None)
     first, *others = cluster.names
     cluster.start(first)
     cluster.run_for(SETTLE)
@@ -60,16 +60,16 @@ def join(size: int, seed: int) -> Iterator[Figure]:
     yield Figure("different sizes seen", f"{len(sizes):,}", PAPER_SIZES_SEEN.get(size, "1,858 with 2,000"))
 
 
-def settled_pool(size: int, seed: int) -> tuple[SimCluster, list[str], list[str]]:
+def settled_pool(size: int, seed: int) -> tuple[VirtualPool, list[str], list[str]]:
     """A pool that has formed, the members that will get a fault, and the healthy ones."""
-    cluster = SimCluster(size, seed=seed, serf=None)
+    cluster = VirtualPool(size, seed=seed, serf=None)
     cluster.boot_converged()
     cluster.run_for(SETTLE)
     faulty = cluster.random("faulty").sample(cluster.names, max(1, round(FAULTY_SHARE * size)))
     return cluster, faulty, [name for name in cluster.names if name not in faulty]
 
 
-def listed_share(cluster: SimCluster, faulty: Sequence[str], healthy: Sequence[str]) -> float:
+def listed_share(cluster: VirtualPool, faulty: Sequence[str], healthy: Sequence[str]) -> float:
     """The share of the healthy members' views of faulty members that show them as live."""
     return mean(cluster.hosts[name].status_of(other) in ("alive", "suspect") for name in healthy for other in faulty)
 

@@ -16,7 +16,7 @@ import click
 from bench.peer.table import summary
 from bench.sections import Table, repeats_option, write_option
 from moot.gossip.serf.events import UserEventReceived
-from moot.gossip.sim import SimCluster
+from moot.gossip.sim import VirtualPool
 
 IDLE: Final = 100_000
 """The length of the idle run in member-seconds (pool size times virtual seconds)."""
@@ -30,7 +30,7 @@ HEADER: Final = (
 
 def idle(size: int) -> dict[str, float]:
     """Measure a settled pool, whose members only probe each other."""
-    cluster = SimCluster(size, seed=1)
+    cluster = VirtualPool(size, seed=1)
     cluster.boot_converged()
     cluster.run_for(15)
     seconds, began = max(1.0, IDLE / size), time.process_time()
@@ -41,7 +41,7 @@ def idle(size: int) -> dict[str, float]:
 def busy(size: int) -> dict[str, float]:
     """Measure the first 60 virtual seconds of a pool, with a user event and a crash after 10 s."""
     began = time.process_time()
-    cluster = SimCluster(size, seed=1)
+    cluster = VirtualPool(size, seed=1)
     cluster.boot_converged()
     cluster.run_for(10)
     first, last = cluster.names[0], cluster.names[-1]

@@ -1,5 +1,5 @@
-"""A deterministic discrete-event simulator that runs the protocol in virtual time. Start with `SimCluster`."""
+"""A deterministic discrete-event simulator that runs the protocol in virtual time. Start with `VirtualPool`."""
 
-from moot.gossip.sim.cluster import SimCluster
+from moot.gossip.sim.cluster import VirtualPool
 
-__all__ = ["SimCluster"]
+__all__ = ["VirtualPool"]

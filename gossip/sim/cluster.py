@@ -1,4 +1,4 @@
-"""SimCluster: members that run the real engine in virtual time. The seed determines all events."""
+"""VirtualPool: members that run the real engine in virtual time. The seed determines all events."""
 
 import enum
 import gc
@@ -67,7 +67,7 @@ def _without_gc() -> Iterator[None]:
             gc.enable()
 
 
-class SimCluster:
+class VirtualPool:
     """A pool of simulated members. The first `n` are called `n0`, `n1` and so on, and `add` describes more.
 
     If `serf` is None, the members run only memberlist's protocol. If `wire` is true, messages are really encoded and

@@ -14,7 +14,7 @@ from moot.gossip.messages.serf import KeyOperation, QueryParams
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import CommandDone, KeysDone, QueryAnswered, QueryDone
 from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS
-from moot.gossip.sim.cluster import Exited, SimCluster, SimEvent
+from moot.gossip.sim.cluster import Exited, SimEvent, VirtualPool
 from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.sim.host import Done, Host
 from moot.gossip.sim.network import Traffic
@@ -57,7 +57,7 @@ class Simulator:
         baseline: LinkFault | None = None,
     ) -> None:
         swim, serf = protocol_of(spec)
-        self.cluster = SimCluster(
+        self.cluster = VirtualPool(
             seed=seed,
             swim=swim,
             serf=serf,

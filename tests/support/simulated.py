@@ -4,30 +4,30 @@ from typing import Any
 
 from moot.gossip.config import LAN, SwimConfig
 from moot.gossip.serf.events import MemberChange, MemberEvent
-from moot.gossip.sim import SimCluster
+from moot.gossip.sim import VirtualPool
 from moot.lab.model.goals import parse_goal
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step, Wait
 from moot.lab.model.spec import build_spec
 
 
-def settled(n: int = 5, seed: int = 1, swim: SwimConfig = LAN) -> SimCluster:
+def settled(n: int = 5, seed: int = 1, swim: SwimConfig = LAN) -> VirtualPool:
     """A pool in which all members know each other and nothing is left to gossip."""
-    cluster = SimCluster(n, seed=seed, swim=swim)
+    cluster = VirtualPool(n, seed=seed, swim=swim)
     cluster.boot_converged()
     cluster.run_for(10.0)
     return cluster
 
 
-def joined(n: int, seed: int = 1, **options: Any) -> SimCluster:
+def joined(n: int, seed: int = 1, **options: Any) -> VirtualPool:
     """A pool whose members have just joined each other."""
-    cluster = SimCluster(n, seed=seed, **options)
+    cluster = VirtualPool(n, seed=seed, **options)
     cluster.boot_cold()
     cluster.run_until(cluster.converged, 10.0)
     return cluster
 
 
-def failures(cluster: SimCluster) -> set[str]:
+def failures(cluster: VirtualPool) -> set[str]:
     """The members that any other one has seen as failed."""
     events = cluster.events_of(MemberEvent)
     return {event.member.name for _, _, event in events if event.change is MemberChange.FAILED}

@@ -4,7 +4,7 @@ import pytest
 
 from moot.gossip.config import PROFILES
 from moot.gossip.messages.swim import Alive, PushPull
-from moot.gossip.sim import SimCluster
+from moot.gossip.sim import VirtualPool
 from moot.gossip.sim.sizes import MessageSizes
 from moot.gossip.sim.trace import Sent
 from moot.gossip.swim.events import MemberSuspected
@@ -14,7 +14,7 @@ from moot.gossip.wire.codec import size_of
 
 
 def test_push_pulls_are_measured_as_if_they_were_encoded() -> None:
-    cluster = SimCluster(PAGE + 6, seed=1)
+    cluster = VirtualPool(PAGE + 6, seed=1)
     cluster.boot_converged()
     trace: list[Sent] = []
     cluster.network.trace = trace.append
@@ -29,7 +29,7 @@ def test_push_pulls_are_measured_as_if_they_were_encoded() -> None:
 
 
 def test_introduced_members_validate_the_address_of_a_new_one() -> None:
-    cluster = SimCluster(3, seed=1)
+    cluster = VirtualPool(3, seed=1)
     cluster.boot_converged()
     cluster.add("new")
     validation = cluster.hosts["n0"].swim.gossip.validation
@@ -39,7 +39,7 @@ def test_introduced_members_validate_the_address_of_a_new_one() -> None:
 
 def test_a_new_member_merges_two_large_pools_that_it_joins_at_once() -> None:
     size = REGOSSIP_MAX + 1
-    cluster = SimCluster(2 * size, seed=1)
+    cluster = VirtualPool(2 * size, seed=1)
     pools = cluster.names[:size], cluster.names[size:]
     for pool in pools:
         for name in pool:
@@ -52,7 +52,7 @@ def test_a_new_member_merges_two_large_pools_that_it_joins_at_once() -> None:
 
 @pytest.mark.parametrize("prune", [False, True])
 def test_a_large_pool_needs_join_intents_only_once_a_member_was_forced_to_leave(prune: bool) -> None:
-    cluster = SimCluster(REGOSSIP_MAX + 1, seed=1)
+    cluster = VirtualPool(REGOSSIP_MAX + 1, seed=1)
     cluster.boot_converged()
     cluster.add("new")
     cluster.start("new", ["n00"])
@@ -69,7 +69,7 @@ def test_a_large_pool_needs_join_intents_only_once_a_member_was_forced_to_leave(
 
 @pytest.mark.parametrize("profile", ["lan", "local"])
 def test_new_members_of_a_large_pool_detect_a_crash_but_do_not_suspect_each_other_while_busy(profile: str) -> None:
-    cluster = SimCluster(REGOSSIP_MAX + 8, seed=1, swim=PROFILES[profile])
+    cluster = VirtualPool(REGOSSIP_MAX + 8, seed=1, swim=PROFILES[profile])
     seed, *new, crashed = cluster.names
     for name in cluster.names:
         cluster.start(name)

@@ -5,13 +5,13 @@ import pytest
 from moot.gossip.errors import ConfigError
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
 from moot.gossip.join_policy import UNTIL_JOINED, JoinPolicy
-from moot.gossip.sim import SimCluster
+from moot.gossip.sim import VirtualPool
 from moot.gossip.sim.cluster import ExitCause, Exited
 from moot.gossip.swim.events import JoinDone
 from tests.support.simulated import settled
 
 
-def failure_of_join(cluster: SimCluster) -> JoinFailure | None:
+def failure_of_join(cluster: VirtualPool) -> JoinFailure | None:
     """Start the members `a` and `b`, and let `b` join `a`."""
     cluster.start("a")
     cluster.start("b")
@@ -20,24 +20,24 @@ def failure_of_join(cluster: SimCluster) -> JoinFailure | None:
     return done.results[0][1]
 
 
-def attempts(cluster: SimCluster) -> list[int]:
+def attempts(cluster: VirtualPool) -> list[int]:
     """The whole seconds at which joins ended."""
     return [int(at) for at, _, _ in cluster.events_of(JoinDone)]
 
 
-def exits(cluster: SimCluster) -> list[tuple[str, ExitCause]]:
+def exits(cluster: VirtualPool) -> list[tuple[str, ExitCause]]:
     return [(name, event.cause) for _, name, event in cluster.events_of(Exited)]
 
 
 def test_addresses_are_validated_unless_the_pool_is_encrypted() -> None:
     for keys in ([], [bytes(16)]):
-        cluster = SimCluster(1, keys=keys)
+        cluster = VirtualPool(1, keys=keys)
         cluster.start("n0")
         assert cluster.serf("n0").swim.config.validate_addresses is not bool(keys)
 
 
 def test_a_nomad_pool_admits_only_servers() -> None:
-    cluster = SimCluster(pool="nomad")
+    cluster = VirtualPool(pool="nomad")
     cluster.add("a", member="a.global")
     cluster.add("b", member="b.global")
     cluster.add("web", tags={"role": "web"})
@@ -48,14 +48,14 @@ def test_a_nomad_pool_admits_only_servers() -> None:
 
 
 def test_a_member_of_a_serf_pool_cannot_pose_as_a_nomad_server() -> None:
-    cluster = SimCluster()
+    cluster = VirtualPool()
     cluster.add("a", tags={"role": "nomad"})
     with pytest.raises(ConfigError):
         cluster.start("a")
 
 
 def test_the_preview_explains_a_different_label() -> None:
-    cluster = SimCluster()
+    cluster = VirtualPool()
     cluster.add("a")
     cluster.add("b", label="blue")
     assert failure_of_join(cluster) == Refusal(FailureKind.LABEL, "the peer's pool has no label")
@@ -72,7 +72,7 @@ def test_a_member_whose_name_is_taken_exits() -> None:
 
 
 def test_retries_wait_while_the_member_is_paused_and_end_with_the_first_join() -> None:
-    cluster = SimCluster(2)
+    cluster = VirtualPool(2)
     cluster.start("n1", ["n0"], UNTIL_JOINED)
     cluster.run_for(1.5)
     cluster.pause("n1")
@@ -90,7 +90,7 @@ def test_retries_wait_while_the_member_is_paused_and_end_with_the_first_join() -
 
 @pytest.mark.parametrize("leaves", [True, False])
 def test_retries_end_when_the_member_leaves_or_crashes(leaves: bool) -> None:
-    cluster = SimCluster(2)
+    cluster = VirtualPool(2)
     cluster.start("n1", ["n0"], UNTIL_JOINED)
     cluster.run_for(0.5)
     if leaves:
@@ -103,7 +103,7 @@ def test_retries_end_when_the_member_leaves_or_crashes(leaves: bool) -> None:
 
 
 def test_a_member_whose_policy_gives_up_exits() -> None:
-    cluster = SimCluster(2)
+    cluster = VirtualPool(2)
     cluster.start("n1", ["n0"], JoinPolicy(retry_max=2))
     cluster.run_for(60)
     assert attempts(cluster) == [0, 1, 3]

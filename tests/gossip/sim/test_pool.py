@@ -12,7 +12,7 @@ from moot.gossip.messages.serf import JoinIntent
 from moot.gossip.messages.swim import User
 from moot.gossip.serf.events import MemberChange, MemberEvent, UserEventReceived
 from moot.gossip.serf.lamport import JUMP_MAX
-from moot.gossip.sim import SimCluster
+from moot.gossip.sim import VirtualPool
 from moot.gossip.swim.events import CrashProven, MemberGone, MemberSuspected, Paused
 from moot.gossip.wire.serf_codec import encode_serf
 from tests.support.simulated import failures, joined, settled
@@ -24,7 +24,7 @@ from tests.support.simulated import failures, joined, settled
 def test_members_that_join_together_find_each_other_before_the_first_periodic_push_pull(
     n: int, spread: float, seed: int
 ) -> None:
-    cluster = SimCluster(n, seed=seed)
+    cluster = VirtualPool(n, seed=seed)
     cluster.boot_cold(spread=spread)
     cluster.run_until(cluster.converged, 5)
 
@@ -65,7 +65,7 @@ def test_members_join_and_leave_a_pool_whose_lamport_clocks_were_advanced_by_an_
 @pytest.mark.parametrize(("n", "wait", "seed"), [(5, 0, 6), (5, 3, 26), (20, 45, 6), (20, 3, 8)])
 def test_a_member_that_left_and_returned_through_a_lossy_network_is_alive(n: int, wait: float, seed: int) -> None:
     # with Serf's rule about members that a peer lists as left, some members would list it as leaving
-    cluster = SimCluster(n, seed=seed)
+    cluster = VirtualPool(n, seed=seed)
     cluster.boot_cold()
     cluster.run_for(20)
     cluster.faults.links["loss"] = LinkFault(loss=0.3)
@@ -80,14 +80,14 @@ def test_a_member_that_left_and_returned_through_a_lossy_network_is_alive(n: int
 # pauses
 
 
-def pause(cluster: SimCluster, names: set[str]) -> None:
+def pause(cluster: VirtualPool, names: set[str]) -> None:
     """Stop members. Their socket buffers are full, so that they lose all packets until they continue."""
     cluster.faults.links["full"] = LinkFault(to=frozenset(names), transport="packet", loss=1.0)
     for name in names:
         cluster.pause(name)
 
 
-def resume(cluster: SimCluster, names: set[str]) -> None:
+def resume(cluster: VirtualPool, names: set[str]) -> None:
     del cluster.faults.links["full"]
     for name in names:
         cluster.resume(name)
@@ -107,7 +107,7 @@ def test_a_member_that_missed_its_own_failure_returns(swim: SwimConfig, seed: in
 
 @pytest.mark.parametrize(("swim", "stopped", "running"), [(LAN, 8.0, 0.064), (LOCAL, 16.0, 0.064), (LOCAL, 8.0, 1.0)])
 def test_members_that_pause_repeatedly_suspect_no_others(swim: SwimConfig, stopped: float, running: float) -> None:
-    cluster = SimCluster(64, seed=1, swim=swim, serf=None)
+    cluster = VirtualPool(64, seed=1, swim=swim, serf=None)
     cluster.boot_converged()
     cluster.run_for(3.0)
     slow = set(cluster.random("stopped").sample(cluster.names, 16))
@@ -128,7 +128,7 @@ def test_members_that_pause_repeatedly_suspect_no_others(swim: SwimConfig, stopp
 
 
 def test_a_wait_ends_with_its_command_or_times_out_with_the_seed() -> None:
-    cluster = SimCluster(1, seed=77)
+    cluster = VirtualPool(1, seed=77)
     cluster.boot_cold()
     cluster.run_for(1.0)
     cluster.force_leave("n0", "unknown")
@@ -163,7 +163,7 @@ def test_a_paused_member_keeps_its_name_although_it_has_failed() -> None:
 # crashes that a host reports with "port unreachable"
 
 
-def detection(cluster: SimCluster, name: str, *, host_down: bool = False) -> tuple[float, float]:
+def detection(cluster: VirtualPool, name: str, *, host_down: bool = False) -> tuple[float, float]:
     """Kill a member; seconds until the first and until all others see it as failed."""
     began = cluster.now
     cluster.crash(name, host_down=host_down)
@@ -172,7 +172,7 @@ def detection(cluster: SimCluster, name: str, *, host_down: bool = False) -> tup
     return min(times), max(times)
 
 
-def refuse(cluster: SimCluster, name: str, victim: str) -> None:
+def refuse(cluster: VirtualPool, name: str, victim: str) -> None:
     """Report to a member that nothing listens at the address of another one."""
     host = cluster.hosts[name]
     for transport in ("packet", "stream"):

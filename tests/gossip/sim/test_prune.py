@@ -7,11 +7,11 @@ from moot.gossip.serf.events import MemberEvent
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.rejoin import PruneRecovery
-from moot.gossip.sim.cluster import SimCluster
+from moot.gossip.sim.cluster import VirtualPool
 from tests.support.simulated import joined, settled
 
 
-def pruned(seed: int, swim: SwimConfig = LAN, *, missed_by: str = "") -> SimCluster:
+def pruned(seed: int, swim: SwimConfig = LAN, *, missed_by: str = "") -> VirtualPool:
     """A pool in which n5 failed and was pruned, while one member was cut off."""
     cluster = settled(8, seed, swim)
     cluster.crash("n5", host_down=True)

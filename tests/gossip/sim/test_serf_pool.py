@@ -16,14 +16,14 @@ from moot.gossip.serf.events import (
     QueryReceived,
     UserEventReceived,
 )
-from moot.gossip.sim import SimCluster
+from moot.gossip.sim import VirtualPool
 
 SEEDS = (1, 2, 3)
 OLD, NEW = bytes(32), bytes(range(32))
 
 
-def lossy(n: int, seed: int, **more: Any) -> SimCluster:
-    cluster = SimCluster(n, seed=seed, **more)
+def lossy(n: int, seed: int, **more: Any) -> VirtualPool:
+    cluster = VirtualPool(n, seed=seed, **more)
     cluster.boot_converged()
     cluster.faults.links["loss"] = LinkFault(loss=0.05)
     cluster.run_for(10)
@@ -45,7 +45,7 @@ def test_a_query_reaches_all_members_and_relays_replace_lost_acks(
     assert least <= len(senders) <= most
 
 
-def rotate(cluster: SimCluster) -> None:
+def rotate(cluster: VirtualPool) -> None:
     """Install a new key, use it and remove the old one, while events keep the network busy. Retries each step."""
     for operation, key in (("install", NEW), ("use", NEW), ("remove", OLD)):
         for _ in range(60):
@@ -95,7 +95,7 @@ def test_queries_and_keys_give_the_same_history_as_objects_and_as_bytes() -> Non
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_no_peer_lists_a_leaving_member_as_failed_when_packets_overtake_each_other(seed: int) -> None:
-    cluster = SimCluster(40, seed=seed)
+    cluster = VirtualPool(40, seed=seed)
     cluster.boot_converged()
     cluster.faults.links["jitter"] = LinkFault(jitter=0.1)
     cluster.leave("n00")
@@ -105,7 +105,7 @@ def test_no_peer_lists_a_leaving_member_as_failed_when_packets_overtake_each_oth
 
 @pytest.mark.parametrize(("count", "size"), [(5, 400), (300, 400), (1000, 400), (1000, 0)])
 def test_a_member_that_leaves_sends_its_last_events_and_counts_the_others(count: int, size: int) -> None:
-    cluster = SimCluster(3, seed=1)
+    cluster = VirtualPool(3, seed=1)
     cluster.boot_cold()
     cluster.run_for(5.0)
     for _ in range(count):
@@ -118,7 +118,7 @@ def test_a_member_that_leaves_sends_its_last_events_and_counts_the_others(count:
 
 
 def test_a_member_that_leaves_counts_the_events_that_no_peer_accepts() -> None:
-    cluster = SimCluster(2, seed=1)
+    cluster = VirtualPool(2, seed=1)
     cluster.boot_converged()
     cluster.pause("n1")
     for _ in range(300):

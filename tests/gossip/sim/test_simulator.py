@@ -8,7 +8,7 @@ from moot.gossip.faults.model import Clock, LinkFault
 from moot.gossip.messages.serf import LeaveIntent, UserEvent
 from moot.gossip.messages.swim import Ack, Dead, IndirectPing, Ping, User
 from moot.gossip.record import Address
-from moot.gossip.sim import SimCluster
+from moot.gossip.sim import VirtualPool
 from moot.gossip.sim.event_queue import TICKS_PER_SECOND, EventQueue
 from moot.gossip.sim.trace import Sent, describe
 from tests.support.simulated import joined, settled
@@ -16,7 +16,7 @@ from tests.support.simulated import joined, settled
 
 def history(seed: int, *, wire: bool = False, keys: tuple[bytes, ...] = (), measure: bool = False) -> str:
     """The history of some minutes with faults of all kinds."""
-    cluster = SimCluster(12, seed=seed, wire=wire, keys=keys)
+    cluster = VirtualPool(12, seed=seed, wire=wire, keys=keys)
     if measure:
         cluster.network.traffic, cluster.network.trace = {}, list[Sent]().append
     cluster.boot_cold()
@@ -124,7 +124,7 @@ def test_time_ends_where_it_was_asked_to_and_does_not_go_back() -> None:
 
 
 def traced(*, wire: bool = False) -> list[Sent]:
-    cluster = SimCluster(4, seed=3, wire=wire)
+    cluster = VirtualPool(4, seed=3, wire=wire)
     sent: list[Sent] = []
     cluster.network.trace = sent.append
     cluster.boot_cold()
@@ -146,7 +146,7 @@ def test_the_trace_has_each_message_and_its_fate() -> None:
 
 
 def test_a_message_to_a_dead_member_behind_a_partition_is_lost_not_refused() -> None:
-    cluster, trace = SimCluster(2), list[Sent]()
+    cluster, trace = VirtualPool(2), list[Sent]()
     cluster.boot_converged()
     cluster.network.trace = trace.append
     cluster.faults.partition(["n1"])

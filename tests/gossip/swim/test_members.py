@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from moot.gossip.config import SerfConfig
 from moot.gossip.messages.member import Status
 from moot.gossip.serf.members import MemberStatus, SerfMember, SerfTable
-from moot.gossip.sim import SimCluster
+from moot.gossip.sim import VirtualPool
 from moot.gossip.swim.members import PAGE, MemberTable, NameIndex, Pages, ProbeOrder
 from moot.gossip.swim.push_pull import versions_conflict
 from tests.support.swim import member
@@ -97,7 +97,7 @@ def test_a_snapshot_of_lamport_times_does_not_change_when_rows_are_reused() -> N
 
 @pytest.mark.parametrize(("serf", "gone"), [(SerfConfig(), "failed"), (None, "dead")])
 def test_a_pool_with_copied_tables_detects_a_crash(serf: SerfConfig | None, gone: str) -> None:
-    cluster = SimCluster(70, serf=serf)
+    cluster = VirtualPool(70, serf=serf)
     cluster.boot_converged()
     assert cluster.converged()
     cluster.crash("n03")

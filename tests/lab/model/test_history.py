@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.sim import SimCluster
+from moot.gossip.sim import VirtualPool
 from moot.gossip.sim.cluster import Exited, SimEvent
 from moot.lab.model.history import decode_record, encode_record, load
 from moot.lab.model.history.observer import CurrentViews, Observer
@@ -58,9 +58,9 @@ def test_an_invalid_history_is_refused_with_the_number_of_the_line(lines: list[s
 # observers
 
 
-def observed_pool() -> tuple[SimCluster, list[Record]]:
+def observed_pool() -> tuple[VirtualPool, list[Record]]:
     """A pool of three, and a list that receives the records of its first member."""
-    cluster = SimCluster(3, seed=1)
+    cluster = VirtualPool(3, seed=1)
     recorded: list[Record] = []
     observer = Observer("n0", recorded.append)
 

@@ -9,7 +9,7 @@ from moot.gossip.faults.model import Clock, LinkFault
 from moot.gossip.messages.serf import QueryParams
 from moot.gossip.messages.swim import Ack
 from moot.gossip.serf.events import QueryDone
-from moot.gossip.sim.cluster import SimCluster
+from moot.gossip.sim.cluster import VirtualPool
 from moot.gossip.sim.host import Disk
 from moot.gossip.sim.trace import Sent
 from moot.gossip.swim.events import JoinDone, PushPullFailed
@@ -106,7 +106,7 @@ def test_an_mtu_drops_a_packet_by_its_real_size(keys: tuple[bytes, ...], wire: b
     assert [packet.failure for packet in sent] == ["", "lost"]
 
 
-def join(cluster: SimCluster, wait: float) -> tuple[float, str | None]:
+def join(cluster: VirtualPool, wait: float) -> tuple[float, str | None]:
     """Let n0 join n1. Returns the seconds that it took, and the error."""
     began = cluster.now
     ticket = cluster.join("n0", ["n1"])
