@@ -41,7 +41,7 @@ from moot.lab.cluster.server.control_server import ControlServer
 from moot.lab.cluster.server.scheduler import TrioScheduler
 from moot.lab.cluster.server.shutdown import Shutdown
 from moot.lab.cluster.server.supervisor import Supervisor
-from moot.lab.model.spec import USE_NAMESPACES
+from moot.lab.model.spec import USE_NAMESPACES, Group, Role
 from moot.lab.page.live import LivePage
 from moot.lab.programs.files import ClusterFiles
 from moot.lab.programs.moot import MootProgram
@@ -49,7 +49,7 @@ from moot.lab.programs.moot.group_file import with_group_files
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.model import Recipe
 from moot.lab.programs.recipe.program import RecipeProgram
-from moot.lab.programs.recipe.requirements import check_recipe, check_together
+from moot.lab.programs.recipe.requirements import check_recipe, check_together, recipe_for
 from moot.lab.programs.serf import SerfProgram
 
 SETTINGS_PREFIX: Final = "MOOT_"
@@ -69,25 +69,26 @@ def create_supervisor(
     network = _create_network(request, folder, access, scheduler)
     files = ClusterFiles(folder.path, spec.keys)
 
-    loaded: dict[str, Program] = {}
+    loaded: dict[tuple[str, Role], Program] = {}
     recipes: list[Recipe] = []
 
-    def programs(name: str) -> Program:
-        if name not in loaded:
-            check_together([name], recipes)
-            loaded[name] = load_program(name)
-        return loaded[name]
+    def programs(group: Group) -> Program:
+        key = group.program, group.role
+        if key not in loaded:
+            check_together([group.program], recipes)
+            loaded[key] = load_program(*key)
+        return loaded[key]
 
-    def load_program(name: str) -> Program:
+    def load_program(name: str, role: Role) -> Program:
         if name in ("moot", "client"):
             return MootProgram(spec, files, network, token=token, measure_http=request.measure_http)
         if name == "serf":
             return SerfProgram(spec, files, network, scheduler, token=token)
         recipe = load_recipe(name)
-        check_together(loaded, [recipe])
-        check_recipe(recipe, spec)
+        check_together([program for program, _ in loaded], [recipe])
+        check_recipe(recipe_for(recipe, role), spec)
         recipes.append(recipe)
-        return RecipeProgram(recipe, spec, files.folder, network, scheduler, lambda: supervisor)
+        return RecipeProgram(recipe, spec, files.folder, network, scheduler, lambda: supervisor, role=role)
 
     supervisor = Supervisor(
         request,

@@ -59,7 +59,7 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
             verdict = self._beyond_doubt(observed, verdict)
         if Observable.MEMBERS in self.needs():
             verdict = doubted(verdict, unreadable_list(observed)).noting(describe_brief_gaps(observed))
-        if ignored := len(run.observers) - len(observed.observers):
+        if ignored := len(set(run.observers).difference(observed.observers, run.heartbeat_clients)):
             needs = " and ".join(need.noun for need in self.needs())
             verdict = verdict.noting(f"not judged: {count(ignored, 'member')} whose {needs} the lab cannot observe")
         if verdict.outcome is Outcome.HOLDS:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from moot.lab.checks.agreement import AgreementChecker, Dispute, Examination
 from moot.lab.checks.gaps import describe_outsiders, list_gaps
+from moot.lab.checks.heartbeats import Servers
 from moot.lab.checks.timeline import Span, Timeline
 from moot.lab.checks.verdicts import Verdict, wrong_view
 from moot.lab.model.connectivity import Connectivity
@@ -26,6 +27,9 @@ class Convergence(AgreementChecker):
     While links are cut, each set of members that all reach each other is judged by itself. A member is left out if an
     agent that it is cut off from can still talk to that set, because accusations spread by gossip. Paused agents
     are left out too, and so are members that the cluster did not start.
+
+    A client that sends heartbeats is judged only in the views of a connected majority of its servers. It must be
+    alive if it reaches them, and gone if it is down or reaches no server, except in the failover after an election.
     """
 
     listed: bool = False
@@ -40,14 +44,14 @@ class Convergence(AgreementChecker):
         at = window.began
         member_of = {life.agent: life.member for life in run.lifetimes if life.covers(at)}
         listed = run.subjects()
-        down = listed.difference(member_of.values(), run.outsiders)
+        down = listed.difference(member_of.values(), run.outsiders, run.heartbeat_clients)
         links = run.links(run.lasting_faults_at(at))
         gaps = list_gaps(run)
         unreadable = {agent for agent in gaps if any(self._hides_outcome(run, gap, window) for gap in gaps[agent])}
         readable = set(run.observers) - unreadable
         awake = run.awake(at)
         found = Examination(is_partial=len(awake) < len(member_of) or bool(unreadable))
-        for members in run.pools_before(window.ended).split(sorted(awake)):
+        for members in run.pools_before(window.ended).split(sorted(awake - run.heartbeat_clients)):
             pool = frozenset(members)
             for clique in _cliques(links, pool):
                 found.is_partial |= clique != pool
@@ -65,13 +69,41 @@ class Convergence(AgreementChecker):
                 found.is_empty &= not (running or gone)
                 found.disputes += _missing(run, window, observers, running)
                 for member in sorted(gone):
-                    found.disputes += self._lingering(run, window, observers, member)
+                    found.disputes += self._lingering(run, window, observers, member, run.truth(member, at))
                 self._add_suspicions(found, run, window, observers, running)
+        for client in sorted(run.heartbeat_clients & run.lives_by_member.keys()):
+            self._add_client(found, run, window, readable, client)
         return found
 
-    def _lingering(self, run: Timeline, window: Span, observers: Set[str], member: str) -> Iterator[Dispute]:
-        """Yield the last time at which each view was wrong about a member that is not running."""
-        truth = run.truth(member, window.began)
+    def _add_client(self, found: Examination, run: Timeline, window: Span, readable: Set[str], client: str) -> None:
+        at = window.began
+        servers = Servers(run, client)
+        quorum = servers.quorum(at)
+        faults = run.lasting_faults_at(at)
+        truth = run.truth(client, at)
+        if truth is Truth.RUNNING and servers.names <= run.links(faults).cuts(client).outgoing:
+            truth = Truth.UNREACHABLE
+        is_hindered = not quorum.isdisjoint(run.links(faults, any_block=True).cuts(client).either_way)
+        if not quorum or truth is Truth.PAUSED or (truth is Truth.RUNNING and is_hindered):
+            found.is_partial = True
+            return
+        if truth is Truth.RUNNING:
+            found.disputes += _missing(run, window, quorum & readable, {client})
+            return
+        failover_ends = max((span.ended for span, _ in servers.failovers() if span.began <= at), default=-inf)
+        for dispute in self._lingering(run, window, quorum & readable, client, truth):
+            wrong_until = min(dispute.span.ended, window.ended, run.end)
+            if not at + self.within < wrong_until <= failover_ends + self.within:
+                found.disputes.append(dispute)
+                continue
+            found.is_partial = True
+            if dispute.span.ended == window.ended == inf:
+                found.decided_at = max(failover_ends + self.within, found.decided_at or 0.0)
+
+    def _lingering(
+        self, run: Timeline, window: Span, observers: Set[str], member: str, truth: Truth
+    ) -> Iterator[Dispute]:
+        """Yield the last time at which each view was wrong about a member that should be gone."""
         courses = {observer: run.course(observer, member, *window) for observer in sorted(observers)}
         final = Counter(course[-1][1].status for course in courses.values())
         usual = max(sorted(GONE), key=lambda status: (final[status] and status is not Status.NONE, final[status]))

@@ -7,6 +7,7 @@ from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.excuses import Deadlines
 from moot.lab.checks.gaps import list_gaps
+from moot.lab.checks.heartbeats import Servers
 from moot.lab.checks.timeline import Lifetime, Timeline
 from moot.lab.checks.verdicts import Verdict, holds, took, wrong_view
 from moot.lab.model.amounts import Seconds
@@ -41,12 +42,14 @@ class Detection(Checker):
     def _latencies(self, run: Timeline, crash: Lifetime, deadlines: Deadlines) -> Iterator[float]:
         """Yield how long each observer took, which is `inf` if it never detected the crash."""
         until = run.absent_until(crash.member, crash.ended)
+        servers = Servers(run, crash.agent) if crash.agent in run.heartbeat_clients else None
         for observer in run.observers:
             life = run.life_at(observer, crash.ended)
             if life is None or observer == crash.agent or run.status(observer, crash.member, crash.ended) in GONE:
                 continue
             seen_at = run.first_seen(observer, crash.member, GONE, crash.ended, life.ended)
-            deadline = deadlines.judge(observer, crash.ended, seen_at, until=until)
+            hindrances = servers.hindrances(observer) if servers else ()
+            deadline = deadlines.judge(observer, crash.ended, seen_at, until=until, hindrances=hindrances)
             if deadline is None:
                 continue
             if seen_at > deadline:

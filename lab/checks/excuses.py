@@ -4,13 +4,14 @@
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from itertools import combinations, groupby
 from math import inf
 from typing import Final, NamedTuple
 
-from moot.lab.checks.timeline import Lifetime, Period, Span, Timeline
+from moot.lab.checks.heartbeats import Servers
+from moot.lab.checks.timeline import Cause, Lifetime, Period, Span, Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, too_early, unknown, violated
 from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import Observable
@@ -21,13 +22,6 @@ from moot.lab.model.views import Status
 
 CAUSES_MAX: Final = 3
 """How many causes a summary names."""
-
-
-class Cause(NamedTuple):
-    """Something that has misled or hindered a member, such as `pause moot-3`."""
-
-    span: Span
-    text: str
 
 
 class Excuse(NamedTuple):
@@ -109,7 +103,16 @@ class Excuses:
             yield from self._clones(seen.subject)
         if self._unhealthy:
             yield from self._ailments(seen.subject)
+        if seen.subject in run.heartbeat_clients:
+            yield from self._lost_heartbeats(seen.subject)
+            yield from self._absences(seen.observer)  # a server that restarts replays the client's earlier statuses
         yield from overloads_of(run)
+
+    def _lost_heartbeats(self, client: str) -> Iterator[Cause]:
+        servers = Servers(self._run, client)
+        yield from servers.blocks()
+        for server in sorted(servers.names):
+            yield from pauses_of(self._run, server)
 
     def _absences(self, member: str) -> Iterator[Cause]:
         """Yield a member's pauses, and the exits of its processes until the next one started."""
@@ -237,19 +240,27 @@ class Deadlines:
         self._reached = cache(Connectivity.reached_from)
 
     def judge(
-        self, observer: str, since: float, reacted_at: float, *, until: float = inf, source: str = ""
+        self,
+        observer: str,
+        since: float,
+        reacted_at: float,
+        *,
+        until: float = inf,
+        source: str = "",
+        hindrances: Iterable[Cause] = (),
     ) -> float | None:
         """The deadline of an observer that was running at `since`, or None if its reaction cannot be judged.
 
         The caller compares it with `reacted_at`. After `until`, there is nothing left to react to. If the observer
         needs news from a `source`, it must be connected to that. Otherwise any other member will do.
+        `hindrances` are further times in which it need not react.
         """
         run = self._run
         life = run.life_at(observer, since)
         assert life is not None
         start = since
         hindrance = ""
-        for span, text in sorted(self._hindrances(observer, source, since)):
+        for span, text in sorted([*self._hindrances(observer, source, since), *hindrances]):
             if span.ended > start and span.began < min(start + self._within, reacted_at):
                 start = span.ended
                 hindrance = text
@@ -311,6 +322,7 @@ class Deadlines:
         return len(running) > 1 and running - period.links.cuts(observer).either_way == {observer}
 
     def _find_survivors(self, period: Period) -> frozenset[str]:
-        """The agents that were running at the end of a period."""
+        """The agents that were running at the end of a period, and could pass news on."""
         last = min(period.ended, self._run.end)
-        return frozenset(life.agent for life in self._run.lifetimes if life.began <= last <= life.ended)
+        running = frozenset(life.agent for life in self._run.lifetimes if life.began <= last <= life.ended)
+        return running - self._run.heartbeat_clients

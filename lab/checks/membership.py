@@ -199,7 +199,7 @@ class LeftStaysLeft(Checker):
 
 def _departures(run: Timeline) -> Iterator[_Departure]:
     for life in run.lifetimes:
-        if life.has_left:
+        if life.has_left and life.agent not in run.heartbeat_clients:  # these only stop their heartbeats
             yield _Departure(life.member, life.ended, process=life)
     for request, member, absent in _removals_of_dead_members(run, ForceLeave):
         if run.truth(member, absent.began) is Truth.DEAD:

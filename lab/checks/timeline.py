@@ -72,6 +72,13 @@ class Span(NamedTuple):
         return self.ended - self.began
 
 
+class Cause(NamedTuple):
+    """Something that has misled or hindered a member, such as `pause moot-3`."""
+
+    span: Span
+    text: str
+
+
 @dataclass(slots=True, eq=False)
 class Lifetime:
     """One run of an agent's process. `member` is its name in the pool, which two agents can share.
@@ -112,7 +119,7 @@ class Period(NamedTuple):
 
 
 class Timeline:
-    """An index of a history. The records must be in chronological order. Clients are left out."""
+    """An index of a history. The records must be in chronological order. Client-only moot agents are left out."""
 
     def __init__(self, history: History) -> None:
         self.history = history
@@ -143,6 +150,8 @@ class Timeline:
         """The real members that the cluster did not start. The history does not say when they were running."""
         self.observers = list(self.lives)
         """The agents whose observations count; see `observed_by`."""
+        self.heartbeat_clients = {agent for agent, coverage in self.coverage.items() if coverage.sends_heartbeats}
+        """The members that do not gossip, and that their servers list; see `moot.lab.checks.heartbeats`."""
         self.value_names = sorted({value.name for value in history.of(Value)})
         self.lifetimes = [life for lives in self.lives.values() for life in lives]
         self.lives_by_member: dict[str, list[Lifetime]] = {}

@@ -12,7 +12,7 @@ from moot.lab.model.goals import Agreed, Goal, Groups
 from moot.lab.model.history import History, decode_record
 from moot.lab.model.history.records import Life
 from moot.lab.model.selectors import Selector, select, with_agent_names
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import ClusterSpec, Role
 from moot.lab.model.views import Status
 
 
@@ -62,6 +62,9 @@ class ClusterAgent(Struct):
     `ports` has the numbers of the program's ports by name. `applies_faults` is true if the process applies faults
     itself, as moot's agents do. `transports` are those on its peer port, once the supervisor has found any.
     `moved_ports` has the machine's numbers of those ports that are forwarded from another number, by name.
+
+    `role` and `address_variable` are as in `Traits`. `web_url` is the address of the program's web interface. It is
+    empty if the agent should have one but does not serve it, and None if the cluster has not looked for one.
     """
 
     name: str
@@ -76,6 +79,9 @@ class ClusterAgent(Struct):
     state: ProcessState = ProcessState.NEW
     transports: tuple[Transport, ...] = ()
     moved_ports: dict[str, int] = {}
+    role: Role | None = None
+    address_variable: str = ""
+    web_url: str | None = None
 
     @property
     def is_running(self) -> bool:
@@ -146,6 +152,8 @@ class ClusterStatus(Struct, kw_only=True):
     """The views of all members that are running and not paused."""
     suspects: dict[str, set[str]] = {}
     """The members that each of these observers suspects."""
+    values: dict[str, dict[str, str | None]] = {}
+    """The values of each running member, by name. None means that a value cannot be read."""
     unobservable: dict[str, str] = {}
     """The agents whose views may be out of date, with the reasons."""
     faults: list[str]

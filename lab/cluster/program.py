@@ -1,7 +1,7 @@
 """The interface through which the supervisor runs a program. See `moot.lab.programs`."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Protocol, TypeAlias
+from typing import Literal, NamedTuple, Protocol, TypeAlias
 
 from moot.lab.cluster.model import ClusterAgent, HostNeeds
 from moot.lab.cluster.processes import Launch
@@ -9,10 +9,21 @@ from moot.lab.model.backend import Startup
 from moot.lab.model.coverage import Coverage
 from moot.lab.model.history.records import Record
 from moot.lab.model.operations import Operation, Reply, Request
-from moot.lab.model.spec import AgentSpec, Group
+from moot.lab.model.spec import AgentSpec, Group, Role
 
 Report: TypeAlias = Callable[[Record], None]
 """Receives what an agent observes. Times are on the machine's monotonic clock, and names are those in the pool."""
+
+
+class Traits(NamedTuple):
+    """Facts about a program's agents, for commands and for the checks before a start."""
+
+    role: Role | None = None
+    """None if the program does not tell servers from clients."""
+    address_variable: str = ""
+    """The environment variable from which the program's own commands take an agent's URL."""
+    same: Sequence[Literal["region", "datacenter"]] = ()
+    """The keys in which the program's members in the pool of such an agent must not differ."""
 
 
 class Program(Protocol):
@@ -21,6 +32,9 @@ class Program(Protocol):
     @property
     def coverage(self) -> Coverage:
         """The program's short name, and what `observe` reports."""
+
+    @property
+    def traits(self) -> Traits: ...
 
     @property
     def ports(self) -> Mapping[str, int]:

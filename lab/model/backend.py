@@ -56,10 +56,11 @@ class Startup(Struct, frozen=True):
 
 
 def first_startups(spec: ClusterSpec, absent: Collection[str] = ()) -> list[Startup]:
-    """How the initial members start. Each joins the first member of its pool, or gets a list of the pool."""
+    """How the initial members start. Each joins the first server of its pool, or gets a list of the pool."""
+    clients = {agent.name for agent in spec.agents() if not agent.is_server}
     startups = []
     for members in spec.pools:
-        pool = tuple(name for name in members if name not in absent)
+        pool = tuple(sorted((name for name in members if name not in absent), key=clients.__contains__))
         if not pool:
             continue
         introduced = pool if spec.starts_from_list else ()

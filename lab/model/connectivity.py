@@ -107,3 +107,11 @@ class Connectivity:
             if chosen.isdisjoint(self.cuts(agent).either_way):
                 chosen.add(agent)
         return chosen
+
+    def quorum(self, running: Set[str], size: int) -> set[str]:
+        """The running servers that are certain to reach a leader. Empty without a connected majority of `size`."""
+        majority = self.clique(running)
+        if 2 * len(majority) <= size:
+            return set()
+        possible_leaders = self.reached_from(majority, running)
+        return {server for server in majority if possible_leaders.isdisjoint(self.cuts(server).either_way)}

@@ -48,6 +48,10 @@ class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
     """The status that the history gives a member that its list has dropped."""
     admits_outsiders: bool = False
     """Whether agents that the cluster did not start can reach it."""
+    sends_heartbeats: bool = False
+    """Whether it is a client that does not gossip. Its servers list it, and need a majority to change its status."""
+    failover: Annotated[float, Meta(ge=0.0, le=1e6)] = 0.0
+    """For how many seconds after an election the servers may keep such a client without a heartbeat."""
 
     @property
     def unlisted(self) -> frozenset[Status]:

@@ -20,6 +20,8 @@ class Agreed(_Goal, frozen=True, tag="agreed"):
 
     They also agree on which external members are alive. Those are members that the cluster did not start. An entry
     does not count as alive if it has an old address, or has been under suspicion for `SUSPICION_MAX`.
+
+    In all goals, a client that sends heartbeats counts only in the views of a connected majority of the servers.
     """
 
 

@@ -486,7 +486,11 @@ class Interpreter:
         if via:
             return tuple(other for other in via if other != name)
         pool = self.pools.of(name if self.roster.agents[name].is_member else self.roster.members[0])
-        same_pool = [other for other in self.roster.members if other in pool]
+        same_pool = [
+            other
+            for other in self.roster.members
+            if other in pool and not self._backend.coverage(other).sends_heartbeats
+        ]
         running = [other for other in self.in_state(ProcessState.RUNNING, same_pool) if other not in self._leaving]
         paused = self.in_state(ProcessState.PAUSED, same_pool)  # the agent retries until one of them resumes
         peers = running[:PEERS_MAX] or [*paused[:PEERS_MAX], *[other for other in same_pool if other in starting][:1]]

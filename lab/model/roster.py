@@ -22,7 +22,7 @@ from moot.lab.model.selectors import (
     select_one,
     with_agent_names,
 )
-from moot.lab.model.spec import SERF_PROGRAMS, AgentSpec, ClusterSpec, Group
+from moot.lab.model.spec import SERF_PROGRAMS, AgentSpec, ClusterSpec, Group, clients_of
 
 
 class Roster:
@@ -38,7 +38,7 @@ class Roster:
         self.members: list[str] = []
         """The names of the members. Clones come last, so that `moot-4` is always number 4."""
         self.names: list[str] = []
-        """The names of all agents: the members, and then the clients."""
+        """The names of all agents: the members, and then the client-only moot agents."""
         self.by_member: dict[str, str] = {}
         """The agent for each name in the pool."""
         self._by_address: dict[str, str] = {}
@@ -77,8 +77,11 @@ class Roster:
         return clones
 
     def group_for(self, operation: op.Add) -> Group:
-        """The group that gets the new members, with the operation's changes."""
+        """The group that gets the new members, with the operation's changes. Raises ConfigError."""
         group = self._find_group(operation.program)
+        if operation.clients and group.role != "client":
+            clients = (each for each in self._spec.member_groups if each.role == "client")
+            group = next((each for each in clients if each.program == group.program), None) or clients_of(group)
         return replace(
             group,
             region=operation.region or group.region,
@@ -89,7 +92,7 @@ class Roster:
 
     def _find_group(self, program: str | None) -> Group:
         """A program that no group runs gets a group with the first one's name."""
-        groups = self._spec.groups
+        groups = self._spec.member_groups
         if program is None:
             return groups[0]
         matches = [group for group in groups if group.program == program]
@@ -108,6 +111,7 @@ class Roster:
         return replace(
             self._spec,
             groups=tuple(replace(group, size=len(list(run))) for group, run in runs),
+            clients=self._spec.moot_clients,
             join=join,
             start=self._spec.start if self._spec.start == "joins" or is_all_moot else None,
             islands=tuple(islands) if join and (labels or len(islands) > 1) else (),

@@ -1,6 +1,7 @@
 """The description of a cluster, for scenarios, `moot cluster up` and `moot.testing` alike."""
 
 import dataclasses
+import itertools
 import sys
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -21,6 +22,7 @@ from moot.lab.model.selectors import Name, Selector, original_of, select
 Setting: TypeAlias = float | int | bool | str
 Start: TypeAlias = Literal["joins", "list"]
 Profile: TypeAlias = Literal["local", "lan", "wan"]
+Role: TypeAlias = Literal["server", "client"]
 NetworkKind: TypeAlias = Literal["loopback", "namespaces"]
 HAS_NAMESPACES: Final = sys.platform == "linux"
 USE_NAMESPACES: Final = "start a cluster with `--network namespaces`" + ("" if HAS_NAMESPACES else " on Linux")
@@ -52,7 +54,7 @@ class Group(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     `program` is `moot`, `serf`, the name of a built-in recipe, or the absolute path of a recipe. `config` is the
     absolute path of a configuration file for the program. `tags` are added to the cluster's. Groups with the same
-    name continue each other's numbers.
+    name continue each other's numbers. Members with the `role` "client" follow the `[clients]` of their recipe.
     """
 
     name: Name
@@ -62,12 +64,22 @@ class Group(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     datacenter: Name | None = None
     config: str | None = None
     tags: Mapping[str, str] = field(default_factory=dict)
+    role: Role = "server"
+
+    def __post_init__(self) -> None:
+        if self.role == "client" and self.program in SERF_PROGRAMS:
+            raise InvalidField("role", f"only programs with a recipe have groups of clients, not {self.program}")
+
+    @property
+    def location(self) -> dict[str, str]:
+        """The region and the datacenter, with the defaults that recipes get."""
+        return {"region": self.region or "global", "datacenter": self.datacenter or "dc1"}
 
 
 class AgentSpec(Struct, frozen=True):
     """One agent of a cluster. `number` is its position in its group, from 1. A clone copies all but the name.
 
-    An agent that is not a member, such as a Nomad client, has no view and no gossip.
+    A client-only moot agent is not a member: it has no view, and no member lists it. A recipe's clients are members.
     """
 
     name: str
@@ -79,6 +91,15 @@ class AgentSpec(Struct, frozen=True):
     @property
     def program(self) -> str:
         return self.group.program
+
+    @property
+    def is_server(self) -> bool:
+        return self.is_member and self.group.role == "server"
+
+
+def clients_of(servers: Group) -> Group:
+    """The group for the clients of a recipe's servers. Raises ConfigError if the program has no recipe."""
+    return replace(servers, name=f"{servers.name}-client", role="client")
 
 
 def program_name(program: str) -> str:
@@ -104,7 +125,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     keys: tuple[str, ...] = ()
     """Gossip keys, the primary one first; see `key_of`. With keys, real agents also require an access token."""
     clients: Annotated[int, Meta(ge=0, le=CLIENTS_MAX)] = 0
-    """The number of additional client-only agents."""
+    """The number of additional clients of the first group's program. They are named `NAME-client-1` and so on."""
     label: str = ""
     tags: Mapping[str, str] = field(default_factory=dict)
     join: bool = True
@@ -126,8 +147,8 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
             raise InvalidField("group", "needs at least one group")
         if self.size > SIZE_MAX:
             raise InvalidField("size", f"a cluster can have at most {SIZE_MAX} members")
-        if self.clients and self.pool != "nomad":
-            raise InvalidField("clients", "only nomad pools have clients")
+        if self.moot_clients and self.pool != "nomad":
+            raise InvalidField("clients", "without a recipe, only nomad pools have clients")
         if self.islands and not self.join:
             raise InvalidField("join", "cannot be false if there are islands, whose members join each other")
         if self.start == "list" and self.programs != ["moot"]:
@@ -143,8 +164,20 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
     @property
     def size(self) -> int:
-        """The number of initial members."""
+        """The number of initial members, without `clients`."""
         return sum(group.size for group in self.groups)
+
+    @property
+    def moot_clients(self) -> int:
+        """The number of `clients` that are client-only moot agents, because the first group has no recipe."""
+        return self.clients if self.groups[0].program in SERF_PROGRAMS else 0
+
+    @property
+    def member_groups(self) -> tuple[Group, ...]:
+        """The groups of all initial members, including a recipe's `clients`."""
+        if self.clients == self.moot_clients:
+            return self.groups
+        return (*self.groups, replace(clients_of(self.groups[0]), size=self.clients))
 
     @property
     def programs(self) -> list[str]:
@@ -163,7 +196,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     def _numbered(self) -> Iterator[tuple[Group, int]]:
         """Yield the group and the number of each initial member."""
         counts: Counter[str] = Counter()
-        for group in self.groups:
+        for group in self.member_groups:
             for _ in range(group.size):
                 counts[group.name] += 1
                 yield group, counts[group.name]
@@ -192,10 +225,10 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     @property
     def start_timeout(self) -> float:
         """The seconds in which the agents must start and agree, in `moot cluster up` and `moot.testing`."""
-        return 30.0 + self.size
+        return 30.0 + self.size + self.clients
 
     def agents(self) -> list[AgentSpec]:
-        """The initial agents: the members in order, and then the clients."""
+        """The initial agents: the members in order, and then the client-only moot agents."""
         labels = {
             name: label
             for island, label in zip(self.islands, self.labels, strict=False)
@@ -206,14 +239,14 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         first = self.groups[0]
         clients = Group(
             name=f"{first.name}-client",
-            size=self.clients,
+            size=self.moot_clients,
             program="client",
             region=first.region,
             datacenter=first.datacenter,
         )
         return [
             *members,
-            *(replace(self.agent(clients, 1 + index), is_member=False) for index in range(self.clients)),
+            *(replace(self.agent(clients, 1 + index), is_member=False) for index in range(clients.size)),
         ]
 
     def agent(self, group: Group, number: int) -> AgentSpec:
@@ -256,6 +289,16 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         """A copy of a cluster that has one group, with this many members."""
         (group,) = self.groups
         return replace(self, groups=(replace(group, size=size),))
+
+    def with_servers(self, count: int) -> "ClusterSpec":
+        """A copy of a cluster that has one group, in which all but the first `count` of each pool are clients."""
+        (group,) = self.groups
+        servers = {name for pool in (self.pools if self.join else [self.names]) for name in pool[:count]}
+        runs = itertools.groupby(self.names[: group.size], key=servers.__contains__)
+        groups = [
+            replace(group, size=len(list(run)), role="server" if is_server else "client") for is_server, run in runs
+        ]
+        return replace(self, groups=tuple(groups))
 
 
 def build_spec(*, in_scenario: bool = True, serf: int = 0, **given: Any) -> ClusterSpec:

@@ -46,17 +46,17 @@ def alive_in(view: View) -> frozenset[str]:
     return frozenset(name for name, status in view.items() if status is Status.ALIVE)
 
 
-def agreed(views: Views, external: Set[str] = frozenset()) -> bool:
+def agreed(views: Views, external: Set[str] = frozenset(), clients: Set[str] = frozenset()) -> bool:
     """Whether every member is settled, given the views of all running agents. False if no agent is running.
 
     `external` are real members that the cluster did not start. Only the agents can tell whether those are running, so
-    it is enough that they agree. A forged member is never running.
+    it is enough that they agree. A forged member is never running. `clients` are running members that have no view.
     """
     if not views:
         return False
     alive = alive_in(next(iter(views.values())))
     running = {original_of(observer) for observer in views} | alive.intersection(external).difference(FORGED_NAMES)
-    return all(alive_in(view) == running for view in views.values())
+    return all(alive_in(view) == running | clients for view in views.values())
 
 
 def groups(views: Views) -> list[list[str]]:

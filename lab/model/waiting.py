@@ -86,6 +86,7 @@ class ClusterState:
         match goal:
             case Agreed():
                 yield from self._disagreements(self._counted_views(viewless))
+                yield from self._wrong_clients()
             case Groups(wanted):
                 yield from self._wrong_groups(self._counted_views(viewless), wanted)
             case HasStatus(members, status):
@@ -142,8 +143,32 @@ class ClusterState:
         if name not in self.members and name not in self.strangers:  # a misspelt name must not count as `gone`
             text = f"{name} is not an agent of this cluster, and no agent has ever listed it"
             yield Obstacle(text, Symptom("", name, Truth.NONEXISTENT, Claim.UNLISTED))
-        elif wrong := [observer for observer in self.views if not self._shows(observer, name, status)]:
+            return
+        observers = self._quorum(name) if self.coverage.get(name, MOOT).sends_heartbeats else self.views
+        if not observers:
+            text = f"the status of {name} cannot change, because its servers have no connected majority"
+            yield Obstacle(text, self._symptom(next(iter(self.views)), name))
+        elif wrong := [observer for observer in observers if not self._shows(observer, name, status)]:
             yield self._obstacle(name, "and", wrong)
+
+    def _wrong_clients(self) -> Iterator[Obstacle]:
+        clients = [name for name, coverage in self.coverage.items() if coverage.sends_heartbeats]
+        running = {original_of(name) for name in clients if self.processes[name] is ProcessState.RUNNING}
+        for name in dict.fromkeys(map(original_of, clients)):
+            is_running = name in running
+            if wrong := [each for each in self._quorum(name) if self._shows(each, name, Status.ALIVE) != is_running]:
+                yield self._obstacle(name, "but", wrong)
+
+    def _quorum(self, client: str) -> list[str]:
+        """The servers whose lists can follow the heartbeats of a client."""
+        program = self.coverage[client].program
+        servers = {
+            name
+            for name, coverage in self.coverage.items()
+            if coverage.program == program and not coverage.sends_heartbeats and name not in self.left
+        }
+        links = Connectivity(self.faults, servers, self.transports, any_block=True)
+        return sorted(links.quorum(servers & self.views.keys(), len(servers)), key=natural)
 
     def _shows(self, observer: str, name: str, status: Status) -> bool:
         equivalents = self.coverage.get(observer, MOOT).equivalents(status)

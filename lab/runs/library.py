@@ -89,7 +89,8 @@ def template(file: Path) -> str:
 def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario:
     """A copy in which all members run `program`, which is a name or the absolute path of a recipe.
 
-    Built-in scenarios are timed for moot, so the recipe's `pace` stretches them. Raises ConfigError.
+    Built-in scenarios are timed for moot, so the recipe's `pace` stretches them, and they know no roles, so its
+    `scenario_servers` assigns those. Raises ConfigError.
     """
     first, *others = scenario.cluster.groups
     if others:
@@ -97,8 +98,10 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
     changed = replace(scenario, cluster=replace(scenario.cluster, groups=(replace(first, program=program),)))
     if program in SERF_PROGRAMS:
         return changed
-    pace = load_recipe(program).pace
-    return _stretched(changed, pace) if built_in and pace != 1.0 else changed
+    recipe = load_recipe(program)
+    if built_in and recipe.scenario_servers is not None:
+        changed = replace(changed, cluster=changed.cluster.with_servers(recipe.scenario_servers))
+    return _stretched(changed, recipe.pace) if built_in and recipe.pace != 1.0 else changed
 
 
 def recipes_of(scenario: Scenario) -> list[str]:

@@ -53,7 +53,9 @@ def _play(scenario: Scenario, seed: int, session: ProcessSession, timeout: float
     has_formed = False
     try:
         cluster.check_scenario(expanded)
-        session.report(f"starting {scenario.cluster.size} agents; `moot ui --name {cluster.name}` shows them")
+        session.report(
+            f"starting {len(scenario.cluster.agents())} agents; `moot ui --name {cluster.name}` shows them"
+        )
         if obstacles := session.start(scenario.start_within).obstacles:
             reasons = "; ".join(map(str, obstacles))
             raise ClusterError(f"the agents of {scenario.name} did not find each other: {reasons}")

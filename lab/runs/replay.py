@@ -35,8 +35,8 @@ _HARMLESS: Final = (Custom, SendEvent, SendQuery, KeyRequest, Heal, Clear)
 def scenario_of(status: ClusterStatus, commands: Sequence[Command]) -> Scenario:
     """A scenario that replays the successful operations with their original timing. Raises ConfigError.
 
-    So that the simulator can run it too, it has no clients, and no operations on clients or on anything outside the
-    cluster. Such operations are listed in the scenario's story. Faults that are still active end `SETTLE`
+    So that the simulator can run it too, it has no client-only moot agents, and no operations on those or on anything
+    outside the cluster. Such operations are listed in the scenario's story. Faults that are still active end `SETTLE`
     seconds after the last operation, because the agents may never agree otherwise.
     """
     done = sorted((command for command in commands if not command.error), key=lambda command: command.began)
@@ -59,7 +59,7 @@ def scenario_of(status: ClusterStatus, commands: Sequence[Command]) -> Scenario:
     scenario = Scenario(
         name=status.name,
         story=story,
-        cluster=replace(status.spec, clients=0),
+        cluster=replace(status.spec, clients=0) if status.spec.moot_clients else status.spec,
         steps=(*steps, Wait(until=status.settled)) if has_survivors else tuple(steps),
         expects=(Expect(check=_check_for(status, steps) if has_survivors else "commands"),),
         settle=SETTLE,

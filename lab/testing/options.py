@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Literal, Required, TypeAlias, TypedDict
 
 from moot.gossip.serf.pools import PoolKind
-from moot.lab.model.spec import ClusterSpec, NetworkKind, Profile, Start
+from moot.lab.model.spec import ClusterSpec, NetworkKind, Profile, Role, Start
 from moot.lab.model.spec_file import read_cluster
 from moot.lab.model.tables import TomlValue, suggestion
 from moot.lab.programs.description import local_spec
@@ -83,6 +83,7 @@ class Group(SimulatedGroup, total=False):
 
     program: str | Path
     config: str | Path
+    role: Role
 
 
 class _CommonOptions(TypedDict, total=False):
@@ -123,6 +124,8 @@ class ClusterOptions(_CommonOptions, total=False):
     """A configuration file for the agents. It supplies defaults for the other arguments."""
     program: str | Path
     """`moot` (the default), `serf`, a built-in recipe such as `consul`, or the path of a recipe."""
+    clients: int
+    """The number of additional clients, which are named `moot-client-1` and so on."""
     network: NetworkKind
     """The default is `loopback` if all members are moot agents, and otherwise `namespaces`."""
 

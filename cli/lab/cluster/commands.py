@@ -22,13 +22,6 @@ from moot.lab.cluster.model import ClusterAgent
 from moot.lab.model.selectors import parse_selector
 
 IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
-ADDRESS_VARIABLES = {
-    "moot": "NOMAD_ADDR",
-    "client": "NOMAD_ADDR",
-    "nomad": "NOMAD_ADDR",
-    "consul": "CONSUL_HTTP_ADDR",
-}
-"""The variable from which the clients of a program take its address."""
 
 
 @click.command("env")
@@ -37,8 +30,7 @@ def env(name: str | None) -> None:
     """Print a shell command that selects a cluster. In sh, bash or zsh, run: eval "$(moot cluster env)"
 
     It sets MOOT_CLUSTER, which all moot commands follow. For curl and other programs, NOMAD_ADDR and MOOT_ADDR point
-    to the first running agent. For Consul, CONSUL_HTTP_ADDR replaces NOMAD_ADDR. Programs other than moot, Nomad and
-    Consul get only MOOT_ADDR.
+    to the first running agent. For a recipe, its `address_variable` replaces NOMAD_ADDR, such as CONSUL_HTTP_ADDR.
 
     For an encrypted cluster, the command also sets NOMAD_TOKEN, MOOT_TOKEN and SERF_RPC_AUTH. If you use a proxy,
     it adds the cluster's addresses to no_proxy.
@@ -123,9 +115,9 @@ def variables_of(cluster: Cluster, agent: ClusterAgent, *, is_inside: bool = Fal
     variables = {CLUSTER_VARIABLE: cluster.name}
     if not url:
         return variables
-    if agent.program not in ADDRESS_VARIABLES:
-        return variables | {"MOOT_ADDR": url}
-    variables |= {ADDRESS_VARIABLES[agent.program]: url, "MOOT_ADDR": url}
+    if agent.address_variable:
+        variables[agent.address_variable] = url
+    variables["MOOT_ADDR"] = url
     if token := cluster.token_for(agent.http):
         variables |= {"NOMAD_TOKEN": token, "MOOT_TOKEN": token, "SERF_RPC_AUTH": token}
     return variables

@@ -110,7 +110,11 @@ cluster_options = _together(
     ),
     serf_option,
     click.option(
-        "--clients", type=click.IntRange(0, CLIENTS_MAX), default=0, metavar="K", help="Add K client agents."
+        "--clients",
+        type=click.IntRange(0, CLIENTS_MAX),
+        default=0,
+        metavar="K",
+        help="Add K client agents.",
     ),
     click.option("--encrypt", is_flag=True, help="Encrypt all gossip with a new key, and require an access token."),
     click.option("--label", help="Label all messages.  [default: moot in nomad pools]"),

@@ -28,7 +28,7 @@ from moot.cli.lab.cluster.description import (
     size_or_file,
     with_config_file,
 )
-from moot.cli.lab.cluster.tables import majority, print_notes, print_warnings, status_json, table
+from moot.cli.lab.cluster.tables import majority, print_notes, print_warnings, status_json, table, web_interfaces
 from moot.cli.lab.options import name_option, open_in_browser, page_host_option
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
@@ -228,6 +228,8 @@ def _announce(status: ClusterStatus, page: str, elapsed: float, *, in_browser: b
     else:
         click.echo(_ready_line(status, elapsed))
         print_table(*table(status))
+        for line in web_interfaces(status):
+            echo(line)
         click.echo(f"live page: {page}")
     print_notes(status.notes)
     if in_browser:
@@ -251,6 +253,7 @@ def _report_changes(cluster: Cluster, initial: ClusterStatus, *, quiet: bool) ->
 @click.command("add")
 @click.argument("count", type=click.IntRange(1, 100), metavar="[N]", default=1)
 @agent_options
+@click.option("--clients", is_flag=True, help="Add clients of a program such as Nomad, instead of servers.")
 @name_option
 def add(
     *,
@@ -261,6 +264,7 @@ def add(
     datacenter: str | None,
     tags: Mapping[str, str],
     no_join: bool,
+    clients: bool,
     name: str | None,
 ) -> None:
     """Start N more agents, which join the pool of the first running member.
@@ -269,7 +273,7 @@ def add(
     of another group.
     """
     cluster = find(name)
-    operation = Add(count, program, no_join, region, datacenter, config, tuple(tags.items()))
+    operation = Add(count, program, no_join, region, datacenter, config, tuple(tags.items()), clients)
     before = cluster.status()
     names = cluster.do(with_config_file(operation, before.spec)).agents
     click.echo(f"cluster {cluster.name}: added {', '.join(names)}")

@@ -10,7 +10,8 @@ from moot.cli.console import COLOURS, echo
 from moot.gossip import text
 from moot.gossip.text import natural
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus
-from moot.lab.model.selectors import CLONE, format_selector, numbered
+from moot.lab.model.selectors import CLONE, format_selector, numbered, original_of
+from moot.lab.model.spec import Role
 from moot.lab.model.views import Status, agreed, alive_in, groups
 
 HEAD = ["Name", "Status", "Seen by", "Gossip", "HTTP", "Pid"]
@@ -20,6 +21,8 @@ SPACED_MAX = 30
 """Above this many members, the matrix omits the spaces between columns to fit the terminal."""
 NAMES_MAX = 5
 """If a group has more agents than this, they are listed by number instead of by name."""
+VALUE_MAX = 40
+"""The table shows this many characters of a value."""
 
 
 def status_json(status: ClusterStatus) -> dict[str, Any]:
@@ -38,6 +41,7 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
                 "name": agent.name,
                 "member": agent.member,
                 "program": agent.program,
+                "role": _role(agent),
                 "state": agent.state,
                 "pid": agent.pid,
                 "gossip": agent.gossip if agent.is_member and agent.gossip_port else None,
@@ -45,6 +49,8 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
                 "rpc": agent.rpc if agent.rpc_port else None,
                 "ports": agent.ports,
                 "moved_ports": agent.moved_ports,
+                "web": agent.web_url or None,
+                "values": status.values.get(agent.name, {}),
                 "view": status.views.get(agent.name),
                 "unobservable": status.unobservable.get(agent.name),
                 "suspects": sorted(status.suspects.get(agent.name, ()), key=natural),
@@ -58,6 +64,20 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
 def print_notes(notes: Iterable[str]) -> None:
     for note in notes:
         echo(f"note: {note}", err=True)
+
+
+def _role(agent: ClusterAgent) -> Role | None:
+    return agent.role if agent.is_member else "client"
+
+
+def web_interfaces(status: ClusterStatus) -> list[str]:
+    """A line for each program that should have a web interface."""
+    urls: dict[str, str] = {}
+    for agent in status.agents:
+        if agent.web_url is not None:
+            urls[agent.program] = urls.get(agent.program) or agent.web_url
+    missing = "none; this build lacks it, or the configuration turns it off"
+    return [f"web interface of {program}: {url or missing}" for program, url in urls.items()]
 
 
 def print_warnings(status: ClusterStatus) -> None:
@@ -91,7 +111,7 @@ def _shown(status: ClusterStatus, observer: str, member: str) -> str:
 
 
 def table(status: ClusterStatus) -> tuple[Sequence[str], list[list[str]]]:
-    """The header and the rows of a table of all members, clones and clients."""
+    """The header and the rows of a table of all members, clones and clients. Roles and values come last, if any."""
     agents = {agent.name: agent for agent in status.agents}
     rows = []
     for name, (seen_as, observers) in majority(status).items():
@@ -99,7 +119,24 @@ def table(status: ClusterStatus) -> tuple[Sequence[str], list[list[str]]]:
         rows.append([name, seen_as, seen_by, *_process_cells(agents.pop(name, None))])
     for name, agent in agents.items():
         rows.append([name, "clone" if agent.is_member else "client", "", *_process_cells(agent)])
-    return HEAD, rows
+    columns = _recipe_columns(status)
+    for row in rows:
+        row += [cells.get(row[0], "") for _, cells in columns]
+    return [*HEAD, *(title for title, _ in columns)], rows
+
+
+def _recipe_columns(status: ClusterStatus) -> list[tuple[str, dict[str, str]]]:
+    """The title of each further column, and its cells by agent. A value that cannot be read is `?`."""
+    roles: dict[str, str] = {agent.name: agent.role for agent in status.agents if agent.role}
+    values: dict[str, dict[str, str]] = {}
+    for agent, reported in status.values.items():
+        for name, value in reported.items():
+            values.setdefault(name, {})[agent] = "?" if value is None else _shortened(value) or "-"
+    return [*([("Role", roles)] if roles else []), *sorted(values.items())]
+
+
+def _shortened(value: str) -> str:
+    return value if len(value) <= VALUE_MAX else f"{value[: VALUE_MAX - 3]}..."
 
 
 def _process_cells(agent: ClusterAgent | None) -> list[str]:
@@ -127,7 +164,7 @@ def matrix(status: ClusterStatus) -> list[str]:
     lines = [f"{'':<{label}} {gap.join(row)}" for row in zip(*numbers, strict=True)]
     for name, agent in zip(names, status.members, strict=True):
         if agent.name not in status.views:
-            lines.append(f"{name:<{label}} ({agent.state})")
+            lines.append(f"{name:<{label}} ({agent.state}{', has no view' if agent.is_running else ''})")
             continue
         cells = gap.join(_cell(_shown(status, agent.name, subject)) for subject in subjects)
         remark = " (no longer observed)" if agent.name in status.unobservable else ""
@@ -144,16 +181,18 @@ def _cell(status: str) -> str:
 
 def _agreement(status: ClusterStatus) -> list[str]:
     agreeing = groups(status.views)
+    running = [agent for agent in status.members if agent.is_running]
     if not status.views:
         return ["no running agent reports a member list"]
     if len(status.views) == 1:
-        return ["only one agent is running"]
+        return [f"only one agent {'has a view' if len(running) > 1 else 'is running'}"]
     if len(agreeing) == 1:
         external = alive_in(status.views[agreeing[0][0]]).difference(agent.name for agent in status.agents)
-        what = (
-            "agree" if agreed(status.views, external) else "see the same members as alive, but not the running ones"
-        )
-        return [f"all {len(status.views)} running agents {what}"]
+        clients = {original_of(agent.name) for agent in running if agent.role == "client"}
+        is_agreed = agreed(status.views, external, clients)
+        what = "agree" if is_agreed else "see the same members as alive, but not the running ones"
+        subject = "servers" if clients - status.views.keys() else "agents"
+        return [f"all {len(status.views)} running {subject} {what}"]
     numbers = {agent.name: number for number, agent in enumerate(status.members, 1)}
     lines = []
     for number, names in enumerate(agreeing, 1):

@@ -51,7 +51,7 @@ from moot.lab.model.operations.faults import ActiveFaults, fault_texts
 from moot.lab.model.operations.keys import key_name
 from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.selectors import CLONE
-from moot.lab.model.spec import USE_NAMESPACES, AgentSpec
+from moot.lab.model.spec import USE_NAMESPACES, AgentSpec, Group
 from moot.lab.model.views import alive_in
 
 POLL_INTERVAL: Final = 0.02
@@ -61,7 +61,7 @@ EXTERNAL_MAX: Final = 3
 
 
 class Supervisor:
-    """A cluster in `folder`. `programs` returns the program with a name or path, or raises ConfigError.
+    """A cluster in `folder`. `programs` returns the program of a group, or raises ConfigError.
 
     `fork_server` is the control socket from `start_fork_server`. `token` protects the agents' APIs; it may be empty.
     """
@@ -71,7 +71,7 @@ class Supervisor:
         request: NewCluster,
         folder: ClusterFolder,
         *,
-        programs: Callable[[str], Program],
+        programs: Callable[[Group], Program],
         network: Network,
         fork_server: socket.socket,
         scheduler: TrioScheduler,
@@ -92,6 +92,8 @@ class Supervisor:
         self._saved = request.saved
         self._not_started = [] if request.saved is None else request.saved.exited
         """These agents get an address, but stay down until an operation starts them."""
+        self._is_new = True
+        """Whether the initial agents are still starting."""
         self._working_directory = working_directory()
         self._sent_signals: dict[str, int] = {}
         """The last signal that a recipe's operation has sent to each process."""
@@ -146,10 +148,12 @@ class Supervisor:
     def status(self) -> ClusterStatus:
         interpreter = self.interpreter
         views = {name: dict(view) for name, view in interpreter.views().items()}
+        running = {agent.name for agent in self.members if agent.is_running}
         return replace(
             self._outline(),
             views=views,
             suspects={name: interpreter.current.suspects(name) for name in views},
+            values={name: dict(values) for name, values in interpreter.current.values.items() if name in running},
             unobservable=self.launcher.unobservable(),
             age=self._scheduler.now,
             busy=interpreter.is_busy,
@@ -232,6 +236,7 @@ class Supervisor:
             await self.launcher.wait_until_serving([agent for agent in self._started() if agent.is_member])
         if scope.cancelled_caught:
             raise await self.launcher.not_ready(self._started(), within)
+        self._is_new = False
         await self.store.try_to_save()
 
     async def do(self, operation: Operation, *, lenient: bool = False, background: bool = False) -> OperationResult:
@@ -292,7 +297,7 @@ class Supervisor:
         return [agent for name, agent in self.agents.items() if name not in self._not_started]
 
     def _program_of(self, name: str) -> Program:
-        return self._programs(self.interpreter.roster.agents[name].program)
+        return self._programs(self.interpreter.roster.agents[name].group)
 
     def _attached(self, names: Sequence[str]) -> list[ClusterAgent]:
         return [self.agents[name] for name in names if name in self.agents]
@@ -382,7 +387,7 @@ class Supervisor:
             raise Refused(str(error)) from None
 
     async def attach(self, agent: AgentSpec) -> None:
-        program = self._programs(agent.program)
+        program = self._programs(agent.group)
         needs = program.host_needs
         if agent.group.config:
             needs = needs._replace(paths=(*needs.paths, agent.group.config))
@@ -395,7 +400,7 @@ class Supervisor:
     async def start(self, startups: Sequence[Startup]) -> None:
         """Agents that others are going to join start first, so that these joins succeed at once.
 
-        So do all that get a list of each other.
+        So do all that get a list of each other. Clients that send heartbeats start last.
         """
         for startup in startups:
             self.agents[startup.name] = replace(self.agents[startup.name], state=ProcessState.NEW, pid=0)
@@ -404,9 +409,14 @@ class Supervisor:
         joining = [startup for startup in startups if self._program_of(startup.name).joins_peers]
         seeds = {peer for startup in joining for peer in startup.peers}
         seeds.update(startup.name for startup in startups if startup.introduced)
+        clients = [startup for startup in startups if self.coverage(startup.name).sends_heartbeats]
+        others = [startup for startup in startups if startup not in clients]
         try:
-            await self._start_together([startup for startup in startups if startup.name in seeds])
-            await self._start_together([startup for startup in startups if startup.name not in seeds])
+            await self._start_together([startup for startup in others if startup.name in seeds])
+            await self._start_together([startup for startup in others if startup.name not in seeds])
+            if clients and self._is_new:  # a client that finds no leader may wait long before it tries again
+                await self.launcher.wait_until_serving([self.agents[startup.name] for startup in others])
+            await self._start_together(clients)
         except OSError as error:
             raise ClusterError(f"an agent could not be started: {error}") from None
         finally:

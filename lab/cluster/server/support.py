@@ -6,6 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from moot.gossip.errors import ConfigError
 from moot.gossip.record import Transport
 from moot.lab.cluster.model import ClusterAgent, Endpoint
 from moot.lab.cluster.network import Network
@@ -14,6 +15,7 @@ from moot.lab.model import operations as op
 from moot.lab.model.backend import supported
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import Refused, Unsupported
+from moot.lab.model.force_leave import Removal
 from moot.lab.model.goals import NO_VIEWS, Goal
 from moot.lab.model.operations import Operation
 from moot.lab.model.operations.faults import ActiveFaults
@@ -21,25 +23,25 @@ from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import Need
-from moot.lab.model.spec import PROCESSES_MAX, AgentSpec, ClusterSpec, program_name
+from moot.lab.model.spec import PROCESSES_MAX, AgentSpec, ClusterSpec, Group, program_name
 
 _TRANSPORTS: Final[dict[Need, Transport]] = {"udp": "packet", "tcp": "stream"}
 
 
 class Support:
-    """`programs` returns the program with a name or path, or raises ConfigError."""
+    """`programs` returns the program of a group, or raises ConfigError."""
 
-    def __init__(self, spec: ClusterSpec, programs: Callable[[str], Program], network: Network) -> None:
+    def __init__(self, spec: ClusterSpec, programs: Callable[[Group], Program], network: Network) -> None:
         self._spec = spec
         self._programs = programs
         self._network = network
 
     def member_name(self, agent: AgentSpec) -> str:
-        return self._programs(agent.program).member_name(agent)
+        return self._programs(agent.group).member_name(agent)
 
     def describe(self, agent: AgentSpec, endpoint: Endpoint | None = None) -> ClusterAgent:
         """Without an endpoint, the agent has no address, and the ports that its program wants."""
-        program = self._programs(agent.program)
+        program = self._programs(agent.group)
         return ClusterAgent(
             agent.name,
             program.member_name(agent),
@@ -48,20 +50,37 @@ class Support:
             label=agent.label,
             is_member=agent.is_member,
             applies_faults=program.applies_faults,
+            role=program.traits.role,
+            address_variable=program.traits.address_variable,
         )
 
     def coverage(self, agent: AgentSpec) -> Coverage:
         """The coverage of the agent's program, and what the network adds to it."""
         is_open = self._spec.network_kind == "loopback"
-        coverage = replace(self._programs(agent.program).coverage, admits_outsiders=is_open)
+        coverage = replace(self._programs(agent.group).coverage, admits_outsiders=is_open)
         if self._network.counts_traffic and Observable.TRAFFIC not in coverage.observables:
             return replace(coverage, observables=(*coverage.observables, Observable.TRAFFIC))
         return coverage
 
     def check_groups(self) -> None:
         """Raises ConfigError if a program cannot honor the description of its initial members."""
-        for group in self._spec.groups:
-            self._programs(group.program).check_group(group)
+        for group in self._spec.member_groups:
+            self._programs(group).check_group(group)
+        agents = {agent.name: agent for agent in self._spec.agents()}
+        for pool in self._spec.pools if self._spec.join else [self._spec.names]:
+            self._check_pool([agents[name].group for name in pool])
+
+    def _check_pool(self, groups: Sequence[Group]) -> None:
+        """Raises ConfigError if these groups cannot work together."""
+        for group in {(group.program, group.role): group for group in groups}.values():
+            name = program_name(group.program)
+            same_program = [other for other in groups if other.program == group.program]
+            if all(other.role == "client" for other in same_program):
+                raise ConfigError(f"the clients of {name} need a server in their pool")
+            for key in self._programs(group).traits.same:
+                if len({other.location[key] for other in same_program}) > 1:
+                    members = f"a pool with clients of {name}" if group.role == "client" else f"a pool of {name}"
+                    raise ConfigError(f"{members} can have only one {key}; start a cluster for each {key}")
 
     def check(self, operation: Operation, roster: Roster, active: ActiveFaults = ()) -> None:
         """Raises Unsupported if a resolved operation cannot take effect, or ConfigError for a missing program."""
@@ -73,16 +92,20 @@ class Support:
             self._check_add(operation, roster, active)
         elif isinstance(operation, op.MemberOperation):
             for name in operation.members:
-                self._programs(roster.agents[name].program).check(replace(operation, members=(name,)))
+                self._programs(roster.agents[name].group).check(replace(operation, members=(name,)))
         elif isinstance(operation, op.PoolRequest):
-            self._programs(roster.agents[operation.by[0]].program).check(operation)
+            self._programs(roster.agents[operation.by[0]].group).check(operation)
+        if isinstance(operation, Removal):
+            for agent in (roster.agents[name] for name in operation.member if name in roster.agents):
+                if self.coverage(agent).sends_heartbeats:
+                    raise Unsupported(f"`{operation.verb}` cannot remove {agent.name}, a client that does not gossip")
 
     def _members(self, roster: Roster) -> list[ClusterAgent]:
         return [self.describe(roster.agents[name]) for name in roster.members]
 
     def _check_flood(self, flood: op.Flood, roster: Roster) -> None:
         for name in flood.members:
-            program = self._programs(roster.agents[name].program)
+            program = self._programs(roster.agents[name].group)
             if not program.speaks_memberlist:
                 raise Unsupported(
                     f"a flood is in memberlist's protocol, and the recipe of {program.coverage.program} "
@@ -93,8 +116,10 @@ class Support:
         if len(roster.members) + operation.count > PROCESSES_MAX:
             raise Unsupported(f"a cluster can have at most {PROCESSES_MAX} members")
         group = roster.group_for(operation)
-        self._programs(group.program).check(operation)
-        self._programs(group.program).check_group(group)
+        self._programs(group).check(operation)
+        self._programs(group).check_group(group)
+        pool = [] if operation.alone else [roster.agents[name].group for name in roster.members]
+        self._check_pool([*pool, group])
         members = [*self._members(roster), *map(self.describe, roster.new_agents(operation))]
         for fault in active:
             try:

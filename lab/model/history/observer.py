@@ -23,6 +23,7 @@ from moot.lab.model.history.records import (
     Refuted,
     Seen,
     Sockets,
+    Value,
 )
 from moot.lab.model.symptoms import Claim
 from moot.lab.model.views import SUSPICION_MAX, Status, host_of
@@ -167,6 +168,8 @@ class CurrentViews:
         self._with_left: set[str] = set()
         """The programs that have shown a member as left."""
         self.transports: dict[str, tuple[Transport, ...]] = {}
+        self.values: dict[str, dict[str, str | None]] = {}
+        """The latest values of each agent, by name."""
         self._statuses: dict[str, dict[str, Status]] = {}
         self._suspicions: dict[str, dict[str, Seen]] = {}
         """The record with which each suspicion began, by observer and subject."""
@@ -231,6 +234,8 @@ class CurrentViews:
                 self.unreadable.discard(agent)
             case Listing(agent=agent):
                 self.unreadable.add(agent)
+            case Value(agent=agent, name=name, value=value):
+                self.values.setdefault(agent, {})[name] = value
             case Sockets(agent=agent):
                 self.transports[agent] = record.transports
             case Life(agent=agent, what=LifeEvent.STARTED):

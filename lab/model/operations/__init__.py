@@ -223,7 +223,7 @@ class Add(_Operation, frozen=True, tag="add"):
     """Start new members, which join the others unless `alone` is true.
 
     `program` is the name of a group, of a program, or the path of a recipe. The default is the cluster's first group.
-    The remaining fields override those of the group; see `Group`.
+    With `clients`, they are clients of that program. The remaining fields override those of the group; see `Group`.
     """
 
     count: Annotated[int, Meta(ge=1, le=999)] = 1
@@ -233,6 +233,7 @@ class Add(_Operation, frozen=True, tag="add"):
     datacenter: Name | None = None
     config: str | None = None
     tags: tuple[tuple[str, str], ...] = ()
+    clients: bool = False
 
 
 # requests to members

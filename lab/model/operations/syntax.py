@@ -27,7 +27,7 @@ S = TypeVar("S", bound=op.StartOperation)
 PROTOCOLS: Final[tuple[Protocol, ...]] = ("udp", "tcp")
 _LINKS: Final = "[WAY] [udp|tcp] [port NAME]"
 _NEEDED_LINKS: Final = "WAY [udp|tcp] [port NAME]"
-_ADD_WORDS: Final = ("region", "dc", "config", "tag", "alone")
+_ADD_WORDS: Final = ("clients", "region", "dc", "config", "tag", "alone")
 _ARROW: Final = re.compile("(<>|>|↔|→)")
 
 
@@ -171,6 +171,8 @@ def _read_add(args: _Arguments) -> op.Add:
                 if not (key and equals):
                     raise _WrongForm
                 operation = replace(operation, tags=(*operation.tags, (unquote(key), unquote(value))))
+            case "clients":
+                operation = replace(operation, clients=True)
             case "alone":
                 operation = replace(operation, alone=True)
             case _:
@@ -238,7 +240,7 @@ VERBS: Final[dict[str, Verb]] = {
         lambda args: _read_start(op.Clone, args),
     ),
     "add": Verb(
-        "[N] [GROUP|PROGRAM] [region NAME] [dc NAME] [config FILE] [tag KEY=VALUE]... [alone]",
+        "[N] [GROUP|PROGRAM] [clients] [region NAME] [dc NAME] [config FILE] [tag KEY=VALUE]... [alone]",
         "Start new agents. They join the others, unless you add `alone`.",
         _read_add,
     ),
@@ -396,7 +398,7 @@ def _arguments_of(operation: Operation) -> list[str]:
 
 
 def _add_arguments(operation: op.Add) -> list[str]:
-    words = [str(operation.count), operation.program or ""]
+    words = [str(operation.count), operation.program or "", "clients" if operation.clients else ""]
     if operation.region is not None:
         words += ["region", operation.region]
     if operation.datacenter is not None:

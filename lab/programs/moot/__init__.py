@@ -15,7 +15,7 @@ from moot.lab.cluster.model import ClusterAgent, HostNeeds
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes import Launch
 from moot.lab.cluster.processes.fork_server import Call
-from moot.lab.cluster.program import Report
+from moot.lab.cluster.program import Report, Traits
 from moot.lab.model.backend import Startup
 from moot.lab.model.coverage import MOOT
 from moot.lab.model.history import decode_record
@@ -55,6 +55,7 @@ class MootProgram:
     applies_faults = True
     joins_peers = True
     speaks_memberlist = True
+    traits = Traits(address_variable="NOMAD_ADDR")
 
     def __init__(
         self, spec: ClusterSpec, files: ClusterFiles, network: Network, *, token: str, measure_http: bool

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.lab.model.errors import InvalidField
@@ -21,6 +22,7 @@ from moot.lab.programs.recipe.model import (
     AgentList,
     Condition,
     First,
+    Heartbeats,
     MemberList,
     OperationAction,
     Recipe,
@@ -39,7 +41,9 @@ _TABLES: Final[dict[str, type[Struct]]] = {
     "first": First,
     "ready": Condition,
     "serving": Condition,
+    "web": Condition,
     "members": MemberList,
+    "heartbeats": Heartbeats,
 }
 _NAMED_TABLES: Final[dict[str, type[Struct]]] = {
     "lists": AgentList,
@@ -47,6 +51,8 @@ _NAMED_TABLES: Final[dict[str, type[Struct]]] = {
     "operations": OperationAction,
     "problems": KnownProblem,
 }
+_SERVER_KEYS: Final = ("clients", "scenario_servers", "first", "web", "pace", "never_with", "problems")
+"""The keys that `[clients]` neither has nor can change."""
 _VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,39}")
 
@@ -93,25 +99,46 @@ def variables_in(action: Action) -> set[str]:
 
 
 def _read_recipe(path: Path, document: TomlValue) -> Recipe:
-    types = {info.name: info.type for info in msgspec.structs.fields(Recipe) if info.name != "file"}
+    fields = _read_keys(document, without=["heartbeats"])
+    if "command" not in fields:
+        raise Mistake((), 'needs the key `command` above the first table, such as: command = ["my-server"]')
+    table = fields.pop("clients", None)
+    recipe = Recipe(file=path, **fields)
+    if table is not None:
+        recipe = replace(recipe, clients=_read_clients(recipe, table))
+    elif recipe.scenario_servers is not None:
+        raise Mistake(("scenario_servers",), "needs the table [clients]")
+    _check(recipe, ())
+    if recipe.clients is not None:
+        _check(recipe.clients, ("clients",))
+    return recipe
+
+
+def _read_clients(servers: Recipe, table: TomlValue) -> Recipe:
+    """A key of `[clients]` replaces that of the servers. Only `files` are added to theirs."""
+    changes = _read_keys(table, without=_SERVER_KEYS)
+    changes["files"] = servers.files | changes.get("files", {})
+    if "heartbeats" in changes:
+        if "members" in changes or servers.members is None:
+            raise Mistake((*table.place, "heartbeats"), "needs [members] for the servers, and none for the clients")
+        changes["members"] = None
+    return replace(servers, first=First(), web=None, **changes)
+
+
+def _read_keys(document: TomlValue, *, without: Collection[str]) -> dict[str, Any]:
+    """The fields of a `Recipe`. The table `clients` stays unread."""
+    types = {info.name: info.type for info in msgspec.structs.fields(Recipe) if info.name not in ("file", *without)}
     fields: dict[str, Any] = {}
     for key, value in document.table(types).items():
-        if key in _TABLES:
+        if key == "clients":
+            fields[key] = value
+        elif key in _TABLES:
             fields[key] = _read_table(value, _TABLES[key])
         elif key in _NAMED_TABLES:
             fields[key] = {name: _read_table(table, _NAMED_TABLES[key]) for name, table in value.table().items()}
         else:
             fields[key] = value.convert(types[key])
-    if "command" not in fields:
-        raise Mistake((), 'needs the key `command` above the first table, such as: command = ["my-server"]')
-    recipe = Recipe(file=path, **fields)
-    try:
-        _check_names(recipe)
-        _check_actions(recipe)
-        _check_variables(recipe)
-    except InvalidField as error:
-        raise Mistake(tuple(error.key.split(".")), error.problem) from None
-    return recipe
+    return fields
 
 
 def _read_table(table: TomlValue, kind: type[Struct]) -> Struct:
@@ -124,6 +151,15 @@ def _read_table(table: TomlValue, kind: type[Struct]) -> Struct:
 
 
 # meaning
+
+
+def _check(recipe: Recipe, place: tuple[str, ...]) -> None:
+    try:
+        _check_names(recipe)
+        _check_actions(recipe)
+        _check_variables(recipe)
+    except InvalidField as error:
+        raise Mistake((*place, *error.key.split(".")), error.problem) from None
 
 
 def _check_names(recipe: Recipe) -> None:
@@ -156,6 +192,10 @@ def _check_names(recipe: Recipe) -> None:
         raise InvalidField("command", "must not be empty")
     if "name" not in names_in(recipe.member):
         raise InvalidField("member", "must contain $name, so that each member has its own name")
+    if recipe.address_variable and not _VARIABLE_NAME.fullmatch(recipe.address_variable):
+        raise InvalidField("address_variable", "use only letters, digits and _")
+    if recipe.web is not None and not recipe.web.http:
+        raise InvalidField("web", 'needs a request, such as: http = "GET /ui/"')
     if recipe.interval is not None and recipe.interval < INTERVAL_MIN:
         raise InvalidField("interval", "must be at least 10ms")
 
@@ -177,8 +217,8 @@ def _check_actions(recipe: Recipe) -> None:
             _check_signal(f"{key}.signal", action.signal)
         if isinstance(action, Condition | ValueSource | OperationAction):
             _compile(f"{key}.pattern", action.pattern)
-    if recipe.members is not None:
-        _check_member_list(recipe.members)
+        if isinstance(action, MemberList):
+            _check_member_list(key, action)
 
 
 def _check_request(recipe: Recipe, key: str, action: Action) -> None:
@@ -200,18 +240,18 @@ def _check_signal(key: str, name: str) -> None:
         raise InvalidField(key, "use the operations `kill`, `pause` and `resume`, which work for every program")
 
 
-def _check_member_list(members: MemberList) -> None:
+def _check_member_list(table: str, members: MemberList) -> None:
     fields = {"path": members.path, "name": members.name, "address": members.address, "status": members.status}
     for key, path in fields.items():
         if path and members.lines:
-            raise InvalidField(f"members.{key}", "applies only to JSON; with `lines`, use a group in the pattern")
+            raise InvalidField(f"{table}.{key}", "applies only to JSON; with `lines`, use a group in the pattern")
         if isinstance(path, str) and names_in(path):
-            raise InvalidField(f"members.{key}", 'write the name of one JSON field without $, such as "Addr"')
+            raise InvalidField(f"{table}.{key}", 'write the name of one JSON field without $, such as "Addr"')
     if isinstance(members.lines, str):
-        groups = set(_compile("members.lines", members.lines).groupindex)
+        groups = set(_compile(f"{table}.lines", members.lines).groupindex)
         if not groups & {"name", "address"} or not groups <= {"name", "address", "status"}:
             problem = r"needs the group (?P<name>\S+) or (?P<address>\S+); the only other group is `status`"
-            raise InvalidField("members.lines", problem)
+            raise InvalidField(f"{table}.lines", problem)
 
 
 def _compile(key: str, pattern: str) -> re.Pattern[str]:

@@ -78,6 +78,12 @@ class MemberList(Action, frozen=True, kw_only=True):
         return "left" in (self.missing, *self.statuses.values())
 
 
+class Heartbeats(MemberList, frozen=True, kw_only=True):
+    """For clients that do not gossip: the action with which a server lists them. See `Coverage.failover`."""
+
+    failover: Seconds = 0.0
+
+
 class ValueSource(Action, frozen=True, kw_only=True):
     """An action that reads a value. `default` is the value if `path` or `pattern` finds nothing, or after a 404."""
 
@@ -95,7 +101,7 @@ class AgentList(Struct, frozen=True, kw_only=True):
 
 
 class First(Struct, frozen=True, kw_only=True):
-    """More arguments for the first members, such as the servers among clients."""
+    """More arguments for the first servers, such as the one that founds the cluster."""
 
     count: Annotated[int, Meta(ge=0)] = 1
     arguments: Words = ""
@@ -133,6 +139,18 @@ class Recipe(Struct, frozen=True, kw_only=True):
     speaks_memberlist: bool = False
     """Whether the program uses memberlist's protocol, which is that of a `flood`."""
     problems: dict[str, KnownProblem] = {}
+    address_variable: str = ""
+    """The environment variable from which the program's own commands take an agent's URL."""
+    web: Condition | None = None
+    """A request for the web interface. If it fails, this build of the program has none."""
+    same: list[Literal["region", "datacenter"]] = []
+    """The keys in which the members of a pool must not differ."""
+    scenario_servers: Annotated[int, Meta(ge=1)] | None = None
+    """In built-in scenarios, the members of a pool after this many are clients."""
+    clients: "Recipe | None" = None
+    """The recipe of the program's clients: this one, with the changes in `[clients]`."""
+    heartbeats: Heartbeats | None = None
+    """Only in the recipe of clients, where it takes the place of `members`."""
 
     @property
     def name(self) -> str:
@@ -157,7 +175,8 @@ class Recipe(Struct, frozen=True, kw_only=True):
 
     def actions(self) -> dict[str, Action]:
         """All actions, by their keys in the file, such as `values.leader`."""
-        single = {"ready": self.ready, "serving": self.serving, "members": self.members}
+        single = {"ready": self.ready, "serving": self.serving, "web": self.web, "members": self.members}
+        single["clients.heartbeats"] = self.clients.heartbeats if self.clients else None
         actions: dict[str, Action] = {key: action for key, action in single.items() if action is not None}
         actions |= {f"values.{name}": action for name, action in self.values.items()}
         actions |= {f"operations.{name}": action for name, action in self.operations.items()}

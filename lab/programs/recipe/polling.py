@@ -37,7 +37,7 @@ def poll_interval(recipe: Recipe, size: int) -> float:
     """Seconds between the polls of each agent in a cluster with `size` members."""
     if recipe.interval is not None:
         return recipe.interval
-    if any(action is not None and action.run for action in (recipe.members, *recipe.values.values())):
+    if any(action.run for action in recipe.actions().values() if isinstance(action, MemberList | ValueSource)):
         return round(max(COMMAND_INTERVAL_MIN, size / COMMAND_AGENTS_PER_SECOND), 2)
     return round(max(HTTP_INTERVAL_MIN, size / HTTP_AGENTS_PER_SECOND), 2)
 
@@ -59,6 +59,10 @@ class KnownAgents:
             else:
                 self._by_place[agent.host] = agent
         self.by_member = {agent.member: agent for agent in reversed(agents)}  # originals win over their clones
+
+    @property
+    def has_clients(self) -> bool:
+        return any(agent.role == "client" for agent in self._members())
 
     def at(self, address: str) -> ClusterAgent | None:
         """The agent whose address appears in a text, with or without a port."""
@@ -183,6 +187,25 @@ class Poller:
         return False
 
 
+class ListGaps:
+    """Reports when an agent's view goes out of date, and when all of its lists are readable again."""
+
+    def __init__(self, agent: ClusterAgent, report: Report) -> None:
+        self._agent = agent
+        self._report = report
+        self._unreadable: set[Poller] = set()
+
+    def begin(self, now: float, poller: Poller) -> None:
+        if not self._unreadable:
+            self._report(Listing(now, self._agent.name, is_readable=False))
+        self._unreadable.add(poller)
+
+    def end(self, now: float, poller: Poller) -> None:
+        if self._unreadable == {poller}:
+            self._report(Listing(now, self._agent.name, is_readable=True))
+        self._unreadable.discard(poller)
+
+
 class MemberPoller(Poller):
     """While the list cannot be read, the agent keeps its last view, which `Listing` records mark as out of date.
 
@@ -190,14 +213,22 @@ class MemberPoller(Poller):
     """
 
     def __init__(
-        self, key: str, agent: ClusterAgent, caller: Caller, report: Report, how: MemberList, known: KnownAgents
+        self,
+        key: str,
+        agent: ClusterAgent,
+        caller: Caller,
+        report: Report,
+        how: MemberList,
+        *,
+        known: KnownAgents,
+        gaps: ListGaps,
     ) -> None:
         super().__init__(key, agent, caller, report)
         self._how = how
         self._known = known
         self._view: dict[str, tuple[ListedStatus, str]] = {}
         self._lists_itself = False
-        self._is_in_gap = False
+        self._gaps = gaps
         self.listed: list[str] = []
         """The names in the latest list."""
 
@@ -206,22 +237,15 @@ class MemberPoller(Poller):
 
     def _on_unreadable(self, now: float) -> None:
         if self._is_stale():
-            self._begin_gap(now)
+            self._gaps.begin(now, self)
 
     def _on_stopped(self, now: float) -> None:
         if not self._agent.has_ended:
-            self._begin_gap(now)
-
-    def _begin_gap(self, now: float) -> None:
-        if not self._is_in_gap:
-            self._is_in_gap = True
-            self._report(Listing(now, self._agent.name, is_readable=False))
+            self._gaps.begin(now, self)
 
     def _on_output(self, now: float, output: bytes) -> None:
         entries = parse_members(self._how, output)
-        if self._is_in_gap:
-            self._is_in_gap = False
-            self._report(Listing(now, self._agent.name, is_readable=True))
+        self._gaps.end(now, self)
         self._known.refresh()
         view: dict[str, tuple[ListedStatus, str]] = {}
         names = {entry.name for entry in entries}
@@ -229,9 +253,7 @@ class MemberPoller(Poller):
             name, address = self._known.identify(entry, names)
             view[name] = entry.status, address
         self.listed = list(view)
-        self._lists_itself |= self._agent.member in view
-        if not self._lists_itself:  # many programs list only their peers
-            view[self._agent.member] = "alive", self._agent.gossip
+        self._add_itself(view)
         for name, (_, address) in self._view.items():
             if name not in view:
                 is_known = name in self._known.by_member
@@ -242,6 +264,24 @@ class MemberPoller(Poller):
                 seen_as = Status.ALIVE if is_suspect else Status(status)
                 self._report(Seen(now, self._agent.name, name, seen_as, is_suspect, address=address))
         self._view = {name: seen for name, seen in view.items() if seen[0] != "none"}
+
+    def _add_itself(self, view: dict[str, tuple[ListedStatus, str]]) -> None:
+        self._lists_itself |= self._agent.member in view
+        if not self._lists_itself:  # many programs list only their peers
+            view[self._agent.member] = "alive", self._agent.gossip
+
+
+class ClientPoller(MemberPoller):
+    """Adds the clients that send heartbeats to a server's view. It sends no request while there are none."""
+
+    async def _poll(self) -> None:
+        if self._known.has_clients:
+            await super()._poll()
+        else:
+            self._succeed(b"")
+
+    def _add_itself(self, view: dict[str, tuple[ListedStatus, str]]) -> None:
+        """The server is in its list of members."""
 
 
 class ValuePoller(Poller):

@@ -17,28 +17,44 @@ from moot.lab.cluster.model import ClusterAgent, HostNeeds
 from moot.lab.cluster.network import HttpExchange, Network
 from moot.lab.cluster.processes import Launch
 from moot.lab.cluster.processes.fork_server import Execute
-from moot.lab.cluster.program import Report
+from moot.lab.cluster.program import Report, Traits
 from moot.lab.model import operations as op
 from moot.lab.model.backend import ProcessState, Scheduler, Startup
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import ClusterError, Unsupported, UnsupportedOption
 from moot.lab.model.selectors import original_of
-from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
+from moot.lab.model.spec import AgentSpec, ClusterSpec, Group, Role
 from moot.lab.model.views import Status
 from moot.lab.programs.recipe.actions import ActionFailed, Caller, environment_of
 from moot.lab.programs.recipe.direct_requests import command_of
 from moot.lab.programs.recipe.file import used_variables, variables_in
-from moot.lab.programs.recipe.model import STANDARD_OPERATIONS, Action, Condition, MemberList, OperationAction, Recipe
+from moot.lab.programs.recipe.model import (
+    STANDARD_OPERATIONS,
+    Action,
+    Condition,
+    Heartbeats,
+    MemberList,
+    OperationAction,
+    Recipe,
+)
 from moot.lab.programs.recipe.output import excerpt
 from moot.lab.programs.recipe.polling import (
     POLL_TIMEOUT,
+    ClientPoller,
     KnownAgents,
+    ListGaps,
     MemberPoller,
     Poller,
     ValuePoller,
     poll_interval,
 )
-from moot.lab.programs.recipe.requirements import check_group, check_on_shared_host, executable_of, paths_of
+from moot.lab.programs.recipe.requirements import (
+    check_group,
+    check_on_shared_host,
+    executable_of,
+    paths_of,
+    recipe_for,
+)
 from moot.lab.programs.recipe.variables import (
     Variables,
     fill,
@@ -97,7 +113,11 @@ class RecipeProgram:
         network: Network,
         scheduler: Scheduler,
         supervisor: Callable[[], Supervision],
+        *,
+        role: Role,
     ) -> None:
+        self.traits = Traits(role if recipe.clients else None, recipe.address_variable, recipe_for(recipe, role).same)
+        recipe = recipe_for(recipe, role)
         self._recipe = recipe
         self._spec = spec
         self._folder_of = folder_of
@@ -106,7 +126,7 @@ class RecipeProgram:
         self._supervisor = supervisor
         self._known = KnownAgents(lambda: [agent for _, agent in supervisor().described_members().values()])
         self._processes: dict[str, _Process] = {}
-        self._interval = poll_interval(recipe, spec.size)
+        self._interval = poll_interval(recipe, len(spec.names))
         self.ports: Mapping[str, int] = recipe.ports
         self.host_needs = HostNeeds(recipe.root, paths_of(recipe))
         self.speaks_memberlist = recipe.speaks_memberlist
@@ -127,6 +147,8 @@ class RecipeProgram:
             is_exact=False,
             has_left=members.has_left,
             missing=Status(members.missing),
+            sends_heartbeats=recipe.heartbeats is not None,
+            failover=recipe.heartbeats.failover if recipe.heartbeats else 0.0,
         )
 
     def member_name(self, agent: AgentSpec) -> str:
@@ -137,10 +159,15 @@ class RecipeProgram:
             raise UnsupportedOption(
                 f"{self._recipe.name} cannot start without joining, because its recipe has no $peer"
             )
+        if self._recipe.heartbeats is not None and len(self._spec.pools) > 1:
+            raise UnsupportedOption(f"the clients of {self._recipe.name} need a cluster that starts as one pool")
         check_group(self._recipe, group)
 
     def check(self, operation: op.Operation) -> None:
         recipe = self._recipe
+        is_client = self.traits.role == "client"
+        subject = f"a client of {recipe.name}" if is_client else recipe.name
+        table = "[clients.operations]" if is_client else "[operations]"
         match operation:
             case op.SetClock() | op.FillDisk():
                 raise Unsupported(f"`{operation.verb}` cannot affect {recipe.name}; it works only on moot agents")
@@ -149,14 +176,14 @@ class RecipeProgram:
             case op.Custom(name):
                 own = [known for known in recipe.operations if known not in STANDARD_OPERATIONS]
                 if name not in own:
-                    remedy = f"choose from {', '.join(own)}" if own else f"add it to [operations] in {recipe.file}"
-                    raise Unsupported(f"{recipe.name} has no operation `call {name}`; {remedy}")
+                    remedy = f"choose from {', '.join(own)}" if own else f"add it to {table} in {recipe.file}"
+                    raise Unsupported(f"{subject} has no operation `call {name}`; {remedy}")
                 if operation.argument and "argument" not in variables_in(recipe.operations[name]):
                     raise Unsupported(f"`call {name}` takes no argument, because it does not use $argument")
             case op.Leave() | op.Join() | op.PoolRequest() if operation.verb not in recipe.operations:
-                raise Unsupported(
-                    f"{recipe.name} cannot `{operation.verb}`; [operations] in {recipe.file.name} lacks it"
-                )
+                raise Unsupported(f"{subject} cannot `{operation.verb}`; {table} in {recipe.file.name} lacks it")
+            case op.Add(alone=True) if recipe.heartbeats is not None:
+                raise Unsupported(f"{subject} cannot start alone, because it needs its servers")
             case op.StartOperation(via=(_, *_)) | op.Add(alone=True) if not self.joins_peers:
                 raise Unsupported(f"`via` and `alone` cannot affect {recipe.name}, because its recipe has no $peer")
             case op.Join() | op.PoolRequest() if SHARED_HOST:
@@ -204,14 +231,32 @@ class RecipeProgram:
             while reason := self._unobserved(agent, poller):
                 self._supervisor().waiting_for(agent, f"{poller.key}: {reason}")
                 await trio.sleep(RETRY_INTERVAL)
+        if self._recipe.web is not None:
+            agent.web_url = await self._find_web_interface(agent, self._recipe.web)
+
+    async def _find_web_interface(self, agent: ClusterAgent, web: Condition) -> str:
+        """Its URL, or an empty string if the program does not serve it."""
+        with closing(self._caller(agent, web)) as caller:
+            try:
+                output = await caller.call(OPERATION_TIMEOUT)
+            except ActionFailed:
+                return ""
+        if not re.search(web.pattern, output.decode(errors="replace"), re.MULTILINE):
+            return ""
+        path = fill(web.request_line[1], self._processes[agent.name].variables)
+        port = self._recipe.port_of(web)
+        return f"http://{agent.host}:{agent.moved_ports.get(port, agent.ports[port])}{path}"
 
     async def observe(self, agent: ClusterAgent, report: Report) -> None:
         recipe = self._recipe
         process = self._processes[agent.name]
-        if recipe.members is not None:
-            caller = self._caller(agent, recipe.members)
-            key = f"{recipe.file}: members"
-            process.pollers.append(MemberPoller(key, agent, caller, report, recipe.members, self._known))
+        gaps = ListGaps(agent, report)
+        for name, action in recipe.actions().items():
+            if isinstance(action, MemberList):
+                kind = ClientPoller if isinstance(action, Heartbeats) else MemberPoller
+                caller = self._caller(agent, action)
+                key = f"{recipe.file}: {name}"
+                process.pollers.append(kind(key, agent, caller, report, action, known=self._known, gaps=gaps))
         for name, source in recipe.values.items():
             key = f"{recipe.file}: values.{name}"
             process.pollers.append(ValuePoller(key, agent, self._caller(agent, source), report, source, name))
@@ -293,7 +338,7 @@ class RecipeProgram:
                 f"the agent itself is {agent.member!r} at {agent.host}. Give the program $name or $host, or correct "
                 f"`member`, `members.path`, `members.name` or `members.address`\n  the list: {excerpt(poller.output)}"
             )
-        if not poller.listed and (agent.name,) not in self._spec.pools:
+        if not (poller.listed or isinstance(poller, ClientPoller) or (agent.name,) in self._spec.pools):
             return f"no member was found in: {excerpt(poller.output)}"
         return None
 

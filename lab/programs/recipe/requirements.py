@@ -10,10 +10,19 @@ import msgspec
 
 from moot.gossip.errors import ConfigError
 from moot.lab.model.errors import Unsupported, UnsupportedOption
-from moot.lab.model.spec import USE_NAMESPACES, ClusterSpec, Group, program_name
+from moot.lab.model.spec import USE_NAMESPACES, ClusterSpec, Group, Role, program_name
 from moot.lab.programs.recipe.file import used_variables, variables_in
 from moot.lab.programs.recipe.model import Recipe, Words, word_groups
 from moot.lab.programs.recipe.variables import fill, names_in
+
+
+def recipe_for(recipe: Recipe, role: Role) -> Recipe:
+    """The recipe of a program's servers or clients. Raises UnsupportedOption if it has no clients."""
+    if role == "server":
+        return recipe
+    if recipe.clients is None:
+        raise UnsupportedOption(f"{recipe.name} has no clients, because {recipe.file} has no table [clients]")
+    return recipe.clients
 
 
 def check_recipe(recipe: Recipe, spec: ClusterSpec) -> None:

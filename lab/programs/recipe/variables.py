@@ -18,9 +18,17 @@ NAME_VARIABLES: Final = ("name", "region", "datacenter")
 """The variables that are known before an agent has an address."""
 AGENT_VARIABLES: Final = (*NAME_VARIABLES, "number", "host")
 """Together with the ports, these describe any agent in a list."""
-OWN_VARIABLES: Final = (*AGENT_VARIABLES, "size", "region_size", "first", "dir", "here", "python", "config")
-DEFAULT_REGION: Final = "global"
-DEFAULT_DATACENTER: Final = "dc1"
+OWN_VARIABLES: Final = (
+    *AGENT_VARIABLES,
+    "size",
+    "region_size",
+    "founders",
+    "first",
+    "dir",
+    "here",
+    "python",
+    "config",
+)
 
 
 def names_in(text: str) -> list[str]:
@@ -66,22 +74,16 @@ def _repeated(texts: Sequence[str], variables: Variables) -> Iterator[str]:
 
 
 def name_variables(agent: AgentSpec) -> dict[str, str]:
-    return {
-        "name": original_of(agent.name),
-        "region": agent.group.region or DEFAULT_REGION,
-        "datacenter": agent.group.datacenter or DEFAULT_DATACENTER,
-    }
+    return {"name": original_of(agent.name), **agent.group.location}
 
 
 def initial_pool(cluster: ClusterSpec, agent: AgentSpec) -> list[AgentSpec]:
-    """The initial members that run an agent's program in its pool. Later agents belong to the first such pool."""
-    same_program = [other for other in cluster.agents() if other.program == agent.program]
+    """The initial servers that run an agent's program in its pool. Later agents belong to the first such pool."""
+    same_program = [other for other in cluster.agents() if other.program == agent.program and other.is_server]
     if not cluster.join:  # these members are meant to form one pool, once they are asked to join
         return same_program or [agent]
-    pools = [[other for other in same_program if other.name in pool] for pool in cluster.pools]
-    for pool in pools:
-        if any(other.name == original_of(agent.name) for other in pool):
-            return pool
+    own_first = sorted(cluster.pools, key=lambda names: original_of(agent.name) not in names)
+    pools = ([other for other in same_program if other.name in names] for names in own_first)
     return next((pool for pool in pools if pool), [agent])
 
 
@@ -105,12 +107,14 @@ def variables_of(
         return {port: str(number) for port, number in ports.items()} | described
 
     own = describe(agent.name)
-    added = [spec for spec, _ in members.values() if spec.program == agent.program]
+    added = [spec for spec, _ in members.values() if spec.program == agent.program and spec.is_server]
     region_size = _count_in(own["region"], pool) or _count_in(own["region"], added)  # `add` can found a region
+    is_founder = any(other.name == own["name"] for other in pool) or not _count_in(own["region"], pool)
     variables: dict[str, str | list[str]] = {
         **own,
         "size": str(len(pool)),
         "region_size": str(region_size),
+        "founders": str(region_size if is_founder else 0),
         "first": str(min(recipe.first.count, len(pool))),
         "dir": str(folder),
         "here": str(recipe.file.parent),

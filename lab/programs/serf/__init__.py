@@ -16,7 +16,7 @@ from moot.lab.cluster.model import ClusterAgent, HostNeeds
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes import Launch
 from moot.lab.cluster.processes.fork_server import Execute
-from moot.lab.cluster.program import Report
+from moot.lab.cluster.program import Report, Traits
 from moot.lab.model import operations as op
 from moot.lab.model.backend import Scheduler, Startup
 from moot.lab.model.coverage import Coverage, Observable
@@ -50,6 +50,7 @@ class SerfProgram:
     applies_faults = False
     joins_peers = True
     speaks_memberlist = True
+    traits = Traits()
 
     def __init__(
         self, spec: ClusterSpec, files: ClusterFiles, network: Network, scheduler: Scheduler, *, token: str

@@ -73,6 +73,7 @@ OPERATIONS: dict[str, st.SearchStrategy[Operation]] = FAULTS | {
         datacenter=st.sampled_from([None, "alone"]),
         config=st.sampled_from([None, "/my files/100%20.hcl"]),
         tags=st.sampled_from([(), (("role", "a=b c"), ("empty", ""))]),
+        clients=st.booleans(),
     ),
     "leave": st.builds(op.Leave, selectors),
     "join": st.builds(op.Join, selectors, selectors | st.just(("192.0.2.1:7946",))),

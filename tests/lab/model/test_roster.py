@@ -6,6 +6,7 @@ from moot.gossip.errors import ConfigError
 from moot.lab.model.errors import Refused
 from moot.lab.model.operations import Add, Clone
 from moot.lab.model.operations.syntax import format_operation, parse_operation
+from moot.lab.model.pools import Pools
 from moot.lab.model.roster import Roster
 from moot.lab.model.spec import build_spec
 
@@ -71,3 +72,15 @@ def test_names_in_the_pool_are_translated_to_agents_and_back() -> None:
     assert roster.member_name("m-2~2") == "m-2.global"
     assert roster.agent_name("m-2.global") == "m-2"
     assert roster.agent_name("stranger") == roster.member_name("stranger") == "stranger"
+
+
+def test_the_clients_of_a_recipe_are_members_and_keep_their_role() -> None:
+    spec = build_spec(size=1, prefix="m", program="nomad", clients=1)
+    roster = Roster(spec)
+    for operation in (Add(), Add(clients=True)):
+        roster.add(roster.new_agents(operation))
+    assert roster.members == ["m-1", "m-client-1", "m-2", "m-client-2"]
+    saved = roster.as_spec(Pools([tuple(roster.members)]))
+    assert [(agent.name, agent.group.role) for agent in saved.agents()] == list(
+        zip(roster.members, ["server", "client"] * 2, strict=True)
+    )

@@ -8,7 +8,9 @@ from urllib.request import urlopen
 
 import pytest
 
+from moot.lab.cluster.client import find
 from moot.lab.model.errors import ClusterError, Refused
+from moot.lab.model.goals import parse_goal
 from moot.lab.model.history.records import Life, LifeEvent, Listing, Sockets, Value
 from moot.lab.runs.library import history_of
 from moot.testing import BlockingCluster
@@ -35,6 +37,19 @@ peers = { http = "GET /peers", path = "peers" }
 leave = { signal = "SIGINT" }
 write = { http = "PUT /stored", body = "$argument" }
 copy = { run = ["sh", "-c", "cp stored $$SHARED/$argument"] }
+"""
+WITH_CLIENTS = f"""
+address_variable = "MY_ADDR"
+web = {{ http = "GET /ui/" }}
+same = ["datacenter"]
+files.location = "$datacenter"
+{SERVICE}
+prune = {{ run = "true" }}
+
+[clients]
+environment = {{ SHARED = "$here/clients" }}
+values = {{}}
+heartbeats = {{ http = "GET /clients", path = "members", name = "id", status = "up" }}
 """
 
 
@@ -85,6 +100,24 @@ def test_a_service_is_observed_and_takes_operations(tmp_path: Path) -> None:
         for operation in ("prune 2", "call read", "clock 1 +5s", "key list"):
             with pytest.raises(Refused):
                 cluster.do(operation)
+
+
+def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
+    recipe = write_service(tmp_path, WITH_CLIENTS)
+    (tmp_path / "clients").mkdir()
+    up = moot("cluster", "up", "1", "--program", recipe, "--clients", "1", "--network", "loopback", "--detach")
+    try:
+        assert re.search(
+            r"moot-1 +alive +1/1 .* server +\[\] +nothing\nmoot-client-1 +alive +1/1 .* client", up.stdout
+        )
+        assert "web interface of my: none; this build lacks it" in up.stdout
+        assert "MY_ADDR=http://" in moot("cluster", "env").stdout
+        assert "only one datacenter" in moot("cluster", "add", "--dc", "dc2").stderr
+        assert "a client that does not gossip" in moot("chaos", "prune", "2").stderr
+        moot("chaos", "kill", "2")
+        assert find(None).wait(parse_goal("2 failed"), 60) is not None
+    finally:
+        moot("cluster", "down")
 
 
 @pytest.mark.parametrize(
@@ -180,10 +213,10 @@ def test_a_gap_in_the_member_list_is_recorded(tmp_path: Path) -> None:
 
 
 def until_one_leader(cluster: BlockingCluster) -> None:
-    """Wait until all running agents name the same running agent as their leader."""
+    """Wait until all running servers name the same running server as their leader."""
 
     def has_leader(_: object) -> bool:
-        running = [agent for agent in cluster.agents if agent.is_running]
+        running = [agent for agent in cluster.agents if agent.is_running and agent.role == "server"]
         leaders = {values(cluster, "leader").get(agent.name) for agent in running}
         return len(leaders) == 1 and leaders <= {agent.rpc for agent in running}
 
@@ -195,8 +228,9 @@ def until_one_leader(cluster: BlockingCluster) -> None:
 @pytest.mark.parametrize("program", ["nomad", "consul"])
 def test_nomad_and_consul_elect_a_leader_and_take_writes(program: str) -> None:
     require_tool(program, f"HashiCorp's {program}")
-    with BlockingCluster(4, program=program, timeout=60) as cluster:
+    with BlockingCluster(4, program=program, clients=1, timeout=60) as cluster:
         until_one_leader(cluster)
+        assert cluster.agent(1).web_url
         cluster.do("call write hello by 2")
         assert cluster.do("join 1 2").result == "joined 1 of 1"
         cluster.do("leave 4")
@@ -209,6 +243,27 @@ def test_nomad_and_consul_elect_a_leader_and_take_writes(program: str) -> None:
         if program == "nomad":
             with pytest.raises(Refused, match="never share a pool"):
                 cluster.do("add moot")
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("user_namespaces")
+def test_nomad_replaces_the_allocation_of_a_client_that_is_cut_off() -> None:
+    require_tool("nomad", "HashiCorp's nomad")
+    task = {"Name": "sleep", "Driver": "raw_exec", "Config": {"command": "sleep", "args": ["600"]}}
+    job = {"ID": "sleep", "TaskGroups": [{"Name": "sleep", "Tasks": [task]}]}
+    with BlockingCluster(1, program="nomad", clients=2, timeout=60) as cluster:
+        url = cluster.agent(1).url
+
+        def busy_clients() -> list[str]:
+            allocations = json.load(urlopen(f"{url}/v1/job/sleep/allocations"))
+            return [each["NodeName"] for each in allocations if each["ClientStatus"] == "running"]
+
+        urlopen(f"{url}/v1/jobs", json.dumps({"Job": job}).encode()).close()
+        cluster.until(lambda _: bool(busy_clients()))
+        (first,) = busy_clients()
+        cluster.do(f"cut {first}")
+        cluster.until(f"{first} failed", within=90)
+        cluster.until(lambda _: busy_clients() not in ([], [first]))
 
 
 @pytest.mark.slow

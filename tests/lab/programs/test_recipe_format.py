@@ -46,6 +46,9 @@ def recipe_of(folder: Path, text: str) -> Recipe:
         (COMMAND + '[members]\nhttp = "/"\naddress = "$Addr"', "members.address: write the name of one JSON field"),
         (COMMAND + '[members]\nhttp = "/"\nlines = "(.*)"', "members.lines: needs the group"),
         (COMMAND + '[values]\nv = { http = "/", pattern = "(" }', "values.v.pattern: invalid regular expression"),
+        (COMMAND + '[clients]\ncommand = "x $hots"', "my.toml:4: clients.command: there is no variable $hots"),
+        (COMMAND + '[clients.heartbeats]\nhttp = "/"', "clients.heartbeats: needs [members] for the servers"),
+        (COMMAND + "scenario_servers = 3", "scenario_servers: needs the table [clients]"),
         (COMMAND + '[operations]\nleave = { signal = "INT" }', "operations.leave.signal: must be the name of"),
         (COMMAND + '[operations]\nleave = { http = "/$target" }', "operations.leave: there is no variable $target"),
     ],
@@ -98,6 +101,19 @@ def test_real_nomad_never_runs_with_moot_agents(tmp_path: Path) -> None:
         check_together(["serf", "consul"], [recipe])
         with pytest.raises(ConfigError, match="never share a pool"):
             check_together(["moot"], [recipe])
+
+
+def test_only_the_initial_servers_found_a_cluster(tmp_path: Path) -> None:
+    recipe = recipe_of(tmp_path, COMMAND)
+    spec = build_spec(size=1, program="my", clients=2)
+    agents = [*spec.agents(), spec.agent(spec.groups[0], 2)]
+    members = {agent.name: (agent, ClusterAgent(agent.name, agent.name, "my", "10.0.0.1", {})) for agent in agents}
+    counts = []
+    for agent in (agents[0], agents[-1]):
+        pool = initial_pool(spec, agent)
+        variables = variables_of(recipe, agent, folder=tmp_path, pool=pool, peers=[], members=members)
+        counts.append(fill_words("$size $founders", variables))
+    assert counts == [["1", "1"], ["1", "0"]]
 
 
 def test_variables_describe_the_agent_its_peers_and_the_initial_members(tmp_path: Path) -> None:

@@ -54,3 +54,19 @@ def test_a_recipes_pace_stretches_only_a_built_in_scenario() -> None:
     assert [expect.bounds for expect in slow.expects[1:3]] == [{"within": 150.0}, {"grace": 150.0}]
     assert load(dump(slow)) == slow
     assert library.for_program(original, "nomad", built_in=False).steps == original.steps
+
+
+@pytest.mark.parametrize(
+    ("name", "built_in", "clients"),
+    [
+        ("servers-return", True, ["moot-4", "moot-5"]),
+        ("two-pools-merge", True, []),
+        ("servers-return", False, []),
+    ],
+)
+def test_a_built_in_scenario_has_three_consul_servers_in_a_pool(
+    name: str, built_in: bool, clients: list[str]
+) -> None:
+    adapted = library.for_program(library.scenario(name), "consul", built_in=built_in)
+    assert [agent.name for agent in adapted.cluster.agents() if not agent.is_server] == clients
+    assert load(dump(adapted)) == adapted

@@ -17,6 +17,7 @@ export class Model {
     this.agents = []; // agent numbers, in the order that the command line uses
     this.memberOf = []; // by agent: its member number, which agents with the same name share
     this.clients = new Set(); // the names of agents that are not members; they have no views, and are not shown
+    this.heartbeatClients = new Set(); // the members that have no views, and that their servers must list
     this.samples = []; // by agent: its metrics over time
     this.clear();
     for (const name of names) this.number(name);
@@ -116,6 +117,7 @@ export class Model {
     this.records.push(record);
     this.now.apply(record);
     if (!record.isGiven) this.news.add(record, before);
+    if (record.coverage?.sends_heartbeats) this.heartbeatClients.add(record.agent);
     if (record.t === "seen") this.noteView(record, view);
     else if (record.t === "life") this.noteLife(record);
     else if (record.t === "fault-began") this.faults.push({ ...record.fault, began: record.at, ended: Infinity });
@@ -244,6 +246,12 @@ export class Model {
     const members = new Set(group.map((agent) => this.memberOf[agent]));
     const known = this.agents.filter((member) => !state.viewless[member]); // the others may be outside the pool
     return known.every((member) => isAlive(state.status(group[0], member)) === members.has(member));
+  }
+
+  // Whether a server lists exactly the running clients as alive.
+  knowsClients(state, server) {
+    const isRight = (client) => isAlive(state.status(server, client)) === (state.processes[client] === RUNNING);
+    return [...this.heartbeatClients].every(isRight);
   }
 
   // The sides of the active partition, or all agents as the only side.

@@ -31,7 +31,8 @@ export function explainPool(model, state, now) {
     return { mark: "bad", summary: "No agent is running", details: "", offer };
   }
   const arePools = groups.every((group) => model.isPool(state, group));
-  if (arePools && groups.length === 1) return explainAgreement(model, state, groups[0]);
+  const isAgreed = arePools && groups.length === 1 && model.knowsClients(state, groups[0][0]);
+  if (isAgreed) return explainAgreement(model, state, groups[0]);
   if (groups.length === 1) return explainSameView(model, state, now, groups[0]);
   if (arePools && areStrangers(state, groups)) return explainSeparate(model, groups);
   if (arePools && areSides(model, state, groups)) return explainSplit(model, groups);
@@ -54,7 +55,7 @@ function explainSameView(model, state, now, running) {
   if (late === undefined) {
     // if they see each other as alive, the only difference is in members whose processes the page cannot observe
     const seeEachOther = running.every((agent) => seesAlive(model.memberOf[agent]));
-    return { mark: seeEachOther ? "good" : "open", summary, details };
+    return { mark: seeEachOther && model.knowsClients(state, running[0]) ? "good" : "open", summary, details };
   }
   const life = model.lifeAt(late, now);
   const change = `${model.label(late)} ${CHANGES[life.what] ?? "went down"} ${ago(now - life.at)}`;

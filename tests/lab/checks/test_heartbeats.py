@@ -1,0 +1,113 @@
+"""Goals and checkers for a client that sends heartbeats: a, b and c are its servers, and x is the client."""
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab.model.backend import ProcessState
+from moot.lab.model.coverage import Coverage
+from moot.lab.model.goals import parse_goal
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Record, Seen, Waited
+from moot.lab.model.operations import Fault
+from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.model.views import Status
+from moot.lab.model.waiting import ClusterState
+from tests.support.runs import POLLED, covered, crash, fault, history, life, outcome, pause, saw, started, symptoms
+
+CLIENT = Coverage(POLLED.program, (), is_exact=False, sends_heartbeats=True, failover=300.0)
+
+
+def run_of(*records: Record, end: float = 200.0) -> History:
+    run = history(Waited(2, parse_goal("agreed"), 1, reached=True, is_startup=True), records, names="abcx", end=end)
+    without_view = [each for each in run.records if not (isinstance(each, Seen) and each.observer == "x")]
+    return covered(covered(replace(run, records=without_view), POLLED, "abc"), CLIENT, "x")
+
+
+def listed(at: float, status: str, servers: str = "abc") -> list[Record]:
+    return [saw(at, server, "x", status) for server in servers]
+
+
+def lasting(operation: str) -> Record:
+    return fault(10, 999, operation)[0]
+
+
+def dead(name: str, others: str) -> list[Record]:
+    return [crash(10, name), *(saw(15, other, name, "failed") for other in others)]
+
+
+@pytest.mark.parametrize("check", ["detection", "convergence"])
+@pytest.mark.parametrize(
+    ("records", "end", "expected"),
+    [
+        (listed(40, "failed"), 200, "holds"),
+        (listed(40, "failed", "ab"), 200, "violated"),
+        # a minority cannot update its list, but the majority must
+        ([lasting("partition c"), *listed(40, "failed", "ab")], 500, "holds"),
+        ([lasting("partition c"), *listed(40, "failed", "a")], 500, "violated"),
+        ([lasting("cut b<>c"), *listed(40, "failed", "a")], 500, "holds"),
+        # a new leader waits for the failover
+        ([*dead("c", "ab"), *listed(315, "failed", "ab")], 500, "holds"),
+        (dead("c", "ab"), 200, "unknown"),
+        (dead("c", "ab"), 500, "violated"),
+    ],
+)
+def test_a_majority_notices_a_crash(check: str, records: list[Record], end: float, expected: str) -> None:
+    assert outcome(run_of(crash(11, "x"), *records, end=end), check) == expected
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        ([lasting("cut x"), *listed(40, "failed")], []),
+        ([lasting("cut x"), *listed(40, "failed", "ab")], ["c x unreachable-as-alive"]),
+        ([*fault(10, 50, "cut x"), *listed(40, "failed"), *listed(60, "alive", "ab")], ["c x running-as-failed"]),
+        ([lasting("cut x tcp"), *listed(40, "failed")], []),
+    ],
+)
+def test_a_client_is_alive_while_it_reaches_its_servers(records: list[Record], expected: list[str]) -> None:
+    assert symptoms(run_of(*records), "convergence") == expected
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        ([], "violated"),
+        ([lasting("cut x tcp")], "holds"),
+        ([lasting("cut c")], "holds"),  # the client may have been sending its heartbeats to c
+        (pause(20, 35, "c"), "holds"),
+        (dead("c", "ab"), "violated"),
+        ([crash(30, "a"), started(39, "a"), saw(39.5, "a", "x", "alive")], "holds"),  # a replays its log
+    ],
+)
+def test_only_lost_heartbeats_excuse_a_failure(records: list[Record], expected: str) -> None:
+    assert outcome(run_of(*records, *listed(40, "failed", "a")), "accuracy") == expected
+
+
+def test_a_client_that_leaves_need_not_be_listed_as_left() -> None:
+    run = run_of(life(10, "x", "leaving"), life(11, "x", "left"), *listed(40, "failed"), saw(5, "a", "z", "left"))
+    assert outcome(run, "left-stays-left") == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("goal", "client", "statuses", "cut", "is_reached"),
+    [
+        ("agreed", "running", "alive alive alive", None, True),
+        ("agreed", "running", "alive alive none", None, False),
+        ("agreed", "ended", "failed failed alive", None, False),
+        ("agreed", "ended", "failed failed failed", None, True),
+        ("x failed", "ended", "failed failed alive", None, False),
+        ("x failed", "ended", "failed failed alive", "partition c", True),
+        ("x alive", "running", "alive alive alive", "partition a b c", False),
+    ],
+)
+def test_goals_ask_a_majority(goal: str, client: str, statuses: str, cut: str | None, is_reached: bool) -> None:
+    faults = () if cut is None else (parse_operation(cut),)
+    servers = dict.fromkeys("abc", Status.ALIVE)
+    state = ClusterState(
+        views={name: servers | {"x": Status(word)} for name, word in zip("abc", statuses.split(), strict=True)},
+        members="abcx",
+        processes=dict.fromkeys("abc", ProcessState.RUNNING) | {"x": ProcessState(client)},
+        coverage=dict.fromkeys("abc", POLLED) | {"x": CLIENT},
+        faults=tuple(each for each in faults if isinstance(each, Fault)),
+    )
+    assert state.is_reached(parse_goal(goal)) == is_reached
