@@ -47,7 +47,7 @@ SOCKET_PATH_MAX = 103
 
 
 class Purpose(enum.StrEnum):
-    """What a cluster was started for."""
+    """The reason for which a cluster was started."""
 
     USER = "user"
     """It keeps the agents' files until the user discards them."""
@@ -58,7 +58,7 @@ class Purpose(enum.StrEnum):
 
 
 class Phase(enum.Enum):
-    """What has become of a cluster."""
+    """The state of a cluster, as its folder shows it."""
 
     RUNNING = "running"
     STOPPED = "stopped"

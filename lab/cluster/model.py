@@ -167,7 +167,7 @@ class ClusterStatus(Struct, kw_only=True):
     not_started: list[str] = []
     """The agents that did not start with the others, because they had exited before the cluster was stopped."""
     warnings: list[str] = []
-    """What the cluster fails to record, such as a capture whose disk is full."""
+    """Failures to record the run, such as a capture whose disk is full."""
     notes: list[str] = []
     """How the cluster has adapted to the machine, for example to a port that is taken."""
 

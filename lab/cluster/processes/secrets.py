@@ -27,7 +27,7 @@ WITHIN_A_WORD: Final = [
         r"(?:^|\s)(?:-u|--?user)[= ]+['\"]?[^\s:]*:([^\s'\"]+)",
     )
 ]
-"""Their groups are secrets. A word can be a whole script, as after `sh -c`, or a line of an HTTP request."""
+"""Their groups are secrets. An argument can be a whole script, as after `sh -c`, or a line of an HTTP request."""
 
 
 class Secrets:

@@ -123,7 +123,7 @@ class Supervisor:
             nursery.start_soon(run_part, self._processes.follow)
 
     async def breakdown(self) -> str | None:
-        """What has broken, even if `run` has not noticed it yet. None if the cluster works."""
+        """The cause of a breakdown, even if `run` has not noticed it yet. None if the cluster works."""
         resume_helpers()
         try:
             self._processes.check()

@@ -1,4 +1,4 @@
-"""What becomes of the folders of clusters. No process runs here: releasing a folder is what a crash does."""
+"""The life of a cluster's folder. No process runs here: releasing a folder is what a crash does."""
 
 import os
 from pathlib import Path

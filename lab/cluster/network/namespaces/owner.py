@@ -64,5 +64,5 @@ class OwnerCheck:
         ends, user, inode = ANSWER.unpack_from(answer, MESSAGE_HEADER.size)
         _, found_server_port, *_ = ENDS.unpack(ends)
         # If the connection is gone, the kernel may answer with a listening socket on the client's port.
-        # A socket that has been closed has no inode, and may show the user id 0, whoever had opened it.
+        # A socket that has been closed has no inode, and may show the user id 0 for any user.
         return bool(found_server_port == server_port and inode != 0 and user == self._user)
