@@ -194,8 +194,12 @@ class PushPullSync:
         self._merge(now, request, None)
 
     def delay_probes(self, now: float) -> None:
-        """Start no regular probe for PROBE_DELAY seconds, because many members have just joined."""
-        self._state.probes_begin_at = now + PROBE_DELAY
+        """Start no regular probe for PROBE_DELAY seconds, because many members have just joined.
+
+        Only the first call has an effect. Otherwise any host could stop the probes for good, by repeating its joins.
+        """
+        if self._state.probes_begin_at == -math.inf:
+            self._state.probes_begin_at = now + PROBE_DELAY
 
     def local_state(self, *, join: bool) -> PushPull:
         """Our table and the delegate's state, as a request or a reply."""

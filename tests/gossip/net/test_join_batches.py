@@ -10,7 +10,7 @@ from moot.gossip.admission import PREVIEW
 from moot.gossip.messages.swim import ErrorReply, PushPull, StreamMessage
 from moot.gossip.net.join_batches import BATCH_MAX, GAP_MAX, POOL_MAX, WAIT_MAX, JoinBatches
 from moot.gossip.net.streams import PUSH_PULLS_MAX
-from moot.gossip.swim.push_pull import REGOSSIP_MAX
+from moot.gossip.swim.push_pull import PROBE_DELAY, REGOSSIP_MAX
 from tests.support.serf import SerfDriver, push_pull
 from tests.support.swim import PEER, member
 from tests.support.vectors import load
@@ -123,6 +123,14 @@ async def test_only_a_large_batch_delays_the_probes(count: int, probes: int, aut
     await seed.join_together([join_of(f"n{number}") for number in range(count)], apart=0.001)
     seed.node.run(1.0)
     assert seed.node.serf.counters.probes == probes
+
+
+async def test_repeated_batches_delay_the_probes_only_once(autojump_clock: MockClock) -> None:
+    seed = Seed("peer")
+    for _ in range(2):
+        await seed.join_together([join_of("stranger")] * (REGOSSIP_MAX + 1), apart=0.001)
+        seed.node.run(PROBE_DELAY - 1)
+    assert seed.node.serf.counters.probes > 0
 
 
 async def test_a_join_whose_connection_was_closed_is_not_merged(autojump_clock: MockClock) -> None:
