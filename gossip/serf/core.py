@@ -208,6 +208,11 @@ class Serf(Delegate):
             recent.clock.witness(ltime)
             recent.ignore_before(ltime + 1)
 
+    def assume_joined(self) -> None:
+        """Count as a member of its pool without a join, because all members start together with the same list."""
+        self._has_pool_state = True
+        self.user_events.ignore_old = False
+
     def rejoin(self, now: float, alive: Mapping[str, Address], failed: Mapping[str, Address]) -> None:
         """Join the pool again through the members saved in a snapshot, and keep looking for the missing ones."""
         if (alive.keys() | failed.keys()) - {self.name}:

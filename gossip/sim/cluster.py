@@ -181,6 +181,8 @@ class SimCluster:
             for other in others:
                 first.serf.table.put(other.serf.table[other.member])
             first.serf.table.copy_to([other.serf.table for other in others])
+            for host in hosts:
+                host.serf.assume_joined()
         ips = frozenset(host.address.ip for host in hosts)
         snapshot = Restored(alive={host.member: host.address for host in hosts})
         for host in hosts:

@@ -16,8 +16,8 @@ import trio
 from moot.gossip.messages.member import Member
 from moot.gossip.net.node import Node
 from moot.gossip.record import Address
+from moot.gossip.serf.core import Serf
 from moot.gossip.serf.snapshot import SnapshotRecorder, replay
-from moot.gossip.swim.core import Swim
 from moot.gossip.swim.events import MemberJoined
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.program import Report
@@ -94,8 +94,10 @@ async def receive_list(stream: trio.SocketStream) -> list[Member]:
     return decode_line(bytes(line), list[Member])
 
 
-def add_members(now: float, swim: Swim, members: Sequence[Member]) -> None:
+def add_members(now: float, serf: Serf, members: Sequence[Member]) -> None:
     """Make a new member list the others, with the usual events but without gossip."""
+    serf.assume_joined()
+    swim = serf.swim
     swim.gossip.validation.assume_valid(frozenset(member.address.ip for member in members))
     swim.gossip.withdraw(now, swim.name)
     for member in members:

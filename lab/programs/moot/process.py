@@ -128,7 +128,7 @@ async def _start_from_list(
         members = await receive_list(reporter.stream)
         agent.logs.logger("agent").info("starting from the cluster's list of members", members=len(members))
         with contextlib.suppress(CommandError), reporter.introducing(members):  # the agent is stopping
-            agent.node.call(add_members, agent.node.serf.swim, members)
+            agent.node.call(add_members, agent.node.serf, members)
         await trio.sleep(BATCH_TIME)  # the agent logs these events in the meantime
         await reporter.send(LISTENING)
         await reporter.stream.receive_some()

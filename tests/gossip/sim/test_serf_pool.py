@@ -117,6 +117,15 @@ def test_a_member_that_leaves_sends_its_last_events_and_counts_the_others(count:
     assert receivers.count("n1") == receivers.count("n2") == count - dropped == min(count, 512)
 
 
+def test_members_that_start_from_a_list_accept_the_events_in_their_first_push_pull() -> None:
+    cluster = SimCluster(2, seed=1)
+    cluster.boot_converged()
+    for _ in range(300):
+        cluster.serf("n0").user_events.send(cluster.now, "invalidate", bytes(400))
+    cluster.leave("n0")
+    assert [name for _, name, _ in cluster.events_of(UserEventReceived)].count("n1") == 300
+
+
 def test_a_member_that_leaves_counts_the_events_that_no_peer_accepts() -> None:
     cluster = SimCluster(2, seed=1)
     cluster.boot_converged()
