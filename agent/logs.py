@@ -306,7 +306,7 @@ class EventLog:
             case LeftUnannounced():
                 log.warn("leaving before the join has finished; the pool may list this agent as failed")
             case EventsDropped(count):
-                log.warn("dropped user events that gossip could not send in time", count=count)
+                log.warn("gossip had no time for some user events, which may be lost", count=count)
             case NameInUse(address):
                 log.error("the pool has another member with this name; exiting", address=address)
 

@@ -48,5 +48,5 @@ def _describe(event: NodeEvent) -> str | None:
         case LeftUnannounced():
             return "leaving before the join has finished; the pool may list this member as failed"
         case EventsDropped(count):
-            return f"dropped {count} of its events that gossip had no time for; send fewer or smaller events"
+            return f"gossip had no time for {count} of its events, which may be lost; send fewer or smaller events"
     return None

@@ -147,4 +147,5 @@ class UserEvents:
         oldest_accepted = self.recent.clock.time - self._context.config.event_buffer
         while self.unsent and next(iter(self.unsent)).ltime < oldest_accepted:
             self.unsent.popitem(last=False)
-            self.expired += 1
+            if self._context.swim.has_live_peers():  # otherwise nobody has missed it
+                self.expired += 1

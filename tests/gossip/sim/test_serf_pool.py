@@ -126,6 +126,17 @@ def test_members_that_start_from_a_list_accept_the_events_in_their_first_push_pu
     assert [name for _, name, _ in cluster.events_of(UserEventReceived)].count("n1") == 300
 
 
+def test_events_that_a_member_sent_while_it_was_alone_do_not_count_as_dropped() -> None:
+    cluster = SimCluster(2, seed=1)
+    cluster.start("n0")
+    for _ in range(600):
+        cluster.serf("n0").user_events.send(cluster.now, "invalidate")
+    cluster.start("n1", ["n0"])
+    cluster.run_until(cluster.converged, 5.0)
+    cluster.leave("n0")
+    assert not list(cluster.events_of(EventsDropped))
+
+
 def test_a_member_that_leaves_counts_the_events_that_no_peer_accepts() -> None:
     cluster = SimCluster(2, seed=1)
     cluster.boot_converged()
