@@ -27,6 +27,9 @@ BATCH_MAX: Final = 120
 """The largest batch. Its connections stay open, so this must be below `streams.PUSH_PULLS_MAX`."""
 POOL_MAX: Final = 500
 """Larger pools answer each join at once, because so many large replies would block the event loop."""
+REPLY_MAX: Final = 512 * 1024
+"""The same for pools whose user events or names make a reply larger than this, in bytes. The replies of a batch are
+sent together, so they must fit into `streams.MEMORY_MAX`."""
 
 
 @dataclass(eq=False)
@@ -40,7 +43,7 @@ class _Join:
 class JoinBatches:
     """Delays joins on their way to `answer_now`, which passes a request to `swim` and returns the reply.
 
-    `clock` returns the time on the clock of `swim`.
+    `clock` returns the time on the clock of `swim`, and `reply_size` the approximate size of a reply in bytes.
     """
 
     def __init__(
@@ -48,7 +51,9 @@ class JoinBatches:
         swim: Swim,
         answer_now: Callable[[Address, StreamMessage], StreamMessage | None],
         clock: Callable[[], float],
+        reply_size: Callable[[], int],
     ) -> None:
+        self._reply_size = reply_size
         self._clock = clock
         self._swim = swim
         self._answer_now = answer_now
@@ -63,7 +68,8 @@ class JoinBatches:
             self._expect(+1)
         elif isinstance(request, PushPull) and request.join:
             self._expect(-1)
-            if _is_from_new_moot_agent(request) and len(self._swim.members) <= POOL_MAX:
+            is_small = len(self._swim.members) <= POOL_MAX and self._reply_size() <= REPLY_MAX
+            if is_small and _is_from_new_moot_agent(request):
                 return await self._answer_in_batch(_Join(source, request))
         return self._answer_now(source, request)
 

@@ -408,7 +408,7 @@ class Node:
         if self.settings.swim.crash_evidence != "off":
             transport.report_refusals(lambda to: self._drive(self.serf.on_refused, to, "packet"))
         self._nursery.start_soon(transport.receive_packets, self._on_packet, self._timers)
-        batches = JoinBatches(self.serf.swim, self._answer, self._timers.now)
+        batches = JoinBatches(self.serf.swim, self._answer, self._timers.now, self._streams.push_pull_size)
         serve = partial(self._streams.serve, answer=batches.answer)
         self._nursery.start_soon(transport.accept_streams, serve, self._nursery)
 

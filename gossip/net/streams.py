@@ -108,6 +108,10 @@ class Streams:
         self._last_push_pull: StreamMessage | None = None
         self._last_content = b""
 
+    def push_pull_size(self) -> int:
+        """The size in bytes of the last push/pull that was sent, such as the reply to a preview."""
+        return len(self._last_content)
+
     async def request(
         self, to: Address, first: StreamMessage, within: float, *, label: bytes | None = None
     ) -> StreamMessage:

@@ -9,7 +9,7 @@ from trio.testing import MockClock
 from moot.gossip.admission import PREVIEW
 from moot.gossip.messages.swim import ErrorReply, PushPull, StreamMessage
 from moot.gossip.net.join_batches import BATCH_MAX, GAP_MAX, POOL_MAX, WAIT_MAX, JoinBatches
-from moot.gossip.net.streams import PUSH_PULLS_MAX
+from moot.gossip.net.streams import MEMORY_MAX, PUSH_PULLS_MAX
 from moot.gossip.swim.push_pull import PROBE_DELAY, REGOSSIP_MAX
 from tests.support.serf import SerfDriver, push_pull
 from tests.support.swim import PEER, member
@@ -20,10 +20,13 @@ from tests.support.wire import PLAIN, read
 class Seed:
     """The member that the others join."""
 
-    def __init__(self, *peers: str) -> None:
+    def __init__(self, *peers: str, reply_size: int = 0) -> None:
         self.node = SerfDriver(*peers)
         self._batches = JoinBatches(
-            self.node.serf.swim, lambda _, request: self.node.request(request), lambda: self.node.now
+            self.node.serf.swim,
+            lambda _, request: self.node.request(request),
+            lambda: self.node.now,
+            lambda: reply_size,
         )
 
     async def answer(self, request: StreamMessage) -> StreamMessage | None:
@@ -115,6 +118,12 @@ async def test_a_batch_stays_below_the_limit_on_connections(autojump_clock: Mock
     replies = await Seed().join_together([join_of(f"n{number}") for number in range(BATCH_MAX + 5)], apart=0.001)
     assert len(listed(replies[0])) - 1 == BATCH_MAX < PUSH_PULLS_MAX
     assert len(listed(replies[-1])) - 1 == BATCH_MAX + 5
+
+
+async def test_replies_that_would_exceed_the_memory_limit_are_not_sent_together(autojump_clock: MockClock) -> None:
+    seed = Seed(reply_size=MEMORY_MAX // BATCH_MAX)
+    first, _ = await seed.join_together([join_of("a"), join_of("b")], apart=0.001)
+    assert listed(first) == {"me"}
 
 
 @pytest.mark.parametrize(("count", "probes"), [(REGOSSIP_MAX, 1), (REGOSSIP_MAX + 1, 0)])
