@@ -9,8 +9,8 @@ from trio.testing import MockClock
 from moot.gossip.admission import PREVIEW
 from moot.gossip.messages.swim import ErrorReply, PushPull, StreamMessage
 from moot.gossip.net.join_batches import BATCH_MAX, GAP_MAX, POOL_MAX, WAIT_MAX, JoinBatches
-from moot.gossip.net.streams import PUSH_PULLS_MAX
-from moot.gossip.swim.push_pull import REGOSSIP_MAX
+from moot.gossip.net.streams import MEMORY_MAX, PUSH_PULLS_MAX
+from moot.gossip.swim.push_pull import PROBE_DELAY, REGOSSIP_MAX
 from tests.support.serf import SerfDriver, push_pull
 from tests.support.swim import PEER, member
 from tests.support.vectors import load
@@ -20,10 +20,13 @@ from tests.support.wire import PLAIN, read
 class Seed:
     """The member that the others join."""
 
-    def __init__(self, *peers: str) -> None:
+    def __init__(self, *peers: str, reply_size: int = 0) -> None:
         self.node = SerfDriver(*peers)
         self._batches = JoinBatches(
-            self.node.serf.swim, lambda _, request: self.node.request(request), lambda: self.node.now
+            self.node.serf.swim,
+            lambda _, request: self.node.request(request),
+            lambda: self.node.now,
+            lambda: reply_size,
         )
 
     async def answer(self, request: StreamMessage) -> StreamMessage | None:
@@ -117,12 +120,26 @@ async def test_a_batch_stays_below_the_limit_on_connections(autojump_clock: Mock
     assert len(listed(replies[-1])) - 1 == BATCH_MAX + 5
 
 
+async def test_replies_that_would_exceed_the_memory_limit_are_not_sent_together(autojump_clock: MockClock) -> None:
+    seed = Seed(reply_size=MEMORY_MAX // BATCH_MAX)
+    first, _ = await seed.join_together([join_of("a"), join_of("b")], apart=0.001)
+    assert listed(first) == {"me"}
+
+
 @pytest.mark.parametrize(("count", "probes"), [(REGOSSIP_MAX, 1), (REGOSSIP_MAX + 1, 0)])
 async def test_only_a_large_batch_delays_the_probes(count: int, probes: int, autojump_clock: MockClock) -> None:
     seed = Seed()
     await seed.join_together([join_of(f"n{number}") for number in range(count)], apart=0.001)
     seed.node.run(1.0)
     assert seed.node.serf.counters.probes == probes
+
+
+async def test_repeated_batches_delay_the_probes_only_once(autojump_clock: MockClock) -> None:
+    seed = Seed("peer")
+    for _ in range(2):
+        await seed.join_together([join_of("stranger")] * (REGOSSIP_MAX + 1), apart=0.001)
+        seed.node.run(PROBE_DELAY - 1)
+    assert seed.node.serf.counters.probes > 0
 
 
 async def test_a_join_whose_connection_was_closed_is_not_merged(autojump_clock: MockClock) -> None:
