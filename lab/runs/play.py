@@ -6,10 +6,10 @@ from moot.gossip.durations import format_duration
 from moot.gossip.errors import GossipError
 from moot.lab.model.errors import Aborted, Refused, Unsupported
 from moot.lab.model.history import History
-from moot.lab.model.operations import Lengthy, Operation, Request, inverse
+from moot.lab.model.operations import Operation, Request, inverse
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.scenario import Scenario, Step, Wait
+from moot.lab.model.scenario import TIME_DIGITS, Scenario, Step, Wait
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.results import Result, judge
 from moot.lab.session.session import Session
@@ -24,18 +24,21 @@ class Player:
         self._session = session
         self.omitted: list[str] = []
         """The operations of optional steps that were not supported, each with the reason."""
+        self._undos: list[tuple[float, float]] = []
+        """For each undo of a step with `at`: its time according to the file, and its time in the session."""
 
     def play(self) -> None:
         """Run all steps, wait for the last undo and the last request, and then let the cluster settle."""
         session = self._session
         began = session.now
         for step in expand_random_steps(self._scenario, self._seed, list(session.members())).steps:
-            due = step.due(began, session.now)
-            session.sleep_until(due)
+            # A fault that began late still lasts its full time, so a step that should follow its undo waits for it.
+            undos = [actual for planned, actual in self._undos if step.at is not None and planned <= step.at]
+            session.sleep_until(max([step.due(began, session.now), *undos]))
             if isinstance(step, Wait):
                 session.until(step.until, step.within)
             elif isinstance(step, Step):
-                self._run_step(step, due)
+                self._run_step(step)
         session.finish()
         if self._scenario.settle:
             session.report(f"observing for {format_duration(self._scenario.settle)}")
@@ -52,15 +55,15 @@ class Player:
         """A copy of the session's history that names the scenario and the seed."""
         return replace(history, scenario=self._scenario.name, seed=self._seed)
 
-    def _run_step(self, step: Step, due: float) -> None:
+    def _run_step(self, step: Step) -> None:
         """Run the operations in order. The last stays in the background, where a later step can interrupt it."""
-        counts_from_at = step.at is not None
         for number, operation in enumerate(step.do, 1):
-            # Count from `at`, even if the step is late, so that the undo precedes a later step at the same time.
-            began = due if counts_from_at else self._session.now
-            undo_at = None if step.lasts is None or inverse(operation) is None else began + step.lasts
+            undo_at = None
+            if step.lasts is not None and inverse(operation) is not None:
+                undo_at = self._session.now + step.lasts
+                if step.at is not None:
+                    self._undos.append((round(step.at + step.lasts, TIME_DIGITS), undo_at))
             self._run(operation, step, undo_at, background=number == len(step.do))
-            counts_from_at &= not isinstance(operation, Lengthy)
 
     def _run(self, operation: Operation, step: Step, undo_at: float | None, *, background: bool) -> None:
         session = self._session

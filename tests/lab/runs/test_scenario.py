@@ -3,6 +3,7 @@
 from collections import Counter
 
 import pytest
+from msgspec.structs import replace
 
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.model.history import History, load
@@ -145,6 +146,14 @@ def test_a_fault_ends_on_time_while_a_step_waits_for_a_request() -> None:
     assert history.of(FaultEnded)[0].at - history.of(FaultBegan)[0].at == pytest.approx(0.3)
     killed, started = [life.at for life in history.of(Life) if life.agent == "moot-1"][1:]
     assert started - killed == pytest.approx(5.0)
+
+
+@pytest.mark.parametrize("slow", [do("leave 2", after=0.0, lasts=0.1), do("leave 2", "cut 4", after=0.0)])
+def test_a_late_fault_lasts_its_full_time_and_ends_before_the_step_that_follows_it(slow: Step) -> None:
+    pause = do("pause 3", after=0.0, lasts=0.5)
+    lives = run(scenario_of(slow, replace(pause, at=0.2), replace(pause, at=0.7)), 1).history.of(Life)
+    times = [life.at for life in lives if life.what in ("paused", "resumed")]
+    assert [at - times[0] for at in times] == pytest.approx([0.0, 0.5, 0.5, 1.0])
 
 
 def test_a_member_that_restarts_retries_its_own_join() -> None:
