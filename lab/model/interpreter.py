@@ -122,7 +122,7 @@ class Interpreter:
         for name in self.roster.names:
             if self._backend.state(name) is ProcessState.PAUSED:
                 changes.append(op.Pause((name,)))
-            elif name in self._leaving or self._has_ended(name):
+            if name in self._leaving or self._has_ended(name):
                 changes.append(op.Kill((name,)))
         return changes
 

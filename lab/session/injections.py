@@ -22,6 +22,11 @@ class Injection:
     covered: dict[Hashable, Change]
     is_lenient: bool
 
+    def awaits_resume(self, current: Sequence[Change]) -> bool:
+        """Whether the undo would start a member that cannot finish its leave, because it is paused."""
+        down = [change for change in self.changes.values() if isinstance(change, op.Kill) and change in current]
+        return any(op.Pause(change.members) in current for change in down)
+
 
 class Injections:
     """The injections that have not been undone yet. All operations must be resolved."""

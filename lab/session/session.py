@@ -147,7 +147,7 @@ class Session(ABC):
         if early:
             self._undo_times = dict.fromkeys(self._undo_times, self.now)
         self._advance(max(self._undo_times.values(), default=self.now))
-        self.wait_for(lambda: not self._is_busy(), inf)
+        self.wait_for(lambda: not self._undo_times and not self._is_busy(), inf)
 
     def _wait(self, goal: Goal, within: float, *, is_startup: bool) -> Waited:
         text = "ready" if is_startup else format_goal(goal)
@@ -176,15 +176,21 @@ class Session(ABC):
         until = round(until, TIME_DIGITS)
         while True:
             while self._next_undo() <= self.now:
-                try:
-                    self.undo(min(self._undo_times, key=self._undo_times.__getitem__))
-                except Aborted:
-                    raise
-                except GossipError as error:  # the history has it, and the caller is waiting for something else
-                    self.report(f"the undo failed: {error}")
+                self._undo_when_due(min(self._undo_times, key=self._undo_times.__getitem__))
             if self.now >= until or (pending is not None and pending.done()):
                 return
             self._pass_time(min(until, self._next_undo()), pending)
+
+    def _undo_when_due(self, injection: Injection) -> None:
+        if injection.awaits_resume(self.changes()):
+            self._undo_times[injection] = round(self.now + POLL_INTERVAL, TIME_DIGITS)
+            return
+        try:
+            self.undo(injection)
+        except Aborted:
+            raise
+        except GossipError as error:  # the history has it, and the caller is waiting for something else
+            self.report(f"the undo failed: {error}")
 
     def _next_undo(self) -> float:
         return min(self._undo_times.values(), default=inf)

@@ -156,6 +156,14 @@ def test_a_late_fault_lasts_its_full_time_and_ends_before_the_step_that_follows_
     assert [at - times[0] for at in times] == pytest.approx([0.0, 0.5, 0.5, 1.0])
 
 
+@pytest.mark.parametrize(
+    "pause", [[do("pause 2", after=0.1, lasts=5.0)], [do("pause 2", after=0.1), do("resume 2", after=5.0)]]
+)
+def test_a_member_that_is_paused_while_it_leaves_still_returns(pause: list[Step]) -> None:
+    lives = run(scenario_of(do("leave 2", lasts=2.0), *pause), 1).history.of(Life)
+    assert [life.what for life in lives[4:]] == ["leaving", "paused", "resumed", "left", "started"]
+
+
 def test_a_member_that_restarts_retries_its_own_join() -> None:
     """Ticket numbers repeat after a restart, so the result of the first join must not count for the second."""
     steps = [do(operation, after=0.1) for operation in ("delay 2s tcp", "move 2", "clear")]
