@@ -44,8 +44,10 @@ def _shifted(steps: Sequence[AnyStep], rng: Random) -> Iterator[AnyStep]:
         due = step.due(0.0, previous)
         idle = due - max(previous, last_undo)
         change = 0.0
-        # After a wait, it is unknown how much of the time until `at` is idle.
-        if idle >= 0 and not (has_waited and step.at is not None):
+        if has_waited and step.at is not None:
+            # The wait may have taken all the time until `at`, so none of it is idle, and no undo has come closer.
+            last_undo += due - previous
+        elif idle >= 0:
             change = round(idle * JITTER * (2 * rng.random() - 1) + SHIFT * rng.random(), 3)
         shift += change
         yield step.with_delay(max(0.0, round(step.delay + (change if step.at is None else shift), TIME_DIGITS)))

@@ -142,6 +142,12 @@ def test_a_seed_always_gives_the_same_variation() -> None:
             do("kill 3", lasts=5.0),
             Step(do=(parse_operation("kill 3"),), at=15.0),
         ],
+        [
+            wait("2 failed", within=15.0),
+            do("kill 3", lasts=10.0),
+            Step(do=(parse_operation("heal"),), at=20.0),
+            do("kill 3", after=6.1),
+        ],
     ],
 )
 def test_a_variation_keeps_the_order_of_steps_and_undos(timed: list[Step | Wait]) -> None:
