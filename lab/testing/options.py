@@ -87,7 +87,7 @@ class Group(SimulatedGroup, total=False):
 
 class _CommonOptions(TypedDict, total=False):
     profile: Profile
-    """The protocol's timing. The default is `local`."""
+    """The protocol's timing. The default is `local`, or `wan` above 200 members."""
     pool: PoolKind
     """The default is `nomad` if all members are moot agents, and otherwise `serf`."""
     encrypt: bool
