@@ -291,5 +291,6 @@ def with_serf(groups: tuple[Group, ...], count: int) -> tuple[Group, ...]:
     (group,) = groups
     if count > group.size:
         raise ConfigError(f"--serf cannot be larger than the number of members ({group.size})")
-    parts = replace(group, size=group.size - count), Group(name=group.name, size=count, program="serf")
+    serf = Group(name=group.name, size=count, program="serf", tags=group.tags)
+    parts = replace(group, size=group.size - count), serf
     return tuple(part for part in parts if part.size)

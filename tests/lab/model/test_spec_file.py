@@ -6,7 +6,7 @@ import tomli_w
 from moot.gossip.errors import ConfigError
 from moot.lab.model.operations import Add
 from moot.lab.model.roster import Roster
-from moot.lab.model.spec import ClusterSpec, build_spec
+from moot.lab.model.spec import ClusterSpec, Group, build_spec
 from moot.lab.model.spec_file import cluster_table, load_cluster
 from moot.lab.programs.description import local_spec
 
@@ -83,3 +83,8 @@ def test_a_new_member_continues_its_group(spec: ClusterSpec, added: str | None, 
 def test_a_mistake_names_its_line_and_key(text: str, message: str) -> None:
     with pytest.raises(ConfigError, match=message):
         load_cluster(text, "c.toml", local_spec)
+
+
+def test_members_that_run_serf_instead_keep_the_tags_of_their_group() -> None:
+    spec = build_spec(serf=1, groups=(Group(name="web", size=2, tags={"role": "web"}),))
+    assert [group.tags for group in spec.groups] == [{"role": "web"}] * 2
