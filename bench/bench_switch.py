@@ -24,7 +24,7 @@ from moot.lab.cluster import client
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.network.namespaces.wire import WIRE_BUFFER
 from moot.lab.model.history.records import Overload
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 from tests.support.namespaces import SEND_SOCKETS, HostSockets, receive_sockets
 
 SECONDS = 5.0
@@ -131,7 +131,7 @@ def idle_cluster(buffer: int) -> Iterator[Cluster]:
     with TemporaryDirectory() as folder, patch.object(client, "SERVER", supervisor):
         recipe = Path(folder, "idle.toml")
         recipe.write_text('command = "sleep 600"')
-        with Cluster.start(ClusterSpec(size=3, program=str(recipe)), "bench-switch") as cluster:
+        with Cluster.start(build_spec(size=3, program=str(recipe)), "bench-switch") as cluster:
             cluster.start_agents()
             yield cluster
 

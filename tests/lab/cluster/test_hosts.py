@@ -13,7 +13,7 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.spec import build_spec
 from tests.cli.commands import moot
 from tests.support.agents import do
 from tests.support.processes import MOOT, TIMEOUT, Piped, until
@@ -50,7 +50,7 @@ root = {root}
 @contextmanager
 def run_recipe(folder: Path, recipe: str) -> Iterator[Cluster]:
     (folder / "host.toml").write_text(recipe)
-    with Cluster.start(ClusterSpec(size=1, program=str(folder / "host.toml")), "moot") as cluster:
+    with Cluster.start(build_spec(size=1, program=str(folder / "host.toml")), "moot") as cluster:
         cluster.start_agents()
         yield cluster
 
