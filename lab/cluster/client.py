@@ -131,11 +131,7 @@ class Cluster:
         self._send(control.StartAgents(within), type(None))
 
     def status(self) -> ClusterStatus:
-        status = self._ask(control.GetStatus(), ClusterStatus)
-        if socket.gethostname() in {agent.name for agent in status.agents}:  # ports do not move on a member's host
-            for agent in status.agents:
-                agent.moved_ports = {}
-        return status
+        return self._ask(control.GetStatus(), ClusterStatus)
 
     def token_for(self, address: str) -> str:
         """The token for a running agent's HTTP or RPC address (`ip:port`). Empty without encryption."""

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from moot.gossip.record import Transport
 from moot.lab.cluster.directory import HISTORY
@@ -105,6 +106,10 @@ class ClusterAgent(Struct):
     def http_port(self) -> int:
         """0 if the program has no port named `http`."""
         return self.ports.get("http", 0)
+
+    def seen_from_host(self) -> "ClusterAgent":
+        """A copy for clients on a member's host, where no port moves."""
+        return replace(self, moved_ports={})
 
     def port_on_machine(self, name: str) -> int:
         """The number at which the machine reaches a port. 0 if the program has no port of this name."""

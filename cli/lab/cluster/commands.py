@@ -6,7 +6,6 @@ import signal
 from collections.abc import Iterable, Mapping
 
 import click
-from msgspec.structs import replace
 
 from moot.cli.console import (
     STOP_SIGNALS,
@@ -119,7 +118,7 @@ def variables_of(cluster: Cluster, agent: ClusterAgent, *, is_inside: bool = Fal
 
     `is_inside` is true for clients on a member's host, which do not use the forwarded ports.
     """
-    url = replace(agent, moved_ports={}).url if is_inside else agent.url
+    url = agent.seen_from_host().url if is_inside else agent.url
     variables = {CLUSTER_VARIABLE: cluster.name}
     if not url:
         return variables

@@ -1,16 +1,31 @@
-"""Finds the listening sockets in the network namespace of a process. This needs Linux's /proc."""
+"""Finds the network namespace of a process, and the listening sockets in it. This needs Linux's /proc."""
 
 import socket
 import struct
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+import trio
+
 from moot.gossip.record import Transport
 
 TCP_LISTEN: Final = "0A"
 """The state of a listening socket in /proc/net/tcp."""
+CREDENTIALS: Final = struct.Struct("iII")
+"""The value of SO_PEERCRED: the ids of a process, its user and its group."""
+
+
+def is_from_other_network(connection: trio.socket.SocketType) -> bool:
+    """Whether the client of a Unix socket is known to be in another network namespace than this process."""
+    if sys.platform == "linux":
+        with suppress(OSError):  # the machine's own processes are hidden from a user namespace
+            credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
+            pid, _, _ = CREDENTIALS.unpack(credentials)
+            return not Path(f"/proc/{pid}/ns/net").samefile("/proc/self/ns/net")
+    return False
 
 
 def listeners(pid: int, transport: Transport) -> set[tuple[str, int]]:

@@ -11,6 +11,7 @@ from moot.gossip.errors import GossipError
 from moot.lab.cluster import control
 from moot.lab.cluster.control import Failure, Response
 from moot.lab.cluster.lines import decode_line, encode_line
+from moot.lab.cluster.processes.sockets import is_from_other_network
 from moot.lab.cluster.server.shutdown import Shutdown
 from moot.lab.cluster.server.supervisor import Supervisor
 
@@ -28,22 +29,23 @@ class ControlServer:
     async def serve(self, stream: trio.SocketStream) -> None:
         """Respond to a connection's request. The request runs to its end, even if the client disconnects."""
         request = None
+        is_inside = is_from_other_network(stream.socket)
         with suppress(trio.BrokenResourceError):
             async with stream:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(_send_heartbeats, stream)
                     request = await _receive(stream)
-                    response = b"" if request is None else await self._respond(request)
+                    response = b"" if request is None else await self._respond(request, is_inside=is_inside)
                     nursery.cancel_scope.cancel()
                 await stream.send_all(response)
         if isinstance(request, control.Stop | control.ShutDown) and self._shutdown.is_over:
             self._shutdown.may_exit.set()
 
-    async def _respond(self, request: control.Request | Failure) -> bytes:
+    async def _respond(self, request: control.Request | Failure, *, is_inside: bool) -> bytes:
         if isinstance(request, Failure):
             return encode_line(Response(failure=request))
         try:
-            return encode_line(Response(await self._handle(request)))
+            return encode_line(Response(await self._handle(request, is_inside=is_inside)))
         except (GossipError, OSError) as error:
             failure = Failure.of(error)
             problem = self._supervisor.store.problem
@@ -54,17 +56,22 @@ class ControlServer:
             failure = Failure("failed", f"internal error: {error!r}; see the logs in {self._supervisor.directory}")
         return encode_line(Response(failure=failure))
 
-    async def _handle(self, request: control.Request) -> object:
+    async def _handle(self, request: control.Request, *, is_inside: bool) -> object:
+        """`is_inside` is true for clients on a member's host, which do not use the forwarded ports."""
         supervisor = self._supervisor
         match request:
             case control.StartAgents(within):
                 await supervisor.start_cluster(within)
             case control.GetStatus():
-                return supervisor.status()
+                status = supervisor.status()
+                if is_inside:
+                    status.agents = [agent.seen_from_host() for agent in status.agents]
+                return status
             case control.GetUrls():
-                return [agent.url for agent in supervisor.agents.values() if agent.url and agent.is_running]
+                agents = [agent.seen_from_host() if is_inside else agent for agent in supervisor.agents.values()]
+                return [agent.url for agent in agents if agent.url and agent.is_running]
             case control.GetToken(address):
-                return supervisor.token_for(address)
+                return supervisor.token_for(address, is_inside=is_inside)
             case control.GetHost(agent):
                 return supervisor.host_of(agent)
             case control.Do(operation, lenient, background):

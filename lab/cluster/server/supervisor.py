@@ -196,13 +196,15 @@ class Supervisor:
         for overload in await self._network.take_overloads():
             self._stalls.add(overload)
 
-    def token_for(self, address: str) -> str:
+    def token_for(self, address: str, *, is_inside: bool = False) -> str:
         """The access token of the agent that listens at an HTTP or RPC address, written as `ip:port`.
 
-        It is empty without encryption, and after the agent's exit, when any user can take the port.
+        It is empty without encryption, and after the agent's exit, when any user can take the port. `is_inside` is
+        true for clients on a member's host.
         """
         states = (ProcessState.RUNNING, ProcessState.PAUSED)
-        listening = [agent for agent in self.agents.values() if agent.state in states]
+        agents = [agent.seen_from_host() if is_inside else agent for agent in self.agents.values()]
+        listening = [agent for agent in agents if agent.state in states]
         return self._token if any(address in (agent.http, agent.rpc) for agent in listening) else ""
 
     def host_of(self, name: str) -> HostLocation:

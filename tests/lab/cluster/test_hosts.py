@@ -114,7 +114,10 @@ def test_a_port_that_is_taken_moves_only_on_the_machine(tmp_path: Path) -> None:
         with run_recipe(tmp_path, SERVER.format(port=port, root="false")) as cluster:
             (agent,) = cluster.status().agents
             assert build_opener(ProxyHandler({})).open(agent.url, timeout=TIMEOUT).read()
-            assert run_on(1, "printenv", "MOOT_ADDR") == f"http://{agent.host}:{port}\n"
+            inside = f"http://{agent.host}:{port}"
+            assert run_on(1, "printenv", "MOOT_ADDR") == f"{inside}\n"
+            ask = "from moot.cli.names import *; print(find_agent()[0], resolve_address('1'))"
+            assert run_on(1, "env", "-u", "MOOT_ADDR", sys.executable, "-c", ask).split() == 2 * [inside]
             assert f"connect to {agent.moved_ports['http']} instead" in moot("cluster", "status").stderr
 
 
