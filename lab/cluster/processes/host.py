@@ -36,8 +36,14 @@ def enter_host(host: HostLocation, needed: Sequence[str] = ()) -> None:
     if host.mounts is not None:
         _mount_files(host.mounts, needed)
     if host.root_namespace is not None:
-        linux.enter_at(host.root_namespace)
-        linux.unshare(Namespace.MOUNT)  # root may mount only in a namespace that it has created
+        with Path(host.root_namespace).open("rb") as namespace:
+            become_root(namespace.fileno())
+
+
+def become_root(namespace: int) -> None:
+    """Move this process into the user namespace of a host's root, given its file descriptor. Raises OSError."""
+    linux.enter(namespace)
+    linux.unshare(Namespace.MOUNT)  # root may mount only in a namespace that it has created
 
 
 def paths_in_use() -> list[str]:

@@ -44,6 +44,7 @@ SERVER = """
 command = "$python -m http.server $http"
 ports = {{ http = {port} }}
 root = {root}
+operations.look = {{ run = ["sh", "-c", "id -u; cat /proc/$$$$/comm"], pattern = '^0\\nsh$' }}
 """
 
 
@@ -132,6 +133,7 @@ for folder in ("/tmp/locked/inner", "/tmp/locked", "/tmp"):
 print(os.getuid())
 """
     with run_recipe(tmp_path, SERVER.format(port=80, root="true")) as cluster:
+        do(cluster, "call look by 1")
         assert run_on(1, sys.executable, "-c", script) == "0\n"
         cluster.stop()
     assert moot("cluster", "down", "--name", "moot").returncode == 0

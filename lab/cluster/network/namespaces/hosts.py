@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
 import trio
+from msgspec.structs import replace
 
 from moot.lab.cluster.model import HostLocation, HostMounts, HostNeeds
 from moot.lab.cluster.network.addresses import CLAIM_HOST
@@ -26,7 +27,7 @@ from moot.lab.cluster.network.namespaces.files import HostFiles, MountsForbidden
 from moot.lab.cluster.network.namespaces.wire import MAC, open_queues
 from moot.lab.cluster.processes import linux
 from moot.lab.cluster.processes.fork_server import Execute
-from moot.lab.cluster.processes.host import enter_host
+from moot.lab.cluster.processes.host import become_root, enter_host
 from moot.lab.cluster.processes.linux import Namespace
 
 T = TypeVar("T")
@@ -117,13 +118,14 @@ class Hosts:
 
     async def start_command(self, host: Host, command: Execute) -> "subprocess.Popen[bytes]":
         """All commands share a PID namespace, so that the kernel kills them when the supervisor exits."""
+        location = host.location
 
         def start_on_host() -> "subprocess.Popen[bytes]":
             if self._init is None:
                 linux.unshare(Namespace.PID)
                 self._init = subprocess.Popen(IDLE, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
             try:
-                return start_command(command, partial(_enter_for_command, host.location, command))
+                return start_command(command, partial(_enter_for_command, location, host.root, command))
             except subprocess.SubprocessError:
                 raise OSError(f"cannot enter the host of {host.name}") from None
 
@@ -141,10 +143,13 @@ class Hosts:
         return future.result()
 
 
-def _enter_for_command(host: HostLocation, command: Execute) -> None:
-    enter_host(host, command.command[:1])
+def _enter_for_command(host: HostLocation, root: int | None, command: Execute) -> None:
+    """Becomes root last, because the host's root may not mount the /proc of the commands' PID namespace."""
+    enter_host(replace(host, root_namespace=None), command.command[:1])
     with suppress(OSError):  # containers forbid this, and only programs that read /proc/PID need it
         linux.mount_proc()
+    if root is not None:
+        become_root(root)
 
 
 def _enter_network_of_new_root() -> int:
