@@ -93,8 +93,12 @@ def test_a_program_its_commands_and_exec_share_one_host(tmp_path: Path, monkeypa
         assert run_on(2, "getent", "hosts", "moot-1").split() == [cluster.status().agents[0].host, "moot-1"]
         do(cluster, "kill 1")
         assert run_on(1, "cat", "/tmp/note", "/run/note") == "1111"
-        do(cluster, "start 1 fresh")
-        assert run_on(1, "cat", "/tmp/note", "/run/note") == "11"
+        shell = [*MOOT, "cluster", "exec", "1", "--", "sh", "-c", "echo; read _; cat /tmp/note /run/note"]
+        with subprocess.Popen(shell, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as visitor:
+            assert visitor.stdout is not None
+            visitor.stdout.readline()
+            do(cluster, "start 1 fresh")
+            assert visitor.communicate(timeout=TIMEOUT)[0] == b"11"
 
 
 def test_exec_sees_its_own_folder_in_tmp_and_no_other(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

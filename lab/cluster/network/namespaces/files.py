@@ -73,10 +73,11 @@ class HostFiles:
         )
 
     def wipe(self, name: str) -> None:
-        """Empty a host's folders."""
+        """Empty a host's folders. They themselves stay, because a command may have mounted them."""
+        self._create_folders(name)  # a program may have locked them
         for folder in self._folders_of(name).values():
-            remove_tree(folder)
-        self._create_folders(name)
+            for entry in folder.iterdir():
+                remove_tree(entry)
 
     def _copy(self, file: Path, pattern: bytes, replacement: bytes) -> None:
         """Copy a file of the machine, if it has it, and change the lines that match."""
@@ -93,6 +94,8 @@ class HostFiles:
 
     def _create_folders(self, name: str) -> None:
         for place, folder in self._folders_of(name).items():
+            if folder.is_symlink():  # `wipe` must never reach other files
+                folder.unlink()
             folder.mkdir(parents=True, exist_ok=True)
             folder.chmod(0o755 if place.name == "run" else OPEN_TO_ALL)
 
