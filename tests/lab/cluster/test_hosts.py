@@ -44,6 +44,7 @@ SERVER = """
 command = "$python -m http.server $http"
 ports = {{ http = {port} }}
 root = {root}
+operations.look = {{ run = ["sh", "-c", "id -u; cat /proc/$$$$/comm"], pattern = '^0\\nsh$' }}
 """
 
 
@@ -92,8 +93,12 @@ def test_a_program_its_commands_and_exec_share_one_host(tmp_path: Path, monkeypa
         assert run_on(2, "getent", "hosts", "moot-1").split() == [cluster.status().agents[0].host, "moot-1"]
         do(cluster, "kill 1")
         assert run_on(1, "cat", "/tmp/note", "/run/note") == "1111"
-        do(cluster, "start 1 fresh")
-        assert run_on(1, "cat", "/tmp/note", "/run/note") == "11"
+        shell = [*MOOT, "cluster", "exec", "1", "--", "sh", "-c", "echo; read _; cat /tmp/note /run/note"]
+        with subprocess.Popen(shell, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as visitor:
+            assert visitor.stdout is not None
+            visitor.stdout.readline()
+            do(cluster, "start 1 fresh")
+            assert visitor.communicate(timeout=TIMEOUT)[0] == b"11"
 
 
 def test_exec_sees_its_own_folder_in_tmp_and_no_other(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -114,7 +119,10 @@ def test_a_port_that_is_taken_moves_only_on_the_machine(tmp_path: Path) -> None:
         with run_recipe(tmp_path, SERVER.format(port=port, root="false")) as cluster:
             (agent,) = cluster.status().agents
             assert build_opener(ProxyHandler({})).open(agent.url, timeout=TIMEOUT).read()
-            assert run_on(1, "printenv", "MOOT_ADDR") == f"http://{agent.host}:{port}\n"
+            inside = f"http://{agent.host}:{port}"
+            assert run_on(1, "printenv", "MOOT_ADDR") == f"{inside}\n"
+            ask = "from moot.cli.names import *; print(find_agent()[0], resolve_address('1'))"
+            assert run_on(1, "env", "-u", "MOOT_ADDR", sys.executable, "-c", ask).split() == 2 * [inside]
             assert f"connect to {agent.moved_ports['http']} instead" in moot("cluster", "status").stderr
 
 
@@ -129,6 +137,7 @@ for folder in ("/tmp/locked/inner", "/tmp/locked", "/tmp"):
 print(os.getuid())
 """
     with run_recipe(tmp_path, SERVER.format(port=80, root="true")) as cluster:
+        do(cluster, "call look by 1")
         assert run_on(1, sys.executable, "-c", script) == "0\n"
         cluster.stop()
     assert moot("cluster", "down", "--name", "moot").returncode == 0
