@@ -3,14 +3,14 @@
 #   make demo       run a real pool and watch a member fail and leave
 #   make test       run the test suite (PYTEST_ARGS)
 #   make test-fast  run the tests that need no cluster, browser or long simulation (PYTEST_ARGS)
-#   make test-slow  run the slow tests: real networks, and clusters of real Nomad, Consul and Alertmanager (PYTEST_ARGS)
+#   make test-slow  run the slow tests: real networks, and clusters of real programs such as Nomad and etcd (PYTEST_ARGS)
 #   make test-like-macos  on Linux, test the code for macOS in an imitation of it (PYTEST_ARGS)
 #   make lint       check style, layers and types
 #   make validate   check the workflow and the files for containers; needs actionlint, docker-compose and uv
 #   make lab        run all scenarios on real agents (LAB_ARGS)
 #   make lab-quick  run their quick versions, with two seeds each
 #   make lab-programs  run one short scenario on each of moot, Serf, Nomad, Consul and Alertmanager (PROGRAMS)
-#   make findings   run eight scenarios three times on each of them, and write docs/findings.md (FINDINGS_ARGS)
+#   make findings   run eight scenarios three times on each of them, and three examples, and write docs/findings.md (FINDINGS_ARGS)
 #   make explore    search for violations and crashes for 40 minutes (EXPLORE_SEEDS, EXPLORE_EXAMPLES, FUZZ_SECONDS)
 #   make fuzz       run only the fuzzers, for 10 minutes (FUZZ_SECONDS for each of the FUZZ_TARGETS)
 #   make bench      compare moot with serf and write docs/benchmarks.md (BENCH_ARGS)

@@ -7,7 +7,7 @@ from functools import partial
 import click
 
 from bench.findings.page import load_cell, render
-from bench.findings.plan import PROGRAMS, ROOT, SCENARIOS, plan, version_of
+from bench.findings.plan import EXAMPLES, PROGRAMS, ROOT, SCENARIOS, plan, plan_example, version_of
 from bench.findings.runner import run_missing, summary_of
 from moot.gossip.errors import ConfigError
 from moot.lab.runs import library
@@ -28,14 +28,15 @@ def main(cores: float | None) -> None:
     The folder findings/ keeps the report of each run. Delete it to repeat the runs that have finished.
     """
     try:
-        versions = {program: version_of(program) for program in PROGRAMS}
+        versions = {program: version_of(program) for program in (*PROGRAMS, *EXAMPLES.values())}
     except ConfigError as error:
         raise click.ClickException(str(error)) from None
     cells = [
-        plan(library.scenario(name), program, version, RUNS, RESULTS)
+        plan(library.scenario(name), program, versions[program], RUNS, RESULTS)
         for name in SCENARIOS
-        for program, version in versions.items()
+        for program in PROGRAMS
     ]
+    cells += [plan_example(file, versions[program], RUNS, RESULTS) for file, program in EXAMPLES.items()]
     jobs = [job for cell in cells for job in cell]
     if cores is None:
         cores = CORE_SHARE * len(os.sched_getaffinity(0))

@@ -92,9 +92,11 @@ def load_cell(jobs: Sequence[Job]) -> Cell:
 
 def render(cells: Sequence[Cell]) -> str:
     """The page. `cells` has all programs for the first scenario, then for the second one, and so on."""
-    blocks = [INTRODUCTION, "## Verdicts", VERDICTS, _verdict_table(cells)]
+    blocks = [INTRODUCTION, "## Verdicts", VERDICTS, _verdict_table([cell for cell in cells if not cell.job.file])]
     if refusals := [f"- {cell.title}: {cell.refusal}." for cell in cells if cell.refusal]:
         blocks += ["These combinations cannot run:", "\n".join(refusals)]
+    if examples := [_example_row(cell) for cell in cells if cell.job.file]:
+        blocks += ["These scenarios were written for one program:", _table(["scenario", "program", "runs"], examples)]
     if published := [row for cell in cells for row in _published_rows(cell)]:
         blocks += ["## Published bugs", PUBLISHED, _table(["symptom", "program", "runs", "report"], published)]
     if violated := [cell for cell in cells if cell.verdicts(Outcome.VIOLATED)]:
@@ -113,6 +115,10 @@ def _verdict_table(cells: Sequence[Cell]) -> str:
         name = cell.job.scenario.name
         rows.setdefault(name, [f"[{name}](../lab/runs/scenarios/{name}.toml)"]).append(_outcomes(cell))
     return _table(["scenario", *dict.fromkeys(cell.program for cell in cells)], rows.values())
+
+
+def _example_row(cell: Cell) -> list[str]:
+    return [f"[{cell.job.scenario.name}](../{cell.job.file})", cell.program, _outcomes(cell)]
 
 
 def _outcomes(cell: Cell) -> str:

@@ -54,6 +54,16 @@ PROGRAMS: Final = (
     Program("consul", "Consul", 0.016, ("consul version",)),
     Program("alertmanager", "Alertmanager", 0.009, ("alertmanager --version", "prometheus-alertmanager --version")),
 )
+_VALKEY: Final = Program("valkey", "Valkey", 0.04, ("valkey-server --version",))
+_NATS: Final = Program(
+    str(ROOT / "examples/nats/nats.toml"), "NATS", 0.009, ("nats-server --version", "/usr/sbin/nats-server --version")
+)
+EXAMPLES: Final = {
+    "examples/valkey/forgotten-node.toml": _VALKEY,
+    "examples/valkey/all-move.toml": _VALKEY,
+    "examples/nats/lost-route.toml": _NATS,
+}
+"""The scenario files that were written for one program."""
 
 
 @dataclass(frozen=True)
@@ -66,6 +76,8 @@ class Job:
     number: int
     folder: Path
     """The folder for the run's report. Its name changes with the scenario, the recipe and the program's version."""
+    file: str = ""
+    """The scenario's path below `ROOT`, unless it is built in."""
 
     def __str__(self) -> str:
         return f"{self.scenario.name} on {self.program.title}, run {self.number}"
@@ -73,6 +85,8 @@ class Job:
     @property
     def arguments(self) -> list[str]:
         """The arguments of the `moot` command that performs this run."""
+        if self.file:
+            return ["lab", "run", self.file]
         # All other programs run in namespaces by default.
         options = ["--network", "namespaces"] if self.program.name == "moot" else ["--program", self.program.name]
         return ["lab", "run", self.scenario.name, *options]
@@ -92,11 +106,23 @@ class Job:
 def plan(scenario: Scenario, program: Program, version: str, runs: int, results: Path) -> list[Job]:
     """The runs of a built-in scenario on a program. Their folders are below `results`."""
     adapted = library.for_program(scenario, program.name, built_in=True)
-    key = hashlib.sha256()
-    for text in (dump(_without_remarks(adapted)), version, *_definition(program)):
-        key.update(text.encode())
-    folder = results / f"{scenario.name}-{program.name}-{key.hexdigest()[:10]}"
+    folder = results / _folder_name(adapted, dump(_without_remarks(adapted)), program, version)
     return [Job(adapted, program, version, number, folder / str(number)) for number in range(1, runs + 1)]
+
+
+def plan_example(file: str, version: str, runs: int, results: Path) -> list[Job]:
+    """Like `plan`, for one of the `EXAMPLES`."""
+    program = EXAMPLES[file]
+    scenario = library.scenario(str(ROOT / file))
+    folder = results / _folder_name(scenario, repr(tomllib.loads((ROOT / file).read_text())), program, version)
+    return [Job(scenario, program, version, number, folder / str(number), file) for number in range(1, runs + 1)]
+
+
+def _folder_name(scenario: Scenario, steps: str, program: Program, version: str) -> str:
+    key = hashlib.sha256()
+    for text in (steps, version, *_definition(program)):
+        key.update(text.encode())
+    return f"{scenario.name}-{program.title.lower()}-{key.hexdigest()[:10]}"
 
 
 def _without_remarks(scenario: Scenario) -> Scenario:
@@ -124,7 +150,7 @@ def version_of(program: Program) -> str:
             if found := re.search(r"\d+\.\d+\.\d+", text):
                 return found[0]
             raise ConfigError(f"`{command}` printed no version: {text[:200]!r}")
-    raise ConfigError(f"{program.name} is not on PATH; .ci/run shows how to install it")
+    raise ConfigError(f"{program.title} is not on PATH; .ci/run shows how to install it")
 
 
 def _debian_version(executable: str) -> str:

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from bench.findings.plan import Job
+from bench.findings.plan import ROOT, Job
 from moot.lab.runs.results import Conclusion
 
 MOOT: Final = (sys.executable, "-P", "-m", "moot")
@@ -89,7 +89,7 @@ def _start(job: Job) -> subprocess.Popen[bytes]:
     job.folder.mkdir(parents=True)
     command = [*MOOT, *job.arguments, "--json", "--report", str(job.folder)]
     with (job.folder / OUTPUT).open("wb") as output, (job.folder / LOG).open("wb") as log:
-        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=log)
+        return subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=output, stderr=log)
 
 
 def _outcome(job: Job) -> str:

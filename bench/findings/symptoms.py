@@ -1,9 +1,11 @@
 """Known symptoms. The page mentions a symptom only with the number of runs whose history shows it."""
 
 from collections.abc import Callable
+from itertools import permutations
 from typing import Final, NamedTuple
 
 from moot.lab.checks.run import Run
+from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.model.history.records import Life, LifeEvent
 from moot.lab.model.selectors import original_of
@@ -64,6 +66,23 @@ def _views_with_pruned_member(run: Run) -> set[str]:
     return {observer for observer, view in views.items() if PRUNED in view}
 
 
+def _lists_forgotten_member_again(run: Run) -> bool:
+    """Whether a view that had all members dropped one, and has it again at the end."""
+    sizes = [len(state.views["moot-1"]) for state in run.states()]
+    return min(sizes) < sizes[0] == sizes[-1]
+
+
+def _ends_with_all_out_of_touch(run: Run) -> bool:
+    timeline = Timeline(run.history)
+    views = [timeline.view(observer, subject, run.end) for observer, subject in permutations(run.members, 2)]
+    return all(seen.suspected or seen.status is not Status.ALIVE for seen in views)
+
+
+def _ends_without_route(run: Run) -> bool:
+    views = run.at(run.end).views
+    return alive_in(views["moot-1"]) == set(views) and "moot-3" not in alive_in(views["moot-2"])
+
+
 SYMPTOMS: Final = (
     Symptom(
         "servers-return",
@@ -118,5 +137,23 @@ SYMPTOMS: Final = (
         "zombie",
         "Members that were not cut off keep the pruned member",
         lambda run: bool(_views_with_pruned_member(run) - {CUT_OFF}),
+    ),
+    Symptom(
+        "forgotten-node",
+        "stays-out",
+        "A node that is forgotten while it runs returns by itself",
+        _lists_forgotten_member_again,
+    ),
+    Symptom(
+        "all-move",
+        "convergence",
+        "Members that all restart at new addresses do not find each other",
+        _ends_with_all_out_of_touch,
+    ),
+    Symptom(
+        "lost-route",
+        "convergence",
+        "A route that was learned by gossip does not return after an outage (by design, it is retried only once)",
+        _ends_without_route,
     ),
 )

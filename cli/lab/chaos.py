@@ -42,8 +42,9 @@ def chaos() -> None:
     """Inject faults into a running cluster, and repair them: `moot cluster up 5`, then `moot chaos kill 3`.
 
     MEMBERS is a name, a number, a range such as 1-3, a pattern, `all`, or a list such as 1,3. A ! prefix
-    excludes an item. WAY selects links: 'a>b', 'a<>b' or MEMBERS (quote the arrows). Add `udp` or `tcp` to limit
-    a fault to that protocol. Faults last until you run `heal` or `clear`.
+    excludes an item. `leader` and role=master:1 select by a recipe's values. WAY selects links: 'a>b', 'a<>b' or
+    MEMBERS (quote the arrows). Add `udp` or `tcp` to limit a fault to that protocol. Faults last until you run
+    `heal` or `clear`.
     """
 
 

@@ -34,7 +34,8 @@ name_option = click.option(
 
 
 def _complete_program(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    names = [name for name in ("moot", "serf", "nomad", "consul", "alertmanager") if name.startswith(incomplete)]
+    programs = ("moot", "serf", "nomad", "consul", "alertmanager", "etcd", "valkey")
+    names = [name for name in programs if name.startswith(incomplete)]
     return [CompletionItem(name) for name in names] or [CompletionItem(incomplete, type="file")]
 
 
@@ -43,7 +44,7 @@ program_option = click.option(
     metavar="NAME|FILE",
     type=parsed_by(locate_program),
     shell_complete=_complete_program,
-    help="The program to run: moot, serf, nomad, consul, alertmanager, or your own recipe (FILE.toml).",
+    help="The program to run: moot, serf, nomad, consul, alertmanager, etcd, valkey, or a recipe (FILE.toml).",
 )
 serf_option = click.option(
     "--serf", type=click.IntRange(0, PROCESSES_MAX), default=0, metavar="K", help="Let the last K members run serf."

@@ -130,7 +130,7 @@ def unreadable_value(run: Timeline, name: str, longer_than: float = BRIEF_GAP) -
     undecided = None
     for life, readings in _value_readings(run, name):
         subject = f"`{name}` of {life.agent}"
-        for start in _while_running(run, life, Span(life.began, readings[0].at if readings else inf)):
+        for start in while_running(run, life, Span(life.began, readings[0].at if readings else inf)):
             if start.seconds > max(START_ALLOWANCE, longer_than + run.polling):
                 return _unknown(subject, start)
             if not readings and start.ended == run.end:
@@ -160,14 +160,14 @@ def _gaps(run: Timeline, life: Lifetime, readings: Sequence[_Reading]) -> Iterat
         if not life.covers(at):
             continue
         if is_readable:
-            yield from _while_running(run, life, Span(began, at))
+            yield from while_running(run, life, Span(began, at))
             began = inf
         else:
             began = min(began, at)
-    yield from _while_running(run, life, Span(began, inf))
+    yield from while_running(run, life, Span(began, inf))
 
 
-def _while_running(run: Timeline, life: Lifetime, span: Span) -> Iterator[Span]:
+def while_running(run: Timeline, life: Lifetime, span: Span) -> Iterator[Span]:
     """Yield the parts of an interval in which a process was neither paused, nor leaving, nor gone."""
     began = span.began
     ended = min(span.ended, life.leaving_at, life.ended, run.end)

@@ -1,7 +1,7 @@
 """Checkers for the order of membership changes: old news never overrides newer news."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import pairwise, takewhile
 from math import inf
 from typing import NamedTuple
@@ -15,7 +15,18 @@ from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, vi
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import RESOLUTION, Command, Life, LifeEvent, Sample, Seen
-from moot.lab.model.operations import Delay, Flood, ForceLeave, Loss, PoolRequest, Prune, Reorder, Slow
+from moot.lab.model.operations import (
+    Delay,
+    Flood,
+    ForceLeave,
+    Join,
+    Loss,
+    PoolRequest,
+    Prune,
+    Reorder,
+    Slow,
+    names_in,
+)
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import GONE, RUNNING, Status
 
@@ -33,11 +44,15 @@ class Zombie(Checker):
         return [Observable.MEMBERS]
 
     def judge(self, run: Timeline) -> Verdict:
+        return self._judge_prunes(run, _removals_of_dead_members(run, Prune), "prune of a dead member")
+
+    def _judge_prunes(self, run: Timeline, prunes: Iterable[tuple[PoolRequest, str, Span]], subject: str) -> Verdict:
         deadlines = Deadlines(run, self.within, list_gaps(run))
-        for prune, member, absent in _removals_of_dead_members(run, Prune):
+        for prune, member, absent in prunes:
             at, until = absent
             for observer in run.observers:
-                if run.life_at(observer, at) is None:
+                life = run.life_at(observer, at)
+                if life is None or life.member == member:
                     continue
                 unlisted = run.coverage[observer].unlisted
                 removed_at = run.first_seen(observer, member, unlisted, at, until)
@@ -54,10 +69,38 @@ class Zombie(Checker):
             f"{count(deadlines.judged, 'view')} removed a pruned member for good", judged=deadlines.judged
         )
         failure = f"{count(len(deadlines.evidence), 'view')} listed a pruned member"
-        verdict = deadlines.verdict(success, failure=failure, subject="prune of a dead member")
+        verdict = deadlines.verdict(success, failure=failure, subject=subject)
         if any(run.coverage[observer].missing is not Status.NONE for observer in run.observers):
             return verdict.noting("the recipe's `missing` hides whether a list still has a member that is gone")
         return verdict
+
+
+class StaysOut(Zombie):
+    """A pruned member disappears from all other views in at most `within` seconds, even if it keeps running.
+
+    It must stay out until it is started again, or a `join` names it. This is for programs in which a removal is
+    final. In moot, a running member returns by design.
+    """
+
+    def judge(self, run: Timeline) -> Verdict:
+        prunes = list(_prunes(run))
+        verdict = self._judge_prunes(run, prunes, "prune")
+        if verdict:  # a program may let the member back in only after a while
+            return verdict.noting(f"observed for {took(min(span.seconds for _, _, span in prunes))} or more")
+        return verdict
+
+
+def _prunes(run: Timeline) -> Iterator[tuple[PoolRequest, str, Span]]:
+    """Yield each prune, its member, and the time from then until that was asked back or the run ended."""
+    commands = run.history.of(Command)
+    joins = [command for command in commands if isinstance(command.operation, Join)]
+    for command in commands:
+        if isinstance(command.operation, Prune) and not command.error:
+            at = command.began + RESOLUTION
+            for member in command.operation.member:
+                returns = [life.began for life in run.lives_by_member.get(member, ())]
+                returns += [join.began for join in joins if member in names_in(join.operation)]
+                yield command.operation, member, Span(at, min([run.end, *(time for time in returns if time > at)]))
 
 
 def _removals_of_dead_members(

@@ -117,7 +117,7 @@ class Run:
         self._timeline = Timeline(history).observed_by(needs)
         self._usage = _Usage(views=Observable.MEMBERS in needs)
         self.history = history
-        self.ready = _ready_at(history)
+        self.ready = ready_at(history)
         self.end = self._timeline.end
         self.members = self._timeline.observers
         self.polling = self._timeline.polling
@@ -218,7 +218,7 @@ class Run:
         return doubted(verdict, next((doubt for doubt in doubts if doubt is not None), None))
 
 
-def _ready_at(history: History) -> float:
+def ready_at(history: History) -> float:
     """When the cluster had formed. Only scenarios record that, so other runs count from their first operation."""
     formed = [wait.at for wait in history.of(Waited) if wait.is_startup]
     operations = [command.began - RESOLUTION for command in history.of(Command)]

@@ -23,8 +23,10 @@ from moot.lab.model.history.records import (
     KeyState,
     Life,
     LifeEvent,
+    Value,
     Waited,
 )
+from moot.lab.model.operations import ForceLeave, Prune
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import original_of
 from moot.lab.model.symptoms import Claim, Symptom, Truth
@@ -240,7 +242,10 @@ class Commands(Checker):
 
 
 class Exits(Checker):
-    """At most `most` processes exit although no operation asked them to. With `clones`, any clone may exit."""
+    """At most `most` processes exit although no operation asked them to. With `clones`, any clone may exit.
+
+    A member of a program with a recipe may also exit once it learns that it was removed.
+    """
 
     most: Count = 0
     clones: bool = False
@@ -255,15 +260,39 @@ class Exits(Checker):
             if life.is_unasked:
                 text = f"{life.agent} died of a signal that no operation sent"
                 evidence.append(Evidence(life.at, text, life, symptom))
-            elif self.clones and life.agent != original_of(life.agent):
+            elif (self.clones and life.agent != original_of(life.agent)) or _follows_removal(run, life):
                 continue
             elif not run.excusing_overloads(life.at - AFTERMATH * run.pace, life.at):
                 evidence.append(Evidence(life.at, f"{life.agent} exited by itself; see its log", life, symptom))
         summary = f"{count(len(exits), 'exit')} that no operation caused"
         if len(evidence) > self.most:
             return violated(summary, evidence, exits=len(exits))
-        allowed = ", ".join(life.agent for life in exits)
+        allowed = ", ".join(
+            life.agent + (" after its removal" if _follows_removal(run, life) else "") for life in exits
+        )
         return holds(summary, exits=len(exits)).noting(f"allowed: {allowed}" if allowed else "")
+
+
+def _follows_removal(run: Timeline, ended: Life) -> bool:
+    """Whether a process exited soon after it could learn of a force-leave or prune of its member."""
+    if ended.agent not in run.coverage or run.coverage[ended.agent].is_exact:  # such a member refutes its removal
+        return False
+    removals = [
+        command.began
+        for command in run.history.of(Command)
+        if isinstance(command.operation, ForceLeave | Prune)
+        and ended.agent in command.operation.member
+        and command.began <= ended.at
+        and not command.error
+    ]
+    if not removals:
+        return False
+    removed_at = max(removals)
+    holdups = [*(span for span, _ in run.faults), *run.pauses[ended.agent]]
+    delays = [span.ended for span in holdups if span.covers(removed_at) and run.is_lasting(span)]
+    if run.life_at(ended.agent, removed_at) is None:
+        delays.append(run.absent_until(ended.agent, removed_at))
+    return ended.at <= max([removed_at, *delays]) + AFTERMATH * run.pace
 
 
 class Reached(Checker):
@@ -295,10 +324,14 @@ def _reasons(run: Timeline, wait: Waited) -> Iterator[Evidence]:
         return
     gaps = list_gaps(run)
     goal = "ready" if wait.is_startup else format_goal(wait.goal)
+    later_values = [value for value in run.history.of(Value) if wait.at < value.at <= next_poll]
     for obstacle in wait.obstacles:
         symptom = obstacle.symptom
         is_unreadable = any(gap.overlaps(wait.at, wait.at) for gap in gaps.get(symptom.observer, ()))
         has_changed = len(run.course(symptom.observer, symptom.subject, wait.at, next_poll)) > 1
+        has_changed |= any(
+            value.name == symptom.subject and symptom.observer in ("", value.agent) for value in later_values
+        )
         if not (is_unreadable or has_changed or symptom.claim is Claim.UNREADABLE):
             text = f"{obstacle}, after {took(round(wait.seconds, 1))} of waiting for `{goal}`"
             yield Evidence(wait.at, text, wait, symptom)

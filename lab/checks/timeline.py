@@ -49,6 +49,7 @@ from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.pools import Pools
 from moot.lab.model.selectors import Selector, numbered
 from moot.lab.model.symptoms import Truth
+from moot.lab.model.values import ID
 from moot.lab.model.views import Status
 
 SHORTEST_EXCUSE: Final = 1.0
@@ -95,6 +96,8 @@ class Lifetime:
     ended: float = inf
     exit: Life | None = None
     leaving_at: float = inf
+    id: str = ""
+    """The program's own identifier of the member, if the recipe has the value `id`."""
 
     def covers(self, at: float) -> bool:
         return self.began <= at < self.ended
@@ -181,6 +184,8 @@ class Timeline:
                     self._introductions |= dict.fromkeys(record.members, record)
                 case Life(agent=agent) if agent not in self._clients:
                     self._read_life(record)
+                case Value(agent=agent, name=name, value=str(value)) if name == ID and self.lives.get(agent):
+                    self.lives[agent][-1].id = value
                 case Refuted(agent=agent):
                     self.refutations.setdefault(agent, []).append(record)
                 case FaultBegan(at, fault):

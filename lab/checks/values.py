@@ -1,29 +1,34 @@
-"""The checker for the values that a recipe names, such as the leader."""
+"""The checkers for the values that a recipe names, such as the leader."""
 
-import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from functools import cache
+from itertools import pairwise
 from math import inf
+from operator import itemgetter
 from typing import NamedTuple
 
+from moot.gossip.text import count
 from moot.lab.checks.agreement import AgreementChecker, Dispute, Examination
-from moot.lab.checks.gaps import doubted, only_default, reporters, unreadable_value, value_gaps
+from moot.lab.checks.checker import Checker, Count
+from moot.lab.checks.gaps import doubted, only_default, reporters, unreadable_value, value_gaps, while_running
+from moot.lab.checks.run import ready_at
 from moot.lab.checks.timeline import Lifetime, Span, Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, unknown
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
+from moot.lab.model.amounts import Seconds
 from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Value
 from moot.lab.model.symptoms import Claim, Symptom, Truth
-from moot.lab.model.views import host_of
+from moot.lab.model.values import named_by
 
 
 class SameValue(AgreementChecker):
     """At most `within` seconds after a disturbance, a connected majority reports the same value, and keeps doing so.
 
     `name` is a key of the recipe's `[values]`. The value must not be empty, and must be `equals` if that is set. If
-    it has the name or address of one member, that member must be running and within reach.
+    it has the name, address or id of one member, that member must be running and within reach.
 
     Members are compared if they run the same program in the same pool, region and datacenter. While any port is
     blocked between some of them, one majority whose members all reach each other must agree.
@@ -45,7 +50,7 @@ class SameValue(AgreementChecker):
         verdict = self._judge_agreement(run, f"values of {self.name}")
         if verdict:
             last = values[-1].value or ""
-            remark = "" if self.equals or _named_by(last, run.lifetimes) else ", which names no member"
+            remark = "" if self.equals or named_by(last, run.lifetimes) else ", which names no member"
             verdict = verdict.noting(f"the last one was {last!r}{remark}")
         return doubted(verdict, unreadable_value(run, self.name))
 
@@ -163,7 +168,7 @@ class _Vote:
         """Why a value is wrong even if all members report it."""
         if self.checker.equals not in (None, value):
             return _Flaw(f"not {self.checker.equals!r}", self.checker.name, Truth.CONNECTED, Claim.DIFFERENT)
-        named = _named_by(value, self.run.lifetimes)
+        named = named_by(value, self.run.lifetimes)
         if not named:
             return None
         member = named[0].member
@@ -179,14 +184,77 @@ class _Vote:
         return _Flaw(f"although {member} {truth.predicate}", member, truth, Claim.NAMED)
 
 
-def _named_by(value: str, lives: Sequence[Lifetime]) -> list[Lifetime]:
-    """The processes of the one member whose name or address is in a value, as in `rabbit@moot-3` or `10.0.0.3:80`."""
+class AtMost(Checker):
+    """At most `most` members have the value `equals` at the same time, except for `grace` seconds in a row.
 
-    def mentions(word: str) -> bool:
-        return bool(word and re.search(rf"(?<![\w.-]){re.escape(word)}(?![\w-])", value))
+    `name` is a key of the recipe's `[values]`. Paused members do not count, but faults excuse nothing: two leaders on
+    both sides of a partition are a violation. Members are counted together if they run the same program in the same
+    pool, region and datacenter.
+    """
 
-    by_name = [life for life in lives if mentions(life.member) or mentions(life.pool_name)]
-    by_address = [life for life in lives if mentions(life.address)]
-    by_host = [life for life in lives if mentions(host_of(life.address))]
-    named = by_name or by_address or by_host
-    return named if len({life.member for life in named}) == 1 else []
+    name: str = "role"
+    equals: str = "leader"
+    most: Count = 1
+    grace: Seconds = 1.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.VALUES]
+
+    def judge(self, run: Timeline) -> Verdict:
+        if (doubt := only_default(run, self.name)) is not None:
+            return doubt
+        held = list(self._held(run))
+        if not held and (self.most or self.name not in run.value_names):
+            return unknown(f"no member ever had the {self.name} {self.equals!r}")
+        excesses = [excess for system in self._systems(run) for excess in self._excesses(held, system)]
+        evidence = []
+        for span, agents in excesses:
+            if span.seconds > self.grace and not run.excusing_overloads(span.began - self.grace, span.ended):
+                text = f"{', '.join(agents)} had the {self.name} {self.equals!r}, for {took(span.seconds)}"
+                symptom = Symptom(agents[-1], self.name, Truth.RUNNING, Claim.REPEATED)
+                evidence.append(Evidence(span.began, text, symptom=symptom))
+        longest = max((span.seconds for span, _ in excesses), default=0.0)
+        limit = f"{count(self.most, 'member')} had the {self.name} {self.equals!r}"
+        if evidence:
+            return violated(f"more than {limit}", evidence, longest=longest)
+        if ongoing := [span.began for span, _ in excesses if span.ended == run.end]:
+            return too_early(f"the run ended while more than {limit}", max(ongoing) + self.grace + run.polling)
+        verdict = holds(f"at most {limit}", longest=longest)
+        verdict = verdict.noting(f"more did for up to {took(longest)}, as allowed" if excesses else "")
+        return doubted(verdict, unreadable_value(run, self.name, self.grace))
+
+    def _systems(self, run: Timeline) -> Iterator[set[str]]:
+        for pool in run.pools_before(inf).split(reporters(run, self.name)):
+            systems: dict[tuple[str, str], set[str]] = {}
+            for agent in pool:
+                systems.setdefault((run.coverage[agent].program, run.lives[agent][-1].location), set()).add(agent)
+            yield from systems.values()
+
+    def _held(self, run: Timeline) -> Iterator[tuple[str, Span]]:
+        """Yield the intervals in which a running member had the value. A value outlasts a brief gap."""
+        since = ready_at(run.history)  # before that, each member may lead a pool of its own
+        values = [value for value in run.history.of(Value) if value.name == self.name and value.value is not None]
+        gaps = value_gaps(run, self.name)
+        for life in run.lifetimes:
+            changes = [(each.at, each.value) for each in values if each.agent == life.agent and life.covers(each.at)]
+            changes += [(gap.began, None) for agent, gap in gaps if agent == life.agent and life.covers(gap.began)]
+            for (began, value), (ended, _) in pairwise([*sorted(changes, key=itemgetter(0)), (inf, None)]):
+                if value == self.equals:
+                    yield from (
+                        (life.agent, span) for span in while_running(run, life, Span(max(began, since), ended))
+                    )
+
+    def _excesses(self, held: Sequence[tuple[str, Span]], system: Set[str]) -> list[tuple[Span, list[str]]]:
+        """The unbroken intervals in which too many members had the value, each with the first such members."""
+        spans = [(agent, span) for agent, span in held if agent in system]
+        found: list[tuple[Span, list[str]]] = []
+        for began, ended in pairwise(sorted({at for _, span in spans for at in span})):
+            agents = [agent for agent, span in spans if span.covers(began)]
+            if len(agents) <= self.most:
+                continue
+            if found and found[-1][0].ended == began:
+                earlier, agents = found.pop()
+                found.append((Span(earlier.began, ended), agents))
+            else:
+                found.append((Span(began, ended), agents))
+        return found

@@ -1,5 +1,6 @@
 """The data that a supervisor and its clients exchange about a cluster."""
 
+from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
@@ -13,6 +14,7 @@ from moot.lab.model.history import History, decode_record
 from moot.lab.model.history.records import Life
 from moot.lab.model.selectors import Selector, select, with_agent_names
 from moot.lab.model.spec import ClusterSpec, Role
+from moot.lab.model.values import CurrentValues, Reporter
 from moot.lab.model.views import Status
 
 
@@ -152,8 +154,8 @@ class ClusterStatus(Struct, kw_only=True):
     """The views of all members that are running and not paused."""
     suspects: dict[str, set[str]] = {}
     """The members that each of these observers suspects."""
-    values: dict[str, dict[str, str | None]] = {}
-    """The values of each running member, by name. None means that a value cannot be read."""
+    reporters: list[Reporter] = []
+    """The values of all members that are running and not paused."""
     unobservable: dict[str, str] = {}
     """The agents whose views may be out of date, with the reasons."""
     faults: list[str]
@@ -176,6 +178,11 @@ class ClusterStatus(Struct, kw_only=True):
         return [agent for agent in self.agents if agent.is_member]
 
     @property
+    def values(self) -> dict[str, Mapping[str, str | None]]:
+        """The values of each running member, by name. None means that a value cannot be read."""
+        return {reporter.agent: reporter.values for reporter in self.reporters}
+
+    @property
     def encrypted(self) -> bool:
         return bool(self.spec.keys)
 
@@ -187,10 +194,11 @@ class ClusterStatus(Struct, kw_only=True):
         return Groups(count) if count > 1 else Agreed()
 
     def select(self, selector: Selector) -> list[ClusterAgent]:
-        """The agents with these numbers, names, or names in the pool. Raises ConfigError."""
+        """The agents with these numbers, names, names in the pool, or values. Raises ConfigError."""
         by_name = {agent.name: agent for agent in self.agents}
         by_member = {agent.member: agent.name for agent in reversed(self.agents)}  # originals precede their clones
-        return [by_name[name] for name in select(with_agent_names(selector, by_member), list(by_name))]
+        pinned = CurrentValues(self.reporters).pinned(selector)
+        return [by_name[name] for name in select(with_agent_names(pinned, by_member), list(by_name))]
 
 
 class HistoryLocation(Struct):

@@ -44,6 +44,8 @@ class Startup(Struct, frozen=True):
 
     If `introduced` is set, the agent does not join `peers`. It starts with a list of these members, which include the
     agent itself and start in the same call. They count as validated, and nobody gossips about them.
+
+    `is_later` means that an operation starts the agent, and not the start of the cluster.
     """
 
     name: str
@@ -53,19 +55,21 @@ class Startup(Struct, frozen=True):
     wipe: bool = False
     fallback_peers: tuple[str, ...] = ()
     introduced: tuple[str, ...] = ()
+    is_later: bool = False
 
 
-def first_startups(spec: ClusterSpec, absent: Collection[str] = ()) -> list[Startup]:
-    """How the initial members start. Each joins the first server of its pool, or gets a list of the pool."""
+def first_startups(
+    spec: ClusterSpec, absent: Collection[str] = (), can_join: Callable[[str, str], bool] = lambda one, other: True
+) -> list[Startup]:
+    """How the initial members start. Each joins the first server of its pool that it can, or gets a list of it."""
     clients = {agent.name for agent in spec.agents() if not agent.is_server}
     startups = []
     for members in spec.pools:
         pool = tuple(sorted((name for name in members if name not in absent), key=clients.__contains__))
-        if not pool:
-            continue
         introduced = pool if spec.starts_from_list else ()
-        startups.append(Startup(pool[0], introduced=introduced))
-        startups += [Startup(name, pool[:1], introduced=introduced) for name in pool[1:]]
+        for name in pool:
+            first = next(other for other in pool if can_join(name, other))
+            startups.append(Startup(name, () if first == name else (first,), introduced=introduced))
     return startups
 
 
@@ -83,6 +87,9 @@ class Backend(Protocol):
 
     def coverage(self, name: str) -> Coverage:
         """The kinds of observations that the backend can make of an agent."""
+
+    def can_join(self, name: str, other: str) -> bool:
+        """Whether the programs of two agents speak the same protocol."""
 
     def check(self, operation: Operation) -> None:
         """Raise Unsupported if a resolved operation cannot take effect here. `by` has only one member."""

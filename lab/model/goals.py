@@ -1,4 +1,4 @@
-"""Conditions on the views that a step can wait for, such as `agreed`, `3 failed` and `groups 2`."""
+"""Conditions that a step can wait for, such as `agreed`, `3 failed`, `groups 2` and `state=ok`."""
 
 import re
 from typing import TypeAlias, assert_never
@@ -6,10 +6,11 @@ from typing import TypeAlias, assert_never
 from msgspec import Struct
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model.selectors import Selector, format_selector, parse_selector
+from moot.lab.model.selectors import ALL, LEADER, Selector, format_selector, parse_selector, value_names
 from moot.lab.model.views import Status
 
 NO_VIEWS = "goals need a member list, which no member reports; add [members] to the recipe"
+_CONDITION = re.compile(r"([\w.-]+)=(.*)")
 
 
 class _Goal(Struct, frozen=True, tag_field="kind", forbid_unknown_fields=True): ...
@@ -41,7 +42,25 @@ class HasStatus(_Goal, frozen=True, tag="status"):
     status: Status
 
 
-Goal: TypeAlias = Agreed | Groups | HasStatus
+class HasValue(_Goal, frozen=True, tag="value"):
+    """These members report this value. `ALL` means the running members whose program has a value with this name."""
+
+    members: Selector
+    name: str
+    value: str
+
+
+class HasLeader(_Goal, frozen=True, tag="leader"):
+    """More than half of the running members report the same running member as their `leader`, and can reach it."""
+
+
+MemberGoal: TypeAlias = HasStatus | HasValue
+ValueGoal: TypeAlias = HasValue | HasLeader
+Goal: TypeAlias = Agreed | Groups | HasStatus | HasValue | HasLeader
+
+
+def value_name_of(goal: ValueGoal) -> str:
+    return goal.name if isinstance(goal, HasValue) else LEADER
 
 
 def parse_goal(text: str) -> Goal:
@@ -49,14 +68,28 @@ def parse_goal(text: str) -> Goal:
     match text.split():
         case ["agreed"]:
             return Agreed()
+        case ["leader"]:
+            return HasLeader()
         case ["groups", count] if re.fullmatch("[1-9][0-9]{0,4}", count):
             return Groups(int(count))
         case [members, "alive" | "failed" | "left" as status]:
-            return HasStatus(parse_selector(members), Status(status))
+            return HasStatus(_parse_members(members), Status(status))
         case [members, "gone"]:
-            return HasStatus(parse_selector(members), Status.NONE)
+            return HasStatus(_parse_members(members), Status.NONE)
+        case [condition] if found := _CONDITION.fullmatch(condition):
+            return HasValue(ALL, found[1], found[2])
+        case [members, condition] if found := _CONDITION.fullmatch(condition):
+            return HasValue(_parse_members(members), found[1], found[2])
         case _:
-            raise ConfigError(f"{text!r} is not a goal; write agreed, NAME alive|failed|left|gone, or groups N")
+            forms = "agreed, NAME alive|failed|left|gone, groups N, leader, or [MEMBERS] KEY=VALUE"
+            raise ConfigError(f"{text!r} is not a goal; write {forms}")
+
+
+def _parse_members(text: str) -> Selector:
+    members = parse_selector(text)
+    if value_names([members]):
+        raise ConfigError(f"a goal cannot select `{text}`, because values change during the wait; name the members")
+    return members
 
 
 def format_goal(goal: Goal) -> str:
@@ -67,5 +100,9 @@ def format_goal(goal: Goal) -> str:
             return f"groups {count}"
         case HasStatus(members, status):
             return f"{format_selector(members)} {'gone' if status is Status.NONE else status}"
+        case HasValue(members, name, value):
+            return f"{name}={value}" if members == ALL else f"{format_selector(members)} {name}={value}"
+        case HasLeader():
+            return LEADER
         case _:
             assert_never(goal)

@@ -41,8 +41,9 @@ from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.pools import Pools
 from moot.lab.model.preconditions import checked
 from moot.lab.model.roster import Roster
-from moot.lab.model.selectors import ALL, CLONE, original_of
+from moot.lab.model.selectors import ALL, CLONE, original_of, value_names
 from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.values import CurrentValues, Reporter, no_values
 from moot.lab.model.views import Views
 from moot.lab.model.waiting import ClusterState
 
@@ -116,6 +117,11 @@ class Interpreter:
         running = self.in_state(ProcessState.RUNNING, self.roster.members)
         return {name: self.current.view(name) for name in running if self._has_view(name)}
 
+    def reporters(self) -> list[Reporter]:
+        """The values of all members that are running and not paused, if their programs have any."""
+        running = self.in_state(ProcessState.RUNNING, self.roster.members)
+        return [self.current.reporter(name) for name in running if self._has_values(name)]
+
     def changes(self) -> list[Change]:
         """The active faults, a pause for each paused agent, and a kill for each one that is down or leaving."""
         changes: list[Change] = list(self.faults)
@@ -142,6 +148,7 @@ class Interpreter:
             faults=self.faults,
             transports=current.transports,
             agent_names=self.roster.by_member,
+            values=CurrentValues(self.reporters()),
         )
 
     @property
@@ -150,6 +157,9 @@ class Interpreter:
 
     def _has_view(self, name: str) -> bool:
         return Observable.MEMBERS in self._backend.coverage(name).observables
+
+    def _has_values(self, name: str) -> bool:
+        return Observable.VALUES in self._backend.coverage(name).observables
 
     # reports from the backend
 
@@ -235,7 +245,8 @@ class Interpreter:
             raise Refused("the cluster has already started")
         for agent in self.roster.agents.values():
             await self._backend.attach(agent)
-        startups = first_startups(self._spec, absent=self.in_state(ProcessState.ENDED, self.roster.members))
+        absent = self.in_state(ProcessState.ENDED, self.roster.members)
+        startups = first_startups(self._spec, absent, self._backend.can_join)
         servers = tuple(self.in_state(ProcessState.NEW, self.roster.members)[:PEERS_MAX])
         clients = [name for name, agent in self.roster.agents.items() if not agent.is_member]
         startups += [Startup(name, servers) for name in self.in_state(ProcessState.NEW, clients)]
@@ -248,14 +259,29 @@ class Interpreter:
         Only the latter is recorded, with `lenient` as excused. With `background`, this returns once a request has
         been sent, and its result is only recorded. The operation continues if the caller is cancelled.
         """
-        resolved = self._resolve(operation)
-        job = _Job(operation, resolved, self._claims(resolved), lenient, background)
+        pinned = self._pin(operation)
+        resolved = self._resolve(pinned)
+        if isinstance(resolved, op.Heal) and pinned != operation and apply(self.faults, resolved) == self.faults:
+            raise Refused(f"this now means `{format_operation(pinned)}`, and there is no such fault")
+        job = _Job(pinned, resolved, self._claims(resolved), lenient, background)
         self._jobs.append(job)
         self._scheduler.spawn(partial(self._run_job, job))
         await self._scheduler.until(lambda: job.is_done or (background and job.has_begun))
         if job.error is not None and not (background and job.has_begun):
             raise job.error
         return self._result(job)
+
+    def _pin(self, operation: Operation) -> Operation:
+        """Replace selectors by value with the members that they mean now, so that an undo gets the same ones."""
+        names = value_names(op.selectors_in(operation))
+        if not names:
+            return operation
+        if not any(map(self._has_values, self.roster.members)):
+            raise no_values(names[0])
+        try:
+            return op.map_selectors(operation, CurrentValues(self.reporters()).pinned)
+        except ConfigError as error:
+            raise Refused(str(error)) from None
 
     def _resolve(self, operation: Operation) -> Operation:
         """Resolve an operation's selectors. Raises Refused if that fails, or if the backend does not support it."""
@@ -448,9 +474,8 @@ class Interpreter:
         for name in names:
             needs_peers = operation.via or fresh or not self._remembers_peers(name)
             peers = self._peers(name, names, operation.via)
-            startups.append(
-                Startup(name, peers if needs_peers else (), fresh, wipe=operation.fresh, fallback_peers=peers)
-            )
+            to_join = peers if needs_peers else ()
+            startups.append(Startup(name, to_join, fresh, wipe=operation.fresh, fallback_peers=peers, is_later=True))
         await self._start(startups)
 
     def _remembers_peers(self, name: str) -> bool:
@@ -471,13 +496,16 @@ class Interpreter:
                 self.pools.merge(original_of(name), name)
         elif not operation.alone:
             self._add_to_first_pool(names)
-        await self._start([Startup(name, self._peers(name, names, via), keys_from=keys_from) for name in names])
+        await self._start(
+            [Startup(name, self._peers(name, names, via), keys_from=keys_from, is_later=True) for name in names]
+        )
 
     def _add_to_first_pool(self, names: Sequence[str]) -> None:
-        """New members belong to the pool of the first running member that has their label."""
+        """New members belong to the pool of the first running member that has their label, and that they can join."""
         agents = self.roster.agents
         same_label = [other for other in self.roster.members if agents[other].label == agents[names[0]].label]
-        first, *_ = self.in_state(ProcessState.RUNNING, same_label) or same_label
+        related = [other for other in same_label if self._backend.can_join(names[0], other)]
+        first, *_ = self.in_state(ProcessState.RUNNING, related) or related
         for name in names:
             self.pools.merge(first, name)
 
@@ -486,11 +514,8 @@ class Interpreter:
         if via:
             return tuple(other for other in via if other != name)
         pool = self.pools.of(name if self.roster.agents[name].is_member else self.roster.members[0])
-        same_pool = [
-            other
-            for other in self.roster.members
-            if other in pool and not self._backend.coverage(other).sends_heartbeats
-        ]
+        related = [other for other in self.roster.members if other in pool and self._backend.can_join(name, other)]
+        same_pool = [other for other in related if not self._backend.coverage(other).sends_heartbeats]
         running = [other for other in self.in_state(ProcessState.RUNNING, same_pool) if other not in self._leaving]
         paused = self.in_state(ProcessState.PAUSED, same_pool)  # the agent retries until one of them resumes
         peers = running[:PEERS_MAX] or [*paused[:PEERS_MAX], *[other for other in same_pool if other in starting][:1]]

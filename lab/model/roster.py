@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError
 from moot.lab.model import operations as op
 from moot.lab.model.errors import Refused
-from moot.lab.model.goals import Goal, HasStatus
+from moot.lab.model.goals import Goal, MemberGoal
 from moot.lab.model.operations import Operation, map_selectors
 from moot.lab.model.pools import Pools
 from moot.lab.model.selectors import (
@@ -17,9 +17,11 @@ from moot.lab.model.selectors import (
     CLONE,
     Selector,
     format_selector,
+    is_by_value,
     original_of,
     select,
     select_one,
+    value_names,
     with_agent_names,
 )
 from moot.lab.model.spec import SERF_PROGRAMS, AgentSpec, ClusterSpec, Group, clients_of
@@ -134,8 +136,13 @@ class Roster:
         """Replace the selectors of an operation with names.
 
         Raises ConfigError if a member does not exist, and Refused if a member would only join itself, or if a
-        fault would affect no link.
+        fault would affect no link. Selectors by value are refused too, because a roster has no values.
         """
+        if value_names(op.selectors_in(operation)):
+            for item in op.names_in(operation):
+                if not is_by_value(item):
+                    self._agents(self.with_agent_names((item.removeprefix("!"),)))
+            raise Refused("selectors by value need a running cluster")
         match operation := map_selectors(operation, self.with_agent_names):
             case op.LinkOperation(links=links):
                 self._check_links(links)
@@ -164,7 +171,7 @@ class Roster:
 
     def resolve_goal(self, goal: Goal) -> Goal:
         """Replace the selector of a goal with names. Raises ConfigError if a member does not exist."""
-        if not isinstance(goal, HasStatus):
+        if not isinstance(goal, MemberGoal):
             return goal
         return replace(goal, members=self._members(self.with_agent_names(goal.members)))
 

@@ -33,9 +33,9 @@ from msgspec.structs import replace
 
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.errors import InvalidField
-from moot.lab.model.goals import Goal
-from moot.lab.model.operations import Operation
-from moot.lab.model.selectors import ALL, Selector
+from moot.lab.model.goals import Goal, ValueGoal, value_name_of
+from moot.lab.model.operations import Operation, selectors_in
+from moot.lab.model.selectors import ALL, Selector, value_names
 from moot.lab.model.spec import ClusterSpec, build_spec
 
 TIME_DIGITS: Final = 6
@@ -51,6 +51,11 @@ class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     def __post_init__(self) -> None:
         if self.at is not None and self.after:
             raise InvalidField("after", "cannot be combined with at")
+
+    @property
+    def needed_values(self) -> list[str]:
+        """The names of the values that the step's selectors or its goal depend on."""
+        return []
 
     @property
     def delay(self) -> float:
@@ -77,12 +82,20 @@ class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
     lenient: bool = False
     optional: bool = False
 
+    @property
+    def needed_values(self) -> list[str]:
+        return value_names(selector for operation in self.do for selector in selectors_in(operation))
+
 
 class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
     """Wait until a goal is reached. If that takes longer than `within`, the `reached` check fails."""
 
     until: Goal
     within: Seconds = 60.0
+
+    @property
+    def needed_values(self) -> list[str]:
+        return [value_name_of(self.until)] if isinstance(self.until, ValueGoal) else []
 
 
 class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):

@@ -1,7 +1,10 @@
-"""A selector picks members: `3`, `1-5`, `moot-3`, `moot-*`, `all`, or a list such as `1-5,!3` (`!` excludes)."""
+"""A selector picks members: `3`, `1-5`, `moot-3`, `moot-*`, `all`, or a list such as `1-5,!3` (`!` excludes).
+
+Items such as `role=master` and `leader` select by value. `CurrentValues.pinned` must replace them with names first.
+"""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Annotated, Final, TypeAlias
 
@@ -12,6 +15,7 @@ from moot.gossip.errors import ConfigError
 Selector: TypeAlias = tuple[str, ...]
 """The items of a selector, such as `("1-5", "!3")`. A selector is *resolved* if all its items are names."""
 ALL: Final[Selector] = ("all",)
+LEADER: Final = "leader"
 CLONE: Final = "~"
 """The separator in a clone's name: `moot-3~2` is a clone of `moot-3`, and both join the pool as `moot-3`."""
 _NAME: Final = r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}\Z"
@@ -38,6 +42,17 @@ def parse_selector(text: str) -> Selector:
 
 def format_selector(selector: Selector) -> str:
     return ",".join(selector)
+
+
+def is_by_value(item: str) -> bool:
+    """Whether an item of a selector depends on the values that the members report."""
+    return "=" in item or item.removeprefix("!") == LEADER
+
+
+def value_names(selectors: Iterable[Selector]) -> list[str]:
+    """The names of the values on which selectors depend."""
+    items = [item for selector in selectors for item in selector if is_by_value(item)]
+    return [item.removeprefix("!").partition("=")[0] for item in items]
 
 
 def with_agent_names(selector: Selector, agents: Mapping[str, str]) -> Selector:
@@ -68,6 +83,8 @@ def _members_of(item: str, names: Sequence[str]) -> Sequence[str]:
         return [item]
     if item == "all":
         return names
+    if is_by_value(item):
+        raise ConfigError(f"`{item}` selects by value, which is not possible here; name the members")
     if span := _RANGE.fullmatch(item):
         first = int(span[1])
         last = int(span[2] or span[1])

@@ -13,10 +13,20 @@ from moot.lab.model.backend import ProcessState
 from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import MOOT, Coverage, Observable
 from moot.lab.model.errors import Unsupported
-from moot.lab.model.goals import NO_VIEWS, Agreed, Goal, Groups, HasStatus
+from moot.lab.model.goals import (
+    NO_VIEWS,
+    Agreed,
+    Goal,
+    Groups,
+    HasStatus,
+    HasValue,
+    ValueGoal,
+    value_name_of,
+)
 from moot.lab.model.operations.faults import ActiveFaults
-from moot.lab.model.selectors import original_of, select_with_external, with_agent_names
+from moot.lab.model.selectors import ALL, LEADER, original_of, select, select_with_external, with_agent_names
 from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
+from moot.lab.model.values import CurrentValues, no_values
 from moot.lab.model.views import Status, Views, agreed, alive_in, groups
 
 LINES_MAX: Final = 8
@@ -34,8 +44,8 @@ _STATES: Final = {
 class ClusterState:
     """The views, processes and faults of a cluster at one moment.
 
-    The methods raise ConfigError for a number or pattern that selects no member, and Unsupported if no member has a
-    view.
+    The methods raise ConfigError for a number or pattern that selects no member, and Unsupported if no member has the
+    view or the values that a goal needs.
     """
 
     views: Views
@@ -59,6 +69,7 @@ class ClusterState:
     transports: Mapping[str, Sequence[Transport]] = field(default_factory=dict)
     agent_names: Mapping[str, str] = field(default_factory=dict)
     """The agent for each name in the pool, such as `moot-3.global`."""
+    values: CurrentValues = field(default_factory=CurrentValues)
 
     def is_reached(self, goal: Goal) -> bool:
         """Whether all agents have started, all lists can be read, and the goal holds in them."""
@@ -73,10 +84,16 @@ class ClusterState:
 
     def _obstacles(self, goal: Goal) -> Iterator[Obstacle]:
         viewless = {name for name, each in self.coverage.items() if Observable.MEMBERS not in each.observables}
-        if len(viewless) == len(self.members):
+        if isinstance(goal, ValueGoal):
+            if not any(Observable.VALUES in each.observables for each in self.coverage.values()):
+                raise no_values(value_name_of(goal))
+        elif len(viewless) == len(self.members):
             raise Unsupported(NO_VIEWS)
         if starting := [name for name, state in self.processes.items() if state is ProcessState.NEW]:
             yield Obstacle(f"still starting: {_some(starting)}", Symptom("", starting[0], Truth.RUNNING, Claim.LATE))
+        if isinstance(goal, ValueGoal):
+            yield from self._wrong_values(goal) if isinstance(goal, HasValue) else self._missing_leader()
+            return
         if unreadable := [name for name in self.views if name in self.unreadable]:
             text = f"the member list of {_some(unreadable)} cannot be read"
             yield Obstacle(text, Symptom("", unreadable[0], Truth.RUNNING, Claim.UNREADABLE))
@@ -94,6 +111,34 @@ class ClusterState:
                     yield from self._wrong_statuses(name, status)
             case _:
                 assert_never(goal)
+
+    def _wrong_values(self, goal: HasValue) -> Iterator[Obstacle]:
+        values = self.values.of(goal.name)
+        if not values:
+            yield _unreported(goal.name)
+            return
+        selector = with_agent_names(goal.members, self.agent_names)
+        for agent in values if selector == ALL else select(selector, self.members):
+            if agent not in values:
+                text = f"{self._describe(agent)}, and reports no {goal.name}"
+                yield Obstacle(text, Symptom(agent, goal.name, Truth.CONNECTED, Claim.EMPTY))
+            elif values[agent] is None:
+                text = f"the {goal.name} of {agent} cannot be read"
+                yield Obstacle(text, Symptom(agent, goal.name, Truth.CONNECTED, Claim.UNREADABLE))
+            elif values[agent] != goal.value:
+                text = f"{agent} has the {goal.name} {values[agent]!r}"
+                yield Obstacle(text, Symptom(agent, goal.name, Truth.CONNECTED, Claim.DIFFERENT))
+
+    def _missing_leader(self) -> Iterator[Obstacle]:
+        votes = self.values.of(LEADER)
+        links = Connectivity(self.faults, self.members, self.transports)
+        if not votes:
+            yield _unreported(LEADER)
+        elif self.values.leader(lambda voter, named: named not in links.cuts(voter).either_way) is None:
+            text = f"no majority has a leader that is running and within reach: {self.values.describe(LEADER)}"
+            is_hidden = 2 * sum(value is None for value in votes.values()) >= len(votes)
+            claim = Claim.UNREADABLE if is_hidden else Claim.DIFFERENT
+            yield Obstacle(text, Symptom("", LEADER, Truth.CONNECTED, claim))
 
     def _counted_views(self, viewless: Set[str]) -> Views:
         """The views without outdated entries, and without viewless members, which may not be part of the pool."""
@@ -208,6 +253,10 @@ class ClusterState:
         return "; ".join(
             claim.sentence(_some(agents), "it", plural=len(agents) > 1) for claim, agents in by_claim.items()
         )
+
+
+def _unreported(name: str) -> Obstacle:
+    return Obstacle(f"no running member reports a value `{name}`", Symptom("", name, Truth.CONNECTED, Claim.EMPTY))
 
 
 def describe_views(views: Views) -> list[str]:

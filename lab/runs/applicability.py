@@ -16,15 +16,16 @@ from moot.lab.runs.nemesis import expand_random_steps
 def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:
     """For each scenario, why a run on this program would be skipped, or an empty string. Raises GossipError.
 
-    Unless the program speaks memberlist, two members run for a moment, so that their sockets show the transports.
+    Unless the program speaks memberlist, a few members run for a moment, so that their sockets show the transports.
     """
-    spec = build_spec(size=2, program=program)
+    size = 2 if program in SERF_PROGRAMS else max(2, load_recipe(program).size_min)
+    spec = build_spec(size=size, program=program)
     with Cluster.start(spec, "lab", Purpose.EXPERIMENT, numbered=True) as cluster:
         if program not in SERF_PROGRAMS and not load_recipe(program).speaks_memberlist:
             cluster.start_agents()
             if cluster.wait(spec.formed, spec.start_timeout * load_recipe(program).pace, starting=True) is None:
                 obstacles = "; ".join(map(str, cluster.obstacles(spec.formed)))
-                raise ClusterError(f"two members did not find each other: {obstacles}")
+                raise ClusterError(f"{size} members did not find each other: {obstacles}")
         return [_skip_reason(for_program(scenario, program, built_in=True), cluster) for scenario in scenarios]
 
 

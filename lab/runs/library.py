@@ -6,7 +6,7 @@ Each built-in scenario reproduces a reported problem, or covers a rule of the pr
 import os
 import re
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 from importlib.resources import files
 from itertools import islice
@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import printable
 from moot.lab.checks.registry import checker_for
-from moot.lab.checks.values import SameValue
+from moot.lab.checks.values import AtMost, SameValue
 from moot.lab.model import history
 from moot.lab.model.history import History
 from moot.lab.model.operations import Add
@@ -114,19 +114,28 @@ def recipes_of(scenario: Scenario) -> list[str]:
 
 
 def check_value_names(scenario: Scenario) -> None:
-    """Raises ConfigError if `same-value` names a value that none of the scenario's recipes defines.
+    """Raises ConfigError if a step or a checker names a value that none of the scenario's recipes defines.
 
     A scenario without recipes passes, because `--program` can supply one.
     """
     recipes = [load_recipe(program) for program in recipes_of(scenario)]
     defined = sorted({name for recipe in recipes for name in recipe.values})
-    for expect in scenario.expects:
-        checker = None if expect.is_own else checker_for(expect)
-        if recipes and isinstance(checker, SameValue) and checker.name not in defined:
+    for place, name in _values_in(scenario):
+        if recipes and name not in defined:
             raise ConfigError(
-                f"{scenario.name}: same-value: no recipe defines the value `{checker.name}`; "
+                f"{scenario.name}: {place}: no recipe defines the value `{name}`; "
                 f"the values are: {', '.join(defined) or 'none'}"
             )
+
+
+def _values_in(scenario: Scenario) -> Iterator[tuple[str, str]]:
+    """Yield each place that uses a value, and the value's name."""
+    for number, step in enumerate(scenario.steps, 1):
+        yield from ((f"step {number}", name) for name in step.needed_values)
+    for expect in scenario.expects:
+        checker = None if expect.is_own else checker_for(expect)
+        if isinstance(checker, SameValue | AtMost):
+            yield expect.check, checker.name
 
 
 def _stretched(scenario: Scenario, pace: float) -> Scenario:

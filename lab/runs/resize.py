@@ -6,12 +6,12 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import count
-from moot.lab.model.goals import HasStatus
+from moot.lab.model.goals import MemberGoal
 from moot.lab.model.operations import Add, Clone, Operation, Partition, selectors_in
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import AnyStep, RandomFaults, Scenario, Step
-from moot.lab.model.selectors import CLONE, Selector, format_selector, numbered, select
+from moot.lab.model.selectors import CLONE, Selector, format_selector, numbered, select, value_names
 from moot.lab.model.spec import SIZE_MAX, ClusterSpec
 
 
@@ -58,13 +58,15 @@ class _Resizer:
             return replace(step, do=tuple(self._operation(operation, number) for operation in step.do))
         if isinstance(step, RandomFaults):
             self._check(step.members)
-        elif isinstance(step.until, HasStatus):
+        elif isinstance(step.until, MemberGoal):
             self._check(step.until.members)
         return step
 
     def _operation(self, operation: Operation, number: int) -> Operation:
         for selector in selectors_in(operation):
             self._check(selector)
+        if value_names(selectors_in(operation)):  # its members are known only during the run
+            return operation
         if isinstance(operation, Add | Clone):
             for roster in (self._old, self._new):
                 resolved = roster.resolve(operation)

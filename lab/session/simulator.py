@@ -94,6 +94,9 @@ class Simulator:
     def coverage(self, name: str) -> Coverage:
         return MOOT
 
+    def can_join(self, name: str, other: str) -> bool:
+        return True
+
     def check(self, operation: op.Operation) -> None:
         if isinstance(operation, op.Fault):
             check_without_ip_packets(operation)

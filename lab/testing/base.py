@@ -28,7 +28,7 @@ from moot.lab.session.session import Session
 
 P = ParamSpec("P")
 Condition: TypeAlias = str | Callable[[Views], bool]
-"""A goal such as `agreed`, `3 failed` or `groups 2`, or a predicate on the agents' views."""
+"""A goal such as `agreed`, `3 failed`, `groups 2` or `state=ok`, or a predicate on the agents' views."""
 WITHIN: Final = 60.0
 """The default time limit of `until` in seconds, as in a scenario."""
 JUDGE_TIMEOUT: Final = 600.0

@@ -16,7 +16,7 @@ from moot.lab.cluster.saved import SavedRun
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Life, LifeEvent
-from moot.lab.model.selectors import parse_selector, select, with_agent_names
+from moot.lab.model.selectors import parse_selector
 from moot.lab.programs.description import config_warnings
 from moot.lab.session.processes import ProcessSession
 from moot.lab.testing.base import BaseCluster
@@ -56,13 +56,11 @@ class BlockingCluster(BaseCluster):
         return self.cluster.status().agents
 
     def agent(self, member: str | int) -> ClusterAgent:
-        """Look up an agent by name or by its 1-based number. Raises ConfigError."""
-        agents = {agent.name: agent for agent in self.agents}
-        by_member = {agent.member: agent.name for agent in reversed(agents.values())}  # originals replace clones
-        names = select(with_agent_names(parse_selector(str(member)), by_member), list(agents))
-        if len(names) != 1:
+        """Look up an agent by name, by its 1-based number, or by value, as in `leader`. Raises ConfigError."""
+        agents = self.cluster.status().select(parse_selector(str(member)))
+        if len(agents) != 1:
             raise ConfigError(f"{member} must select exactly one agent")
-        return agents[names[0]]
+        return agents[0]
 
     def client(self, member: str | int, *, timeout: float = 10.0) -> ApiClient:
         """A client for an agent's HTTP API. Raises ConfigError for a program that has none."""

@@ -9,7 +9,7 @@ import pytest
 
 from bench.findings import runner
 from bench.findings.page import Cell, load_cell, render
-from bench.findings.plan import PROGRAMS, SCENARIOS, Job, plan
+from bench.findings.plan import EXAMPLES, PROGRAMS, ROOT, SCENARIOS, Job, plan
 from bench.findings.symptoms import SYMPTOMS
 from moot.lab.checks.verdicts import Evidence, holds, unknown, violated
 from moot.lab.model.history import History
@@ -127,6 +127,6 @@ def test_an_unsupported_scenario_is_shown_with_the_reason(tmp_path: Path) -> Non
 
 
 def test_each_symptom_belongs_to_a_checker_of_a_scenario_that_is_run() -> None:
-    for symptom in SYMPTOMS:
-        assert symptom.scenario in SCENARIOS
-        assert symptom.check in {expect.name for expect in library.scenario(symptom.scenario).expects}
+    scenarios = [library.scenario(name) for name in (*SCENARIOS, *(str(ROOT / file) for file in EXAMPLES))]
+    checks = {(scenario.name, expect.name) for scenario in scenarios for expect in scenario.expects}
+    assert {(symptom.scenario, symptom.check) for symptom in SYMPTOMS} <= checks

@@ -43,7 +43,7 @@ from moot.lab.model import operations as op
 from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import ClusterError, Refused
-from moot.lab.model.goals import Goal, HasStatus
+from moot.lab.model.goals import Agreed, Goal, Groups
 from moot.lab.model.history.records import Command, Overload, Record, Sample, Sockets
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations import Operation, Reply, Request
@@ -148,12 +148,11 @@ class Supervisor:
     def status(self) -> ClusterStatus:
         interpreter = self.interpreter
         views = {name: dict(view) for name, view in interpreter.views().items()}
-        running = {agent.name for agent in self.members if agent.is_running}
         return replace(
             self._outline(),
             views=views,
             suspects={name: interpreter.current.suspects(name) for name in views},
-            values={name: dict(values) for name, values in interpreter.current.values.items() if name in running},
+            reporters=interpreter.reporters(),
             unobservable=self.launcher.unobservable(),
             age=self._scheduler.now,
             busy=interpreter.is_busy,
@@ -280,7 +279,7 @@ class Supervisor:
                 return None
             await trio.sleep(POLL_INTERVAL)
         elapsed = trio.current_time() - began
-        if not isinstance(goal, HasStatus):  # all members take part by now, so they have bound their ports
+        if isinstance(goal, Agreed | Groups):  # all members take part by now, so they have bound their ports
             await self._record_sockets()
         return elapsed
 
@@ -379,6 +378,10 @@ class Supervisor:
 
     def coverage(self, name: str) -> Coverage:
         return self.support.coverage(self.interpreter.roster.agents[name])
+
+    def can_join(self, name: str, other: str) -> bool:
+        agents = self.interpreter.roster.agents
+        return self.support.can_join(agents[name], agents[other])
 
     def check(self, operation: Operation) -> None:
         try:

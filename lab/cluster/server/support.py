@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import product
 from typing import Final
 
 from msgspec.structs import replace
@@ -16,14 +17,16 @@ from moot.lab.model.backend import supported
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import Refused, Unsupported
 from moot.lab.model.force_leave import Removal
-from moot.lab.model.goals import NO_VIEWS, Goal
+from moot.lab.model.goals import NO_VIEWS, Goal, ValueGoal, value_name_of
 from moot.lab.model.operations import Operation
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import Need
+from moot.lab.model.selectors import value_names
 from moot.lab.model.spec import PROCESSES_MAX, AgentSpec, ClusterSpec, Group, program_name
+from moot.lab.model.values import no_values
 
 _TRANSPORTS: Final[dict[Need, Transport]] = {"udp": "packet", "tcp": "stream"}
 
@@ -62,6 +65,16 @@ class Support:
             return replace(coverage, observables=(*coverage.observables, Observable.TRAFFIC))
         return coverage
 
+    def can_join(self, agent: AgentSpec, other: AgentSpec) -> bool:
+        """Whether two agents run the same program, both speak memberlist, or have the same port for their peers.
+
+        The last case is that of two recipes for different versions of one program.
+        """
+        one, two = self._programs(agent.group), self._programs(other.group)
+        if agent.program == other.program or (one.speaks_memberlist and two.speaks_memberlist):
+            return True
+        return 0 != self.describe(agent).peer_port == self.describe(other).peer_port
+
     def check_groups(self) -> None:
         """Raises ConfigError if a program cannot honor the description of its initial members."""
         for group in self._spec.member_groups:
@@ -88,6 +101,8 @@ class Support:
             self._check_flood(operation, roster)
         if isinstance(operation, op.Fault):
             self._network.check(operation, self._members(roster))
+        if isinstance(operation, op.StartOperation):
+            self._check_via(operation, roster)
         if isinstance(operation, op.Add):
             self._check_add(operation, roster, active)
         elif isinstance(operation, op.MemberOperation):
@@ -102,6 +117,11 @@ class Support:
 
     def _members(self, roster: Roster) -> list[ClusterAgent]:
         return [self.describe(roster.agents[name]) for name in roster.members]
+
+    def _check_via(self, start: op.StartOperation, roster: Roster) -> None:
+        for name, peer in product(start.members, start.via):
+            if not self.can_join(roster.agents[name], roster.agents[peer]):
+                raise Unsupported(f"{name} cannot join {peer}, which runs an unrelated program")
 
     def _check_flood(self, flood: op.Flood, roster: Roster) -> None:
         for name in flood.members:
@@ -148,9 +168,15 @@ class Support:
         roster = Roster(self._spec, self.member_name)
         for operation in operations:
             self._check_step(operation, roster)
-        coverages = [self.coverage(roster.agents[name]) for name in roster.members]
-        if goals and not any(Observable.MEMBERS in coverage.observables for coverage in coverages):
-            raise Unsupported(NO_VIEWS)
+        observables = {each for name in roster.members for each in self.coverage(roster.agents[name]).observables}
+        values = value_names(selector for operation in operations for selector in op.selectors_in(operation))
+        for goal in goals:
+            if isinstance(goal, ValueGoal):
+                values.append(value_name_of(goal))
+            elif Observable.MEMBERS not in observables:
+                raise Unsupported(NO_VIEWS)
+        if values and Observable.VALUES not in observables:
+            raise no_values(values[0])
 
     def _check_step(self, operation: Operation, roster: Roster) -> None:
         try:

@@ -26,6 +26,7 @@ from moot.lab.model.history.records import (
     Value,
 )
 from moot.lab.model.symptoms import Claim
+from moot.lab.model.values import Reporter
 from moot.lab.model.views import SUSPICION_MAX, Status, host_of
 
 R = TypeVar("R", Seen, EventDelivered)
@@ -168,8 +169,6 @@ class CurrentViews:
         self._with_left: set[str] = set()
         """The programs that have shown a member as left."""
         self.transports: dict[str, tuple[Transport, ...]] = {}
-        self.values: dict[str, dict[str, str | None]] = {}
-        """The latest values of each agent, by name."""
         self._statuses: dict[str, dict[str, Status]] = {}
         self._suspicions: dict[str, dict[str, Seen]] = {}
         """The record with which each suspicion began, by observer and subject."""
@@ -180,6 +179,9 @@ class CurrentViews:
         """The start of each agent that is running or paused."""
         self._addresses: dict[str, set[str]] = {}
         """All addresses that each member has had."""
+        self._values: dict[str, dict[str, str | None]] = {}
+        self._value_names: dict[str, set[str]] = {}
+        """The names of the values that each program has reported."""
 
     def view(self, observer: str) -> dict[str, Status]:
         return self._statuses.setdefault(observer, {})
@@ -187,6 +189,12 @@ class CurrentViews:
     def suspects(self, observer: str) -> set[str]:
         """The listed members that the observer suspects."""
         return set(self._suspicions.get(observer, ()))
+
+    def reporter(self, agent: str) -> Reporter:
+        """The values of an agent that is running."""
+        start = self._starts[agent]
+        unread = dict.fromkeys(sorted(self._value_names.get(start.coverage.program, ())))
+        return Reporter(agent, start.pool_name, start.address, unread | self._values[agent])
 
     def with_shown(self, coverage: Coverage) -> Coverage:
         """A coverage that has the status `left` if the program has shown it, even if its recipe does not say so."""
@@ -234,8 +242,9 @@ class CurrentViews:
                 self.unreadable.discard(agent)
             case Listing(agent=agent):
                 self.unreadable.add(agent)
-            case Value(agent=agent, name=name, value=value):
-                self.values.setdefault(agent, {})[name] = value
+            case Value(agent=agent, name=name) if agent in self._starts:
+                self._values[agent][name] = record.value
+                self._value_names.setdefault(self._starts[agent].coverage.program, set()).add(name)
             case Sockets(agent=agent):
                 self.transports[agent] = record.transports
             case Life(agent=agent, what=LifeEvent.STARTED):
@@ -243,6 +252,7 @@ class CurrentViews:
                 self._statuses.pop(agent, None)
                 self._suspicions.pop(agent, None)
                 self._listed_at[agent] = {}
+                self._values[agent] = {}
                 self._starts[agent] = record
                 self._addresses.setdefault(record.member or agent, set()).add(record.address)
             case Life(agent=agent, what=what) if what in EXITS:

@@ -15,10 +15,13 @@ from moot.gossip.errors import ConfigError
 from moot.lab.model.errors import InvalidField
 from moot.lab.model.spec import SERF_PROGRAMS, is_recipe_file
 from moot.lab.model.tables import Mistake, TomlValue, read_file, suggestion
+from moot.lab.model.values import ID
 from moot.lab.programs.problems import KnownProblem
 from moot.lab.programs.recipe.model import (
+    MEMBER_VARIABLES,
     STANDARD_OPERATIONS,
     Action,
+    Added,
     AgentList,
     Condition,
     First,
@@ -26,6 +29,7 @@ from moot.lab.programs.recipe.model import (
     MemberList,
     OperationAction,
     Recipe,
+    Setup,
     ValueSource,
     Words,
     word_groups,
@@ -40,6 +44,7 @@ INTERVAL_MIN: Final = 0.01
 _TABLES: Final[dict[str, type[Struct]]] = {
     "first": First,
     "ready": Condition,
+    "added": Added,
     "serving": Condition,
     "web": Condition,
     "members": MemberList,
@@ -51,7 +56,17 @@ _NAMED_TABLES: Final[dict[str, type[Struct]]] = {
     "operations": OperationAction,
     "problems": KnownProblem,
 }
-_SERVER_KEYS: Final = ("clients", "scenario_servers", "first", "web", "pace", "never_with", "problems")
+_SERVER_KEYS: Final = (
+    "clients",
+    "scenario_servers",
+    "first",
+    "setup",
+    "added",
+    "web",
+    "pace",
+    "never_with",
+    "problems",
+)
 """The keys that `[clients]` neither has nor can change."""
 _VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,39}")
@@ -84,7 +99,8 @@ def load_recipe(name_or_path: str) -> Recipe:
 
 def used_variables(recipe: Recipe) -> set[str]:
     """The variables with which an agent is started, including those in the lists that it uses."""
-    texts = [recipe.member, *_strings([recipe.command, recipe.first.arguments, recipe.environment, recipe.files])]
+    arguments = [recipe.command, recipe.first.arguments, recipe.added.arguments]
+    texts = [recipe.member, *_strings([arguments, recipe.environment, recipe.files, recipe.initial_files])]
     used = {name for text in texts for name in names_in(text)}
     return used.union(*(names_in(listing.each) for name, listing in recipe.lists.items() if name in used))
 
@@ -122,7 +138,7 @@ def _read_clients(servers: Recipe, table: TomlValue) -> Recipe:
         if "members" in changes or servers.members is None:
             raise Mistake((*table.place, "heartbeats"), "needs [members] for the servers, and none for the clients")
         changes["members"] = None
-    return replace(servers, first=First(), web=None, **changes)
+    return replace(servers, first=First(), setup=[], added=Added(), web=None, **changes)
 
 
 def _read_keys(document: TomlValue, *, without: Collection[str]) -> dict[str, Any]:
@@ -134,6 +150,9 @@ def _read_keys(document: TomlValue, *, without: Collection[str]) -> dict[str, An
             fields[key] = value
         elif key in _TABLES:
             fields[key] = _read_table(value, _TABLES[key])
+        elif key == "setup":
+            tables = value.items() if isinstance(value.raw, list) else [value]
+            fields[key] = [_read_table(table, Setup) for table in tables]
         elif key in _NAMED_TABLES:
             fields[key] = {name: _read_table(table, _NAMED_TABLES[key]) for name, table in value.table().items()}
         else:
@@ -158,6 +177,7 @@ def _check(recipe: Recipe, place: tuple[str, ...]) -> None:
         _check_names(recipe)
         _check_actions(recipe)
         _check_variables(recipe)
+        _check_ids(recipe)
     except InvalidField as error:
         raise Mistake((*place, *error.key.split(".")), error.problem) from None
 
@@ -185,9 +205,10 @@ def _check_names(recipe: Recipe) -> None:
         for name in keys:
             if not _NAME.fullmatch(name):
                 raise InvalidField(f"{table}.{name}", "use up to 40 letters, digits, dots, - and _ for the name")
-    for name in recipe.files:
-        if PurePath(name).is_absolute() or ".." in PurePath(name).parts or not PurePath(name).name:
-            raise InvalidField(f"files.{name}", "must be a relative path inside the agent's folder")
+    for table, files in (("files", recipe.files), ("initial_files", recipe.initial_files)):
+        for name in files:
+            if PurePath(name).is_absolute() or ".." in PurePath(name).parts or not PurePath(name).name:
+                raise InvalidField(f"{table}.{name}", "must be a relative path inside the agent's folder")
     if not _words("command", recipe.command):
         raise InvalidField("command", "must not be empty")
     if "name" not in names_in(recipe.member):
@@ -219,6 +240,16 @@ def _check_actions(recipe: Recipe) -> None:
             _compile(f"{key}.pattern", action.pattern)
         if isinstance(action, MemberList):
             _check_member_list(key, action)
+
+
+def _check_ids(recipe: Recipe) -> None:
+    for key, action in recipe.actions().items():
+        if "member_id" not in variables_in(action):
+            continue
+        if ID not in recipe.values:
+            raise InvalidField(key, f"$member_id is the member's value `{ID}`; add that to [values]")
+        if action is recipe.added.before:
+            raise InvalidField(key, "a member has no $member_id before it has started")
 
 
 def _check_request(recipe: Recipe, key: str, action: Action) -> None:
@@ -280,6 +311,10 @@ def _check_variables(recipe: Recipe) -> None:
     _check_texts("first.arguments", _words("first.arguments", recipe.first.arguments), known)
     for name, text in recipe.files.items():
         _check_texts(f"files.{name}", [text], known)
+    for name, text in recipe.initial_files.items():
+        _check_texts(f"initial_files.{name}", [text], known)
+    output = [] if recipe.added.before is None else ["output"]
+    _check_texts("added.arguments", _words("added.arguments", recipe.added.arguments), [*output, *known])
     for name, text in recipe.environment.items():
         _check_texts(f"environment.{name}", [text], known, repeating)
     for name, listing in recipe.lists.items():
@@ -287,7 +322,10 @@ def _check_variables(recipe: Recipe) -> None:
     for key, action in recipe.actions().items():
         available = known
         if isinstance(action, OperationAction):
-            available = [*STANDARD_OPERATIONS.get(key.removeprefix("operations."), ["argument"]), *known]
+            own = STANDARD_OPERATIONS.get(key.removeprefix("operations."), ["argument", *MEMBER_VARIABLES])
+            available = [*own, *known]
+        elif action in (recipe.added.before, recipe.added.after):
+            available = [*MEMBER_VARIABLES, *known]
         _check_texts(f"{key}.run", _words(key, action.run), available)
         _check_texts(key, _strings([action.http, action.headers, action.body, action.json]), available, repeating)
 

@@ -15,11 +15,13 @@ Words: TypeAlias = str | list[str | int | list[str | int]]
 JsonPath: TypeAlias = str | list[str | int]
 """The keys and indexes that lead into a JSON document: `cluster.peers`, or a list if a key contains a dot."""
 ListedStatus: TypeAlias = Literal["alive", "suspect", "leaving", "left", "failed", "none"]
+MEMBER_VARIABLES: Final = ("member", "member_host", "member_id")
+"""The variables that describe the member that an action is about."""
 STANDARD_OPERATIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "join": ("target", "target_host"),
     "leave": (),
-    "force-leave": ("member", "member_host"),
-    "prune": ("member", "member_host"),
+    "force-leave": MEMBER_VARIABLES,
+    "prune": MEMBER_VARIABLES,
     "event": ("event", "payload"),
 }
 """The operations of `moot chaos` that a recipe can define, and the additional variables of each."""
@@ -49,6 +51,25 @@ class Condition(Action, frozen=True, kw_only=True):
     """Holds if the action succeeds, and its output contains `pattern`. A `port` alone must be open."""
 
     pattern: str = ""
+
+
+class Setup(Condition, frozen=True, kw_only=True):
+    """Runs on the first member of a new pool, once all are ready. It is repeated until it succeeds."""
+
+    from_size: Annotated[int, Meta(ge=1)] = 1
+    """The smallest pool that it can set up."""
+
+
+class Added(Struct, frozen=True, kw_only=True):
+    """How a member without files enters a pool that is running.
+
+    The actions run on one of its peers, before its process starts and once that is ready, until they succeed.
+    """
+
+    before: Condition | None = None
+    arguments: Words = ""
+    """More arguments for its first start. `$output` is the first group of the pattern of `before`, or its output."""
+    after: Condition | None = None
 
 
 class OperationAction(Action, frozen=True, kw_only=True):
@@ -120,12 +141,17 @@ class Recipe(Struct, frozen=True, kw_only=True):
     """Whether the program and its commands are root on their host."""
     environment: dict[str, str] = {}
     files: dict[str, str] = {}
+    initial_files: dict[str, str] = {}
+    """Like `files`, but written only if they are missing, because the program changes them."""
     ports: dict[str, int] = {}
     member: str = "$name"
     """The name under which the pool lists an agent."""
     first: First = field(default_factory=First)
     lists: dict[str, AgentList] = {}
     ready: Condition | None = None
+    setup: list[Setup] = []
+    """Of those that fit a pool, the one with the largest `from_size` runs."""
+    added: Added = field(default_factory=Added)
     serving: Condition | None = None
     members: MemberList | None = None
     values: dict[str, ValueSource] = {}
@@ -162,6 +188,11 @@ class Recipe(Struct, frozen=True, kw_only=True):
         return "gossip" if "gossip" in self.ports else next(iter(self.ports), "")
 
     @property
+    def size_min(self) -> int:
+        """How many members a new pool needs."""
+        return min((setup.from_size for setup in self.setup), default=1)
+
+    @property
     def all_lists(self) -> dict[str, AgentList]:
         """The recipe's lists, and the predefined ones."""
         address = f"$host:${{{self.peer_port}}}" if self.peer_port else "$host"
@@ -176,8 +207,10 @@ class Recipe(Struct, frozen=True, kw_only=True):
     def actions(self) -> dict[str, Action]:
         """All actions, by their keys in the file, such as `values.leader`."""
         single = {"ready": self.ready, "serving": self.serving, "web": self.web, "members": self.members}
+        single |= {"added.before": self.added.before, "added.after": self.added.after}
         single["clients.heartbeats"] = self.clients.heartbeats if self.clients else None
         actions: dict[str, Action] = {key: action for key, action in single.items() if action is not None}
+        actions |= {f"setup.{index}" if index else "setup": action for index, action in enumerate(self.setup)}
         actions |= {f"values.{name}": action for name, action in self.values.items()}
         actions |= {f"operations.{name}": action for name, action in self.operations.items()}
         return actions

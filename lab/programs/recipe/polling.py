@@ -295,6 +295,8 @@ class ValuePoller(Poller):
         self._name = name
         self._value: str | None = None
         self._is_default = False
+        self.last_found: str | None = None
+        """The latest value that was not the default, even if it can no longer be read."""
         self.is_optional = how.default is not None
         """Whether a new cluster may start before the value can be read."""
 
@@ -303,6 +305,7 @@ class ValuePoller(Poller):
         if value is None:
             self._set(now, self._how.default, is_default=True)
         else:
+            self.last_found = value
             self._set(now, value)
 
     def _on_error(self, error: ActionFailed) -> None:

@@ -1,5 +1,6 @@
 """Runs the agents of a recipe in a cluster."""
 
+import itertools
 import re
 import shutil
 import signal
@@ -12,6 +13,7 @@ from typing import Final, Protocol
 
 import trio
 
+from moot.gossip.errors import ConfigError
 from moot.lab.cluster.directory import SHARED_HOST
 from moot.lab.cluster.model import ClusterAgent, HostNeeds
 from moot.lab.cluster.network import HttpExchange, Network
@@ -22,15 +24,18 @@ from moot.lab.model import operations as op
 from moot.lab.model.backend import ProcessState, Scheduler, Startup
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import ClusterError, Unsupported, UnsupportedOption
-from moot.lab.model.selectors import original_of
+from moot.lab.model.selectors import original_of, select_one, with_agent_names
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group, Role
+from moot.lab.model.values import ID
 from moot.lab.model.views import Status
 from moot.lab.programs.recipe.actions import ActionFailed, Caller, environment_of
 from moot.lab.programs.recipe.direct_requests import command_of
 from moot.lab.programs.recipe.file import used_variables, variables_in
 from moot.lab.programs.recipe.model import (
+    MEMBER_VARIABLES,
     STANDARD_OPERATIONS,
     Action,
+    Added,
     Condition,
     Heartbeats,
     MemberList,
@@ -69,7 +74,14 @@ RETRY_INTERVAL: Final = 0.05
 """Seconds between the checks of an agent that is starting."""
 SURVIVAL_TIME: Final = 0.5
 """If a recipe offers nothing to check, an agent is ready once it has run for this many seconds."""
+LATER_SURVIVAL_TIME: Final = 1.0
+"""How many seconds an agent that an operation starts must run. Many programs open their ports, and then give up."""
 OPERATION_TIMEOUT: Final = 30.0
+ADMISSION_TIMEOUT: Final = 20.0
+"""For how many seconds an action of `added` is repeated, at the pace 1."""
+ADMISSION_INTERVAL: Final = 0.5
+MEMBER_MARK: Final = ".moot-member"
+"""A file in the folder of each agent that has entered its pool, so that it needs neither `setup` nor `added`."""
 EXIT_TIMEOUT: Final = 5.0
 """How many seconds a process gets to exit by itself after it has left, at the pace 1."""
 
@@ -92,9 +104,21 @@ class _Process:
 
     variables: Variables
     interval: float
+    is_new: bool
+    """Whether the agent has yet to enter its pool."""
+    is_later: bool
+    sponsors: Sequence[ClusterAgent]
+    """The peers that add a new agent to a pool that is running."""
     started_at: float | None = None
     """When the process was known to exist, on trio's clock."""
     pollers: list[Poller] = field(default_factory=list)
+    id_poller: ValuePoller | None = None
+    earlier_id: str | None = None
+    """The id of the previous process, if that had the same files."""
+
+    @property
+    def id(self) -> str | None:
+        return (self.id_poller and self.id_poller.last_found) or self.earlier_id
 
 
 class RecipeProgram:
@@ -178,7 +202,10 @@ class RecipeProgram:
                 if name not in own:
                     remedy = f"choose from {', '.join(own)}" if own else f"add it to {table} in {recipe.file}"
                     raise Unsupported(f"{subject} has no operation `call {name}`; {remedy}")
-                if operation.argument and "argument" not in variables_in(recipe.operations[name]):
+                used = variables_in(recipe.operations[name])
+                if not operation.argument and not used.isdisjoint(MEMBER_VARIABLES):
+                    raise Unsupported(f"`call {name}` needs a member as its argument, as in `call {name} 2`")
+                if operation.argument and used.isdisjoint(["argument", *MEMBER_VARIABLES]):
                     raise Unsupported(f"`call {name}` takes no argument, because it does not use $argument")
             case op.Leave() | op.Join() | op.PoolRequest() if operation.verb not in recipe.operations:
                 raise Unsupported(f"{subject} cannot `{operation.verb}`; {table} in {recipe.file.name} lacks it")
@@ -202,14 +229,33 @@ class RecipeProgram:
         command[0] = executable_of(recipe) or command[0]
         if any(other.name == original_of(agent.name) for other in pool[: recipe.first.count]):
             command += fill_words(recipe.first.arguments, variables)
-        files = {name: fill_lines(text, variables) for name, text in recipe.files.items()}
-        await trio.to_thread.run_sync(_prepare_folder, folder, files, startup.wipe)
+        await trio.to_thread.run_sync(_prepare_folder, folder, recipe, variables, startup.wipe)
         self._known.refresh()
+        is_new = not await trio.Path(folder / MEMBER_MARK).exists()
+        sponsors = self._sponsors(to_join) if is_new and startup.is_later else []
+        if sponsors:
+            output = "" if recipe.added.before is None else await self._admit(agent, recipe.added.before, sponsors)
+            command += fill_words(recipe.added.arguments, {**variables, "output": output})
         self._interval = poll_interval(recipe, len(members))
-        self._processes[agent.name] = _Process(variables, self._interval)
+        earlier_id = self._processes[agent.name].id if agent.name in self._processes and not is_new else None
+        self._processes[agent.name] = _Process(
+            variables, self._interval, is_new, startup.is_later, sponsors, earlier_id=earlier_id
+        )
         return Launch(Execute(command, str(folder), dict(environment_of(recipe, variables))))
 
     async def ready(self, agent: ClusterAgent) -> None:
+        """Raises ClusterError if the pool does not take a new member."""
+        process = self._processes[agent.name]
+        await self._listening(agent)
+        if not process.is_later:
+            return
+        if process.sponsors:
+            await self._finish_adding(agent, process.sponsors)
+        await self._mark_as_member(agent)
+        if original_of(agent.name) == agent.name:  # a clone may exit, because its name is taken
+            await trio.sleep_until((process.started_at or trio.current_time()) + LATER_SURVIVAL_TIME)
+
+    async def _listening(self, agent: ClusterAgent) -> None:
         recipe = self._recipe
         polled = [action for action in (recipe.members, *recipe.values.values()) if action is not None]
         requests = [action for action in polled if action.http]
@@ -225,14 +271,20 @@ class RecipeProgram:
 
     async def serving(self, agent: ClusterAgent) -> None:
         """Also waits until the agent can be observed. Raises ClusterError if it lists unknown members."""
+        if self._processes[agent.name].is_new:
+            await self._set_up(agent)
+            await self._mark_as_member(agent)
         if self._recipe.serving is not None and self._spec.join:  # separate members may be unable to elect a leader
             await self._wait_until(agent, "serving", self._recipe.serving)
-        for poller in self._processes[agent.name].pollers:
+        await self._observed(agent, self._processes[agent.name].pollers)
+        if self._recipe.web is not None:
+            agent.web_url = await self._find_web_interface(agent, self._recipe.web)
+
+    async def _observed(self, agent: ClusterAgent, pollers: Sequence[Poller]) -> None:
+        for poller in pollers:
             while reason := self._unobserved(agent, poller):
                 self._supervisor().waiting_for(agent, f"{poller.key}: {reason}")
                 await trio.sleep(RETRY_INTERVAL)
-        if self._recipe.web is not None:
-            agent.web_url = await self._find_web_interface(agent, self._recipe.web)
 
     async def _find_web_interface(self, agent: ClusterAgent, web: Condition) -> str:
         """Its URL, or an empty string if the program does not serve it."""
@@ -247,6 +299,54 @@ class RecipeProgram:
         port = self._recipe.port_of(web)
         return f"http://{agent.host}:{agent.moved_ports.get(port, agent.ports[port])}{path}"
 
+    # entering a pool
+
+    async def _set_up(self, agent: ClusterAgent) -> None:
+        """Run the recipe's setup, if the agent is the first of its pool."""
+        spec, _ = self._supervisor().described_members()[agent.name]
+        pool = initial_pool(self._spec, spec)
+        fitting = [setup for setup in self._recipe.setup if setup.from_size <= len(pool)]
+        if fitting and self._spec.join and pool[0].name == agent.name:
+            await self._wait_until(agent, "setup", max(fitting, key=lambda setup: setup.from_size), OPERATION_TIMEOUT)
+
+    def _sponsors(self, peers: Sequence[str]) -> list[ClusterAgent]:
+        """The peers that can run the actions of `added`. Empty if the recipe has no such table."""
+        if self._recipe.added == Added():
+            return []
+        members = self._supervisor().described_members()
+        # In a restart, the peers that start together with the agent have no process yet.
+        agents = [members[name][1] for name in peers if name in self._processes]
+        return [agent for agent in agents if agent.state in (ProcessState.RUNNING, ProcessState.PAUSED)]
+
+    async def _finish_adding(self, agent: ClusterAgent, sponsors: Sequence[ClusterAgent]) -> None:
+        pollers = self._processes[agent.name].pollers
+        await self._observed(agent, [poller for poller in pollers if isinstance(poller, ValuePoller)])
+        if self._recipe.added.after is not None:
+            await self._admit(agent, self._recipe.added.after, sponsors)
+
+    async def _admit(self, agent: ClusterAgent, action: Condition, sponsors: Sequence[ClusterAgent]) -> str:
+        """Run an action of `added` on one peer after the other, and return its `$output`. Raises ClusterError."""
+        variables = self._member_variables(agent, action)
+        deadline = trio.current_time() + ADMISSION_TIMEOUT * self._recipe.pace
+        peers = itertools.cycle(sponsors)
+        while True:
+            peer = next(peers)
+            try:
+                found = await self._match(peer, action, variables)
+            except ActionFailed as error:
+                problem = f"{self._recipe.file}: added: on {peer.name}, {error}"
+                if trio.current_time() >= deadline:
+                    raise ClusterError(f"the pool did not take {agent.name}: {problem}") from None
+                await trio.sleep(ADMISSION_INTERVAL)
+            else:
+                return (found[1] or "") if found.re.groups else found.string.strip()
+
+    async def _mark_as_member(self, agent: ClusterAgent) -> None:
+        await trio.Path(self._folder_of(agent.name) / MEMBER_MARK).touch()
+        self._processes[agent.name].is_new = False
+
+    # observing and calling
+
     async def observe(self, agent: ClusterAgent, report: Report) -> None:
         recipe = self._recipe
         process = self._processes[agent.name]
@@ -259,7 +359,10 @@ class RecipeProgram:
                 process.pollers.append(kind(key, agent, caller, report, action, known=self._known, gaps=gaps))
         for name, source in recipe.values.items():
             key = f"{recipe.file}: values.{name}"
-            process.pollers.append(ValuePoller(key, agent, self._caller(agent, source), report, source, name))
+            value_poller = ValuePoller(key, agent, self._caller(agent, source), report, source, name)
+            process.pollers.append(value_poller)
+            if name == ID:
+                process.id_poller = value_poller
         self._network.watch_http(agent, partial(self._report_request, agent, report))
         errors: list[ClusterError] = []
 
@@ -293,24 +396,52 @@ class RecipeProgram:
             case op.Join(targets=targets):
                 return await self._join(agent, targets)
             case op.ForceLeave((member,)) | op.Prune((member,)):
-                host = self._known.by_member[member].host if member in self._known.by_member else ""
-                await self._perform(agent, operations[request.verb], member=member, member_host=host)
+                action = operations[request.verb]
+                subject = self._known.by_member.get(member, member)
+                await self._perform(agent, action, **self._member_variables(subject, action))
             case op.SendEvent(name, payload):
                 await self._perform(agent, operations["event"], event=name, payload=payload)
             case op.Custom(name, argument):
-                await self._perform(agent, operations[name], argument=argument)
+                action = operations[name]
+                is_about_member = not variables_in(action).isdisjoint(MEMBER_VARIABLES)
+                more = self._member_variables(self._selected(argument), action) if is_about_member else {}
+                await self._perform(agent, action, argument=argument, **more)
             case _:
                 raise AssertionError("`check` refuses this")
         return None
 
-    def _caller(self, agent: ClusterAgent, action: Action, **more: str) -> Caller:
-        return Caller(self._recipe, action, agent, {**self._processes[agent.name].variables, **more}, self._network)
+    def _selected(self, argument: str) -> ClusterAgent:
+        """The member that the argument of a `call` selects. Raises ConfigError."""
+        members = self._supervisor().described_members()
+        by_member = {member: agent.name for member, agent in self._known.by_member.items()}
+        name = select_one(with_agent_names((argument,), by_member), list(members))
+        if name not in members:
+            raise ConfigError(f"there is no member {name}; give the name or the number of a member")
+        return members[name][1]
 
-    async def _wait_until(self, agent: ClusterAgent, key: str, condition: Condition) -> None:
+    def _member_variables(self, member: ClusterAgent | str, action: Action) -> dict[str, str]:
+        """Describe an agent, or a name that the cluster does not know. Raises ClusterError if an id is missing."""
+        if isinstance(member, str):
+            variables = {"member": member, "member_host": ""}
+        else:
+            variables = {"member": member.member, "member_host": member.host}
+            if member.name in self._processes and (known_id := self._processes[member.name].id):
+                variables["member_id"] = known_id
+        if "member_id" in variables_in(action).difference(variables):
+            raise ClusterError(f"{variables['member']} has not reported its value `{ID}`, so $member_id is unknown")
+        return variables
+
+    def _caller(self, agent: ClusterAgent, action: Action, more: Variables | None = None) -> Caller:
+        variables = {**self._processes[agent.name].variables, **(more or {})}
+        return Caller(self._recipe, action, agent, variables, self._network)
+
+    async def _wait_until(
+        self, agent: ClusterAgent, key: str, condition: Condition, each_within: float = POLL_TIMEOUT
+    ) -> None:
         with closing(self._caller(agent, condition)) as caller:
             while True:
                 try:
-                    output = await caller.call(POLL_TIMEOUT)
+                    output = await caller.call(each_within)
                 except ActionFailed as error:
                     reason = str(error)
                 else:
@@ -346,10 +477,17 @@ class RecipeProgram:
         if action.signal:
             await self._supervisor().send_signal(agent, signal.Signals[action.signal])
             return
-        with closing(self._caller(agent, action, **more)) as caller:
+        await self._match(agent, action, more)
+
+    async def _match(
+        self, agent: ClusterAgent, action: Condition | OperationAction, more: Variables
+    ) -> re.Match[str]:
+        """Run an action once, and find its pattern in the output. Raises ActionFailed."""
+        with closing(self._caller(agent, action, more)) as caller:
             output = await caller.call(OPERATION_TIMEOUT)
-        if not re.search(action.pattern, output.decode(errors="replace"), re.MULTILINE):
-            raise ActionFailed(f"{caller.description} returned: {caller.excerpt(output)}")
+        if found := re.search(action.pattern, output.decode(errors="replace"), re.MULTILINE):
+            return found
+        raise ActionFailed(f"{caller.description} returned: {caller.excerpt(output)}")
 
     async def _join(self, agent: ClusterAgent, targets: Sequence[str]) -> op.Joined:
         errors = []
@@ -385,10 +523,11 @@ class RecipeProgram:
         return agent.has_ended
 
 
-def _prepare_folder(folder: Path, files: Mapping[str, str], wipe: bool) -> None:
+def _prepare_folder(folder: Path, recipe: Recipe, variables: Variables, wipe: bool) -> None:
     if wipe and folder.exists():
         shutil.rmtree(folder)
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    for name, text in files.items():
+    missing = {name: text for name, text in recipe.initial_files.items() if not (folder / name).exists()}
+    for name, text in (missing | recipe.files).items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text, encoding="utf-8")
+        (folder / name).write_text(fill_lines(text, variables), encoding="utf-8")

@@ -42,7 +42,7 @@ LEFT = [life(10, "c", "leaving"), life(12, "c", "left"), *all_saw(11, "c", "leav
 @pytest.mark.parametrize(
     ("checker", "records"),
     [
-        *((checker, []) for checker in CHECKERS if checker not in ("accuracy", "same-value", "exits")),
+        *((checker, []) for checker in CHECKERS if checker not in ("accuracy", "same-value", "at-most", "exits")),
         ("detection", [crash(75, "c")]),  # the run is too short
         ("detection", [crash(10, "c"), life(12, "c", "started")]),
         ("zombie", [prune(20, "c")]),  # the member is running

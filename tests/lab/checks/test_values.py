@@ -1,10 +1,10 @@
-"""The checker `same-value`."""
+"""The checkers `same-value` and `at-most`."""
 
 import pytest
 from msgspec.structs import replace
 
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Life, Record, Value
+from moot.lab.model.history.records import Life, Overload, Record, Value
 from tests.support.runs import POLLED, covered, crash, fault, history, life, outcome, started, symptoms, verdict
 
 
@@ -95,3 +95,45 @@ def test_the_verdict_shows_the_value_and_can_require_one() -> None:
     assert verdict(run, "same-value").summary.endswith("the last one was 'fail', which names no member")
     assert "a has the leader 'fail', not 'ok'" in verdict(run, "same-value", equals="ok").evidence[0].text
     assert "the values are: leader" in verdict(run, "same-value", name="laeder").summary
+
+
+def test_a_value_can_name_a_member_by_its_id() -> None:
+    run = covered(history(Value(1, "c", "id", "77"), leader(1, "77"), crash(10, "c")), POLLED)
+    assert symptoms(run, "same-value", within=5.0) == ["a c dead-as-named", "b c dead-as-named"]
+
+
+def role(at: float, agent: str, value: str | None) -> Record:
+    return Value(at, agent, "role", value)
+
+
+ONE_LEADER = [role(1, "a", "leader"), role(1, "b", "follower"), role(1, "c", "follower")]
+SECOND = role(20, "b", "leader")
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        ([], "holds"),
+        ([SECOND], "violated"),
+        ([SECOND, lasting("partition a")], "violated"),
+        ([SECOND, role(21, "a", "follower")], "holds"),
+        ([SECOND, role(22.3, "a", "follower")], "unknown"),  # within one poll
+        ([SECOND, role(21.5, "a", None), role(22, "a", "leader"), role(23.5, "a", "follower")], "violated"),
+        ([SECOND, crash(19, "a")], "holds"),
+        ([SECOND, life(19, "a", "paused")], "holds"),
+        ([SECOND, life(19, "a", "paused"), life(30, "a", "resumed")], "violated"),
+        ([SECOND, role(19, "a", None)], "unknown"),
+        ([SECOND, Overload(29, 8, "machine"), role(30, "a", "follower")], "unknown"),
+        ([role(99, "b", "leader")], "unknown"),
+    ],
+)
+def test_at_most_one_member_leads(records: list[Record], expected: str) -> None:
+    run = covered(history(ONE_LEADER, records), POLLED)
+    assert outcome(run, "at-most", grace=2.0) == expected
+    if expected == "violated":
+        assert symptoms(run, "at-most", grace=2.0) == ["b role running-as-repeated"]
+        assert outcome(run, "at-most", grace=2.0, most=2) == "holds"
+
+
+def test_a_value_that_no_member_ever_had_proves_nothing() -> None:
+    assert outcome(covered(history(ONE_LEADER), POLLED), "at-most", equals="master") == "unknown"

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from moot.gossip.faults.model import Clock
 from moot.lab.model import operations as op
-from moot.lab.model.goals import Agreed, Goal, Groups, HasStatus
+from moot.lab.model.goals import Agreed, Goal, Groups, HasLeader, HasStatus, HasValue
 from moot.lab.model.history import records as rec
 from moot.lab.model.operations import Links, Operation
 from moot.lab.model.selectors import ALL
@@ -90,7 +90,8 @@ OPERATIONS: dict[str, st.SearchStrategy[Operation]] = FAULTS | {
 """A strategy for each verb."""
 
 goals: st.SearchStrategy[Goal] = st.one_of(
-    st.just(Agreed()),
+    st.sampled_from([Agreed(), HasLeader()]),
+    st.builds(HasValue, selectors, st.just("state"), st.sampled_from(["ok", "", "a=b"])),
     st.builds(Groups, st.integers(1, 99)),
     st.builds(HasStatus, selectors, st.sampled_from([Status.ALIVE, Status.FAILED, Status.LEFT, Status.NONE])),
 )

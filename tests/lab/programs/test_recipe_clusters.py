@@ -315,3 +315,99 @@ def test_a_missing_executable_is_an_error_even_if_the_scenario_does_not_apply(tm
     recipe = write_service(tmp_path, SERVICE.replace("$python", "no-such-python"))
     done = moot("lab", "run", "key-rotation", "--network", "loopback", "--program", recipe)
     assert re.search("inconclusive: .* is not installed", done.stdout)
+
+
+STORE = """
+command = "sleep 600"
+interval = "50ms"
+initial_files = { role = "plain" }
+setup = { run = ["sh", "-c", "echo setup >> $here/calls; echo boss > role"] }
+
+[added]
+before = { run = ["sh", "-c", "echo before $member >> $here/calls; echo wait 7"], pattern = 'wait (\\d)' }
+arguments = ["$output"]
+after = { run = ["sh", "-c", "echo after $member_id >> $here/calls"] }
+
+[values]
+id = { run = "echo id$number" }
+role = { run = "cat role" }
+
+[operations]
+prune = { run = ["sh", "-c", "echo prune $member_id >> $here/calls"] }
+"""
+
+
+def test_a_store_is_set_up_once_and_its_members_are_selected_by_value(tmp_path: Path) -> None:
+    with cluster_of(tmp_path, STORE, size=2) as cluster:
+        cluster.until("1 role=boss")
+        with cluster.fault("kill role=boss") as result:
+            assert result.undo == "start moot-1"
+            with pytest.raises(Refused, match="no member has the role 'boss'"):
+                cluster.do("kill role=boss")
+            cluster.do("prune 1")
+        cluster.until("1 role=boss")
+        assert cluster.agent("role=plain").name == "moot-2"
+        with pytest.raises(Refused, match="this now means `heal cut moot-1`, and there is no such fault"):
+            cluster.do("heal cut role=boss")
+        cluster.do("add 1")
+        assert (tmp_path / "calls").read_text().splitlines() == ["setup", "prune id1", "before moot-3", "after id3"]
+
+
+def test_a_member_that_dies_at_once_is_not_reported_as_added(tmp_path: Path) -> None:
+    recipe = 'command = ["sh", "-c", "[ $number = 1 ] && exec sleep 600; sleep 0.2; exit 3"]\nready.run = "true"'
+    with cluster_of(tmp_path, recipe) as cluster, pytest.raises(ClusterError, match=r"moot-2 .* code 3"):
+        cluster.do("add 1")
+
+
+def test_peers_never_run_an_unrelated_program(tmp_path: Path) -> None:
+    service = write_service(tmp_path)
+    database = tmp_path / "database.toml"
+    database.write_text('command = "sleep 600"\nports = { sql = 5432 }')
+    with BlockingCluster(1, program=database, network="loopback") as cluster:
+        cluster.do(f"add 2 {service}")
+        cluster.until("2 peers=[]")
+        cluster.until(f'3 peers=["{cluster.agent(2).http}"]')
+        with pytest.raises(Refused, match="moot-3 cannot join moot-1"):
+            cluster.do("restart 3 via 1")
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("user_namespaces")
+def test_etcd_changes_its_leader_and_its_members() -> None:
+    require_tool("etcd", "conda-forge's package etcd")
+    with BlockingCluster(2, program="etcd") as cluster:
+        cluster.do("add 1")
+        cluster.until("leader")
+        cluster.do("call failover 3 by leader")
+        cluster.until(f"leader={values(cluster, 'id')['moot-3']}")
+        cluster.do("kill leader")
+        cluster.until("leader")
+        cluster.do("prune 3 by leader")
+        with pytest.raises(ClusterError, match="moot-3 has ended"):
+            cluster.do("start 3")
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("user_namespaces")
+def test_valkey_replaces_a_primary() -> None:
+    require_tool("valkey-server", "conda-forge's package valkey-server")
+    with BlockingCluster(3, program="valkey", timeout=90) as cluster:
+        cluster.do("add 1")
+        cluster.until("4 role=slave")
+        cluster.until("agreed")
+        cluster.do("call failover by role=slave")
+        cluster.until("4 role=master")
+        cluster.until(lambda _: "slave" in values(cluster, "role").values())
+        (old,) = cluster.do("kill role=slave").agents
+        cluster.do(f"prune {old}")
+        cluster.until(f"{old} gone")
+        cluster.until("state=ok")
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("user_namespaces")
+def test_the_nats_example_forms_a_cluster() -> None:
+    require_tool(shutil.which("nats-server") or "/usr/sbin/nats-server", "Debian's package nats-server")
+    with BlockingCluster(3, program=Path(__file__).parents[3] / "examples/nats/nats.toml") as cluster:
+        cluster.do("kill 3")
+        cluster.until("3 failed")

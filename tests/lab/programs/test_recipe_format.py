@@ -50,6 +50,10 @@ def recipe_of(folder: Path, text: str) -> Recipe:
         (COMMAND + '[clients.heartbeats]\nhttp = "/"', "clients.heartbeats: needs [members] for the servers"),
         (COMMAND + "scenario_servers = 3", "scenario_servers: needs the table [clients]"),
         (COMMAND + '[operations]\nleave = { signal = "INT" }', "operations.leave.signal: must be the name of"),
+        (COMMAND + '[operations]\nprune = { http = "/$member_id" }', "$member_id is the member's value `id`"),
+        (COMMAND + '[added]\narguments = "$output"', "added.arguments: there is no variable $output"),
+        (COMMAND + '[added]\nbefore = { run = "x $argument" }', "added.before.run: there is no variable $argument"),
+        (COMMAND + 'setup = [{ run = "x" }, { run = "x $y" }]', "there is no variable $y"),
         (COMMAND + '[operations]\nleave = { http = "/$target" }', "operations.leave: there is no variable $target"),
     ],
 )
@@ -64,7 +68,7 @@ def test_a_printed_recipe_loads(name: str, tmp_path: Path, capsys: pytest.Captur
     main.run(["cluster", "recipe"])
     assert name in capsys.readouterr().out
     main.run(["cluster", "recipe", name])
-    assert recipe_of(tmp_path, capsys.readouterr().out).members is not None
+    assert recipe_of(tmp_path, capsys.readouterr().out).actions()
 
 
 @pytest.mark.parametrize(

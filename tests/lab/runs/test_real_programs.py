@@ -15,6 +15,8 @@ ALWAYS_FAILS = {
     "nomad": {"prune-live-ghost", "zombie-after-prune"},
     "consul": {"replaced-pod", "prune-live-ghost", "zombie-after-prune"},
     "alertmanager": {"reused-address"},
+    "valkey": {"forgotten-node", "all-move"},
+    "nats": {"lost-route"},
 }
 MAY_FAIL = {
     "nomad": {"servers-return", "replaced-pod"},

@@ -1,0 +1,53 @@
+"""The checker `stays-out`, and exits after a removal."""
+
+import pytest
+
+from moot.lab.model.history.records import Command, Life, LifeEvent, Overload, Record
+from moot.lab.model.operations import Join, Prune
+from tests.support.runs import POLLED, covered, crash, fault, history, life, outcome, prune, saw, symptoms
+
+DROPPED = [prune(10, "c"), saw(10.1, "a", "c", "none"), saw(11, "b", "c", "none")]
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        (DROPPED, []),
+        ([*DROPPED, saw(70, "b", "c", "alive")], ["b c pruned-as-alive"]),
+        (DROPPED[:2], ["b c pruned-as-alive"]),
+        ([*DROPPED[:2], *fault(9, 40, "cut b"), saw(41, "b", "c", "none")], []),
+        ([*DROPPED, Command(60, Join(("c",), ("a",))), saw(70, "b", "c", "alive")], []),
+        ([*DROPPED, crash(50, "c"), life(60, "c", "started"), saw(70, "b", "c", "alive")], []),
+    ],
+)
+def test_a_pruned_member_stays_out_until_it_is_asked_back(records: list[Record], expected: list[str]) -> None:
+    run = covered(history(records), POLLED)
+    assert symptoms(run, "stays-out", within=5.0) == expected
+    assert outcome(run, "stays-out", within=5.0) == ("violated" if expected else "holds")
+
+
+@pytest.mark.parametrize(
+    "records",
+    [[prune(98, "c")], [*DROPPED[:2], Overload(30, 21, "machine"), saw(31, "b", "c", "none")]],
+    ids=["too early", "stall"],
+)
+def test_a_view_that_had_no_time_is_not_blamed(records: list[Record]) -> None:
+    assert outcome(covered(history(records), POLLED), "stays-out", within=5.0) == "unknown"
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        ([prune(10, "c"), life(11, "c", "ended")], "holds"),
+        ([prune(10, "c"), *fault(5, 80, "cut c"), life(81, "c", "ended")], "holds"),
+        ([crash(5, "c"), prune(10, "c"), life(80, "c", "started"), life(83, "c", "ended")], "holds"),
+        ([prune(10, "c"), life(81, "c", "ended")], "violated"),
+        ([prune(10, "c"), life(11, "b", "ended")], "violated"),
+        ([prune(10, "c"), life(9, "c", "ended")], "violated"),
+        ([prune(10, "c"), Life(11, "c", LifeEvent.KILLED, is_unasked=True)], "violated"),
+        ([Command(10, Prune(("c",), by=("a",)), error="no"), life(11, "c", "ended")], "violated"),
+    ],
+)
+def test_a_member_may_exit_when_it_learns_of_its_removal(records: list[Record], expected: str) -> None:
+    assert outcome(covered(history(records), POLLED), "exits") == expected
+    assert outcome(history(records), "exits") == "violated"  # moot's agents never may
