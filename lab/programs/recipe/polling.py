@@ -30,6 +30,8 @@ HTTP_AGENTS_PER_SECOND: Final = 75
 COMMAND_INTERVAL_MIN: Final = 0.5
 COMMAND_AGENTS_PER_SECOND: Final = 15
 """These rates limit the polls in large clusters. A command costs far more than a request."""
+USUAL_COMMANDS: Final = 2
+"""An agent that needs more commands for its members and values counts as several."""
 PORT: Final = re.compile(r":\d+")
 
 
@@ -37,8 +39,10 @@ def poll_interval(recipe: Recipe, size: int) -> float:
     """Seconds between the polls of each agent in a cluster with `size` members."""
     if recipe.interval is not None:
         return recipe.interval
-    if any(action.run for action in recipe.actions().values() if isinstance(action, MemberList | ValueSource)):
-        return round(max(COMMAND_INTERVAL_MIN, size / COMMAND_AGENTS_PER_SECOND), 2)
+    polled = [action for action in recipe.actions().values() if isinstance(action, MemberList | ValueSource)]
+    if commands := sum(bool(action.run) for action in polled):
+        load = size * max(1.0, commands / USUAL_COMMANDS)
+        return round(max(COMMAND_INTERVAL_MIN, load / COMMAND_AGENTS_PER_SECOND), 2)
     return round(max(HTTP_INTERVAL_MIN, size / HTTP_AGENTS_PER_SECOND), 2)
 
 
