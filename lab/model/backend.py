@@ -58,9 +58,7 @@ class Startup(Struct, frozen=True):
     is_later: bool = False
 
 
-def first_startups(
-    spec: ClusterSpec, absent: Collection[str] = (), can_join: Callable[[str, str], bool] = lambda one, other: True
-) -> list[Startup]:
+def first_startups(spec: ClusterSpec, absent: Collection[str], can_join: Callable[[str, str], bool]) -> list[Startup]:
     """How the initial members start. Each joins the first server of its pool that it can, or gets a list of it."""
     clients = {agent.name for agent in spec.agents() if not agent.is_server}
     startups = []

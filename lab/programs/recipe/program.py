@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 from functools import partial
+from math import inf
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -75,7 +76,7 @@ RETRY_INTERVAL: Final = 0.05
 SURVIVAL_TIME: Final = 0.5
 """If a recipe offers nothing to check, an agent is ready once it has run for this many seconds."""
 LATER_SURVIVAL_TIME: Final = 1.0
-"""How many seconds an agent that an operation starts must run. Many programs open their ports, and then give up."""
+"""How many seconds an agent that an operation starts must stay ready. Many open their ports, and then give up."""
 OPERATION_TIMEOUT: Final = 30.0
 ADMISSION_TIMEOUT: Final = 20.0
 """For how many seconds an action of `added` is repeated, at the pace 1."""
@@ -111,6 +112,8 @@ class _Process:
     """The peers that add a new agent to a pool that is running."""
     started_at: float | None = None
     """When the process was known to exist, on trio's clock."""
+    unready_at: float = -inf
+    """When a check of its start last failed."""
     pollers: list[Poller] = field(default_factory=list)
     id_poller: ValuePoller | None = None
     earlier_id: str | None = None
@@ -253,7 +256,8 @@ class RecipeProgram:
             await self._finish_adding(agent, process.sponsors)
         await self._mark_as_member(agent)
         if original_of(agent.name) == agent.name:  # a clone may exit, because its name is taken
-            await trio.sleep_until((process.started_at or trio.current_time()) + LATER_SURVIVAL_TIME)
+            since = max(process.started_at or trio.current_time(), process.unready_at)
+            await trio.sleep_until(since + LATER_SURVIVAL_TIME)
 
     async def _listening(self, agent: ClusterAgent) -> None:
         recipe = self._recipe
@@ -448,6 +452,7 @@ class RecipeProgram:
                     if re.search(condition.pattern, output.decode(errors="replace"), re.MULTILINE):
                         return
                     reason = f"`pattern` does not match the result of {caller.description}: {caller.excerpt(output)}"
+                self._processes[agent.name].unready_at = trio.current_time()
                 if key == "ports":
                     reason += f"; make the program listen on $host ({agent.host}) at this port, or set `ready`"
                 self._supervisor().waiting_for(agent, f"{self._recipe.file}: {key}: {reason}")

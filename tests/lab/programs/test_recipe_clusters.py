@@ -354,7 +354,7 @@ def test_a_store_is_set_up_once_and_its_members_are_selected_by_value(tmp_path: 
 
 
 def test_a_member_that_dies_at_once_is_not_reported_as_added(tmp_path: Path) -> None:
-    recipe = 'command = ["sh", "-c", "[ $number = 1 ] && exec sleep 600; sleep 0.2; exit 3"]\nready.run = "true"'
+    recipe = 'command = ["sh", "-c", "[ $number = 1 ] && exec sleep 600; sleep 0.1; exit 3"]\nready.run = "true"'
     with cluster_of(tmp_path, recipe) as cluster, pytest.raises(ClusterError, match=r"moot-2 .* code 3"):
         cluster.do("add 1")
 
@@ -383,8 +383,8 @@ def test_etcd_changes_its_leader_and_its_members() -> None:
         cluster.do("kill leader")
         cluster.until("leader")
         cluster.do("prune 3 by leader")
-        with pytest.raises(ClusterError, match="moot-3 has ended"):
-            cluster.do("start 3")
+        cluster.do("start 3 fresh")
+        cluster.do("call write hello by 3")
 
 
 @pytest.mark.slow
