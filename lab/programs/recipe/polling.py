@@ -30,6 +30,8 @@ HTTP_AGENTS_PER_SECOND: Final = 75
 COMMAND_INTERVAL_MIN: Final = 0.5
 COMMAND_AGENTS_PER_SECOND: Final = 15
 """These rates limit the polls in large clusters. A command costs far more than a request."""
+USUAL_COMMANDS: Final = 2
+"""An agent that needs more commands for its members and values counts as several."""
 PORT: Final = re.compile(r":\d+")
 
 
@@ -37,8 +39,10 @@ def poll_interval(recipe: Recipe, size: int) -> float:
     """Seconds between the polls of each agent in a cluster with `size` members."""
     if recipe.interval is not None:
         return recipe.interval
-    if any(action.run for action in recipe.actions().values() if isinstance(action, MemberList | ValueSource)):
-        return round(max(COMMAND_INTERVAL_MIN, size / COMMAND_AGENTS_PER_SECOND), 2)
+    polled = [action for action in recipe.actions().values() if isinstance(action, MemberList | ValueSource)]
+    if commands := sum(bool(action.run) for action in polled):
+        load = size * max(1.0, commands / USUAL_COMMANDS)
+        return round(max(COMMAND_INTERVAL_MIN, load / COMMAND_AGENTS_PER_SECOND), 2)
     return round(max(HTTP_INTERVAL_MIN, size / HTTP_AGENTS_PER_SECOND), 2)
 
 
@@ -295,6 +299,8 @@ class ValuePoller(Poller):
         self._name = name
         self._value: str | None = None
         self._is_default = False
+        self.last_found: str | None = None
+        """The latest value that was not the default, even if it can no longer be read."""
         self.is_optional = how.default is not None
         """Whether a new cluster may start before the value can be read."""
 
@@ -303,6 +309,7 @@ class ValuePoller(Poller):
         if value is None:
             self._set(now, self._how.default, is_default=True)
         else:
+            self.last_found = value
             self._set(now, value)
 
     def _on_error(self, error: ActionFailed) -> None:
