@@ -212,7 +212,7 @@ class Excuses:
         changes.update(period.began for period in run.periods)
         informed = {source: since}
         for at in sorted({since} | {at for at in changes if since < at < inf}):
-            awake = run.awake(at)
+            awake = run.awake(at) - run.heartbeat_clients  # these do not gossip
             lives = {life.agent: life for life in run.lifetimes if life.covers(at) and life.agent in awake}
             senders = [agent for agent, life in lives.items() if life in informed]
             for agent in run.links_at(at).reached_from(senders, lives.keys()):

@@ -83,6 +83,11 @@ def test_only_lost_heartbeats_excuse_a_failure(records: list[Record], expected: 
     assert outcome(run_of(*records, *listed(40, "failed", "a")), "accuracy") == expected
 
 
+@pytest.mark.parametrize("records", [pause(10, 30, "x"), fault(10, 30, "cut x"), fault(10, 90, "cut a<>b,c")])
+def test_a_client_spreads_no_accusations(records: list[Record]) -> None:
+    assert outcome(run_of(*records, saw(40, "b", "c", "failed")), "accuracy") == "violated"
+
+
 def test_a_client_that_leaves_need_not_be_listed_as_left() -> None:
     run = run_of(life(10, "x", "leaving"), life(11, "x", "left"), *listed(40, "failed"), saw(5, "a", "z", "left"))
     assert outcome(run, "left-stays-left") == "unknown"
