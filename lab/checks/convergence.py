@@ -29,7 +29,7 @@ class Convergence(AgreementChecker):
     are left out too, and so are members that the cluster did not start.
 
     A client that sends heartbeats is judged only in the views of a connected majority of its servers. It must be
-    alive if it reaches them, and gone if it is down or reaches no server, except in the failover after an election.
+    alive if it reaches them, and gone if it is down or has no path to them, except in the failover after an election.
     """
 
     listed: bool = False
@@ -81,7 +81,7 @@ class Convergence(AgreementChecker):
         quorum = servers.quorum(at)
         faults = run.lasting_faults_at(at)
         truth = run.truth(client, at)
-        if truth is Truth.RUNNING and servers.names <= run.links(faults).cuts(client).outgoing:
+        if truth is Truth.RUNNING and servers.are_out_of_reach(at):
             truth = Truth.UNREACHABLE
         is_hindered = not quorum.isdisjoint(run.links(faults, any_block=True).cuts(client).either_way)
         if not quorum or truth is Truth.PAUSED or (truth is Truth.RUNNING and is_hindered):

@@ -9,6 +9,8 @@ from itertools import pairwise
 from math import inf
 
 from moot.lab.checks.timeline import Cause, Span, Timeline
+from moot.lab.model.connectivity import Connectivity
+from moot.lab.model.operations import LinkOperation
 
 
 class Servers:
@@ -32,6 +34,17 @@ class Servers:
         latest = {life.agent: life for life in run.lifetimes if life.agent in self.names and life.began <= at}
         voters = {name for name, life in latest.items() if life.leaving_at > at}
         return run.links(run.lasting_faults_at(at), any_block=True).quorum(voters & run.awake(at), len(voters))
+
+    def are_out_of_reach(self, at: float) -> bool:
+        """Whether no heartbeat can get to the majority, directly or through other servers.
+
+        The lab does not know the port and the protocol of the heartbeats, so all of them must be blocked.
+        """
+        run = self._run
+        faults = run.lasting_faults_at(at)
+        on_all_ports = [fault for fault in faults if not isinstance(fault, LinkOperation) or fault.links.port is None]
+        links = Connectivity(on_all_ports, self.names | {self._client}, transports={})
+        return self.quorum(at).isdisjoint(links.reached_from([self._client], self.names & run.awake(at)))
 
     def failovers(self) -> Iterator[Cause]:
         """Yield the times in which a new leader may keep a client that sends no heartbeats."""

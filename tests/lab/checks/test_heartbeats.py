@@ -62,10 +62,13 @@ def test_a_majority_notices_a_crash(check: str, records: list[Record], end: floa
         ([lasting("cut x"), *listed(40, "failed", "ab")], ["c x unreachable-as-alive"]),
         ([*fault(10, 50, "cut x"), *listed(40, "failed"), *listed(60, "alive", "ab")], ["c x running-as-failed"]),
         ([lasting("cut x tcp"), *listed(40, "failed")], []),
+        ([lasting("cut x port gossip")], []),
+        ([lasting("cut x<>a,b")], []),  # c passes its heartbeats on
+        ([lasting("partition c,x"), *listed(40, "failed", "a")], ["b x unreachable-as-alive"]),
     ],
 )
 def test_a_client_is_alive_while_it_reaches_its_servers(records: list[Record], expected: list[str]) -> None:
-    assert symptoms(run_of(*records), "convergence") == expected
+    assert symptoms(run_of(*records, end=500), "convergence") == expected
 
 
 @pytest.mark.parametrize(
