@@ -10,6 +10,7 @@ from math import inf
 
 from moot.lab.checks.timeline import Cause, Span, Timeline
 from moot.lab.model.connectivity import Connectivity
+from moot.lab.model.history.records import RESOLUTION
 from moot.lab.model.operations import LinkOperation
 
 
@@ -32,7 +33,8 @@ class Servers:
         """The servers whose lists can follow the client's heartbeats at a time."""
         run = self._run
         latest = {life.agent: life for life in run.lifetimes if life.agent in self.names and life.began <= at}
-        voters = {name for name, life in latest.items() if life.leaving_at > at}
+        pool = run.pools_before(at + RESOLUTION).of(next(iter(latest), ""))  # a later server may have started alone
+        voters = {name for name, life in latest.items() if life.leaving_at > at and name in pool}
         return run.links(run.lasting_faults_at(at), any_block=True).quorum(voters & run.awake(at), len(voters))
 
     def are_out_of_reach(self, at: float) -> bool:

@@ -91,6 +91,11 @@ def test_a_client_spreads_no_accusations(records: list[Record]) -> None:
     assert outcome(run_of(*records, saw(40, "b", "c", "failed")), "accuracy") == "violated"
 
 
+def test_a_server_that_starts_alone_need_not_list_the_clients() -> None:
+    run = run_of(*pause(5, 8, "x"), started(10, "d"), saw(11, "d", "d", "alive"))
+    assert outcome(covered(run, POLLED, "d"), "convergence") == "holds"
+
+
 def test_a_client_that_leaves_need_not_be_listed_as_left() -> None:
     run = run_of(life(10, "x", "leaving"), life(11, "x", "left"), *listed(40, "failed"), saw(5, "a", "z", "left"))
     assert outcome(run, "left-stays-left") == "unknown"
