@@ -145,11 +145,8 @@ class ClusterState:
             yield Obstacle(text, Symptom("", name, Truth.NONEXISTENT, Claim.UNLISTED))
             return
         observers = self._quorum(name) if self.coverage.get(name, MOOT).sends_heartbeats else self.views
-        if not observers:
-            text = f"the status of {name} cannot change, because its servers have no connected majority"
-            yield Obstacle(text, self._symptom(next(iter(self.views)), name))
-        elif wrong := [observer for observer in observers if not self._shows(observer, name, status)]:
-            yield self._obstacle(name, "and", wrong)
+        if wrong := [observer for observer in observers or self.views if not self._shows(observer, name, status)]:
+            yield self._obstacle(name, "and" if observers else "its servers have no connected majority, and", wrong)
 
     def _wrong_clients(self) -> Iterator[Obstacle]:
         clients = [name for name, coverage in self.coverage.items() if coverage.sends_heartbeats]

@@ -110,7 +110,8 @@ def test_a_client_that_leaves_need_not_be_listed_as_left() -> None:
         ("agreed", "ended", "failed failed failed", None, True),
         ("x failed", "ended", "failed failed alive", None, False),
         ("x failed", "ended", "failed failed alive", "partition c", True),
-        ("x alive", "running", "alive alive alive", "partition a b c", False),
+        ("x failed", "ended", "failed failed alive", "partition a b c", False),
+        ("x failed", "ended", "failed failed failed", "partition a b c", True),
     ],
 )
 def test_goals_ask_a_majority(goal: str, client: str, statuses: str, cut: str | None, is_reached: bool) -> None:
