@@ -23,7 +23,7 @@ class Traits(NamedTuple):
     address_variable: str = ""
     """The environment variable from which the program's own commands take an agent's URL."""
     same: Sequence[Literal["region", "datacenter"]] = ()
-    """The keys in which the program's members in the pool of such an agent must not differ."""
+    """The keys in which the program's members in a cluster with such an agent must not differ."""
 
 
 class Program(Protocol):

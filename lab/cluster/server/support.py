@@ -68,19 +68,19 @@ class Support:
             self._programs(group).check_group(group)
         agents = {agent.name: agent for agent in self._spec.agents()}
         for pool in self._spec.pools if self._spec.join else [self._spec.names]:
-            self._check_pool([agents[name].group for name in pool])
+            _check_servers([agents[name].group for name in pool])
+        self._check_locations(self._spec.member_groups)
 
-    def _check_pool(self, groups: Sequence[Group]) -> None:
-        """Raises ConfigError if these groups cannot work together."""
+    def _check_locations(self, groups: Sequence[Group]) -> None:
+        """Raises ConfigError if a program would be in more regions or datacenters than its recipe allows."""
         for group in {(group.program, group.role): group for group in groups}.values():
             name = program_name(group.program)
-            same_program = [other for other in groups if other.program == group.program]
-            if all(other.role == "client" for other in same_program):
-                raise ConfigError(f"the clients of {name} need a server in their pool")
             for key in self._programs(group).traits.same:
-                if len({other.location[key] for other in same_program}) > 1:
-                    members = f"a pool with clients of {name}" if group.role == "client" else f"a pool of {name}"
-                    raise ConfigError(f"{members} can have only one {key}; start a cluster for each {key}")
+                if len({other.location[key] for other in groups if other.program == group.program}) > 1:
+                    cluster = (
+                        f"a cluster with clients of {name}" if group.role == "client" else f"a cluster of {name}"
+                    )
+                    raise ConfigError(f"{cluster} can have only one {key}; start a cluster for each {key}")
 
     def check(self, operation: Operation, roster: Roster, active: ActiveFaults = ()) -> None:
         """Raises Unsupported if a resolved operation cannot take effect, or ConfigError for a missing program."""
@@ -118,8 +118,9 @@ class Support:
         group = roster.group_for(operation)
         self._programs(group).check(operation)
         self._programs(group).check_group(group)
-        pool = [] if operation.alone else [roster.agents[name].group for name in roster.members]
-        self._check_pool([*pool, group])
+        groups = [*(roster.agents[name].group for name in roster.members), group]
+        _check_servers([group] if operation.alone else groups)
+        self._check_locations(groups)
         members = [*self._members(roster), *map(self.describe, roster.new_agents(operation))]
         for fault in active:
             try:
@@ -161,3 +162,11 @@ class Support:
             return  # the run records this as a failed command
         if isinstance(resolved, op.Add | op.Clone):
             roster.add(roster.new_agents(resolved))
+
+
+def _check_servers(pool: Sequence[Group]) -> None:
+    """Raises ConfigError if the groups of a pool have clients of a program, but no server."""
+    served = {group.program for group in pool if group.role == "server"}
+    for group in pool:
+        if group.program not in served:
+            raise ConfigError(f"the clients of {program_name(group.program)} need a server in their pool")

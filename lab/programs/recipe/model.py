@@ -144,7 +144,7 @@ class Recipe(Struct, frozen=True, kw_only=True):
     web: Condition | None = None
     """A request for the web interface. If it fails, this build of the program has none."""
     same: list[Literal["region", "datacenter"]] = []
-    """The keys in which the members of a pool must not differ."""
+    """The keys in which the members of a cluster must not differ."""
     scenario_servers: Annotated[int, Meta(ge=1)] | None = None
     """In built-in scenarios, the members of a pool after this many are clients."""
     clients: "Recipe | None" = None

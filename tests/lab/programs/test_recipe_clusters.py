@@ -112,7 +112,7 @@ def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
         )
         assert "web interface of my: none; this build lacks it" in up.stdout
         assert "MY_ADDR=http://" in moot("cluster", "env").stdout
-        assert "only one datacenter" in moot("cluster", "add", "--dc", "dc2").stderr
+        assert "only one datacenter" in moot("cluster", "add", "--dc", "dc2", "--no-join").stderr
         assert "a client that does not gossip" in moot("chaos", "prune", "2").stderr
         moot("chaos", "kill", "2")
         assert find(None).wait(parse_goal("2 failed"), 60) is not None
