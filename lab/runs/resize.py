@@ -49,6 +49,7 @@ class _Resizer:
     def __init__(self, old: ClusterSpec, new: ClusterSpec) -> None:
         self._old_names = old.names
         self._new_names = new.names
+        self._clients = {agent.name for agent in old.agents() if not agent.is_server}
         self._old = Roster(old)
         self._new = Roster(new)
         self.notes: list[str] = []
@@ -81,13 +82,14 @@ class _Resizer:
         """Raises ConfigError if a selector would lose a member, or would mean another one."""
         selector = self._old.with_agent_names(selector)
         for item in (item.removeprefix("!") for item in selector):
+            before, after = (_selected((item,), roster.names) for roster in (self._old, self._new))
+            if self._clients.intersection(before) - set(after):
+                raise ConfigError(f"`{item}` selects a client, whose number would change; use its name")
             if _selected((item,), self._old_names):
                 if not _selected((item,), self._new_names):
                     raise ConfigError(f"`{item}` names a member that would not exist; choose a larger size")
             elif CLONE not in item and _selected((item,), self._old.members):
                 raise ConfigError(f"`{item}` names an added member, whose number would change; edit the file")
-            elif item not in self._old.names and _selected((item,), self._old.names):
-                raise ConfigError(f"`{item}` selects a client, whose number would change; use its name")
         if _selected(selector, self._old.names) and not _selected(selector, self._new.names):
             raise ConfigError(f"`{format_selector(selector)}` would select no member; choose a larger size")
 

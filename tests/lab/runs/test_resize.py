@@ -46,6 +46,7 @@ def test_steps_that_do_not_depend_on_the_size_are_kept() -> None:
         (scenario("partition 1,2 3,4"), "would lose a side"),
         (scenario("add 1", "kill 7"), "`7` names an added member"),
         (scenario("kill 7", cluster='size = 6\npool = "nomad"\nclients = 1'), "`7` selects a client"),
+        (scenario("kill 4", cluster='size = 3\nprogram = "nomad"\nclients = 1'), "`4` selects a client"),
         (scenario(cluster='islands = ["1-2"]'), "with islands"),
         (scenario(cluster='group = [{ name = "eu" }, { name = "us" }]'), "with groups"),
     ],
