@@ -62,10 +62,13 @@ def test_a_majority_notices_a_crash(check: str, records: list[Record], end: floa
         ([lasting("cut x"), *listed(40, "failed", "ab")], ["c x unreachable-as-alive"]),
         ([*fault(10, 50, "cut x"), *listed(40, "failed"), *listed(60, "alive", "ab")], ["c x running-as-failed"]),
         ([lasting("cut x tcp"), *listed(40, "failed")], []),
+        ([lasting("cut x port gossip")], []),
+        ([lasting("cut x<>a,b")], []),  # c passes its heartbeats on
+        ([lasting("partition c,x"), *listed(40, "failed", "a")], ["b x unreachable-as-alive"]),
     ],
 )
 def test_a_client_is_alive_while_it_reaches_its_servers(records: list[Record], expected: list[str]) -> None:
-    assert symptoms(run_of(*records), "convergence") == expected
+    assert symptoms(run_of(*records, end=500), "convergence") == expected
 
 
 @pytest.mark.parametrize(
@@ -83,6 +86,16 @@ def test_only_lost_heartbeats_excuse_a_failure(records: list[Record], expected: 
     assert outcome(run_of(*records, *listed(40, "failed", "a")), "accuracy") == expected
 
 
+@pytest.mark.parametrize("records", [pause(10, 30, "x"), fault(10, 30, "cut x"), fault(10, 90, "cut a<>b,c")])
+def test_a_client_spreads_no_accusations(records: list[Record]) -> None:
+    assert outcome(run_of(*records, saw(40, "b", "c", "failed")), "accuracy") == "violated"
+
+
+def test_a_server_that_starts_alone_need_not_list_the_clients() -> None:
+    run = run_of(*pause(5, 8, "x"), started(10, "d"), saw(11, "d", "d", "alive"))
+    assert outcome(covered(run, POLLED, "d"), "convergence") == "holds"
+
+
 def test_a_client_that_leaves_need_not_be_listed_as_left() -> None:
     run = run_of(life(10, "x", "leaving"), life(11, "x", "left"), *listed(40, "failed"), saw(5, "a", "z", "left"))
     assert outcome(run, "left-stays-left") == "unknown"
@@ -97,7 +110,8 @@ def test_a_client_that_leaves_need_not_be_listed_as_left() -> None:
         ("agreed", "ended", "failed failed failed", None, True),
         ("x failed", "ended", "failed failed alive", None, False),
         ("x failed", "ended", "failed failed alive", "partition c", True),
-        ("x alive", "running", "alive alive alive", "partition a b c", False),
+        ("x failed", "ended", "failed failed alive", "partition a b c", False),
+        ("x failed", "ended", "failed failed failed", "partition a b c", True),
     ],
 )
 def test_goals_ask_a_majority(goal: str, client: str, statuses: str, cut: str | None, is_reached: bool) -> None:
