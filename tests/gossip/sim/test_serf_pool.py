@@ -118,7 +118,7 @@ def test_a_member_that_leaves_sends_its_last_events_and_counts_the_others(count:
 
 
 def test_members_that_start_from_a_list_accept_the_events_in_their_first_push_pull() -> None:
-    cluster = SimCluster(2, seed=1)
+    cluster = VirtualPool(2, seed=1)
     cluster.boot_converged()
     for _ in range(300):
         cluster.serf("n0").user_events.send(cluster.now, "invalidate", bytes(400))
@@ -127,7 +127,7 @@ def test_members_that_start_from_a_list_accept_the_events_in_their_first_push_pu
 
 
 def test_events_that_a_member_sent_while_it_was_alone_do_not_count_as_dropped() -> None:
-    cluster = SimCluster(2, seed=1)
+    cluster = VirtualPool(2, seed=1)
     cluster.start("n0")
     for _ in range(600):
         cluster.serf("n0").user_events.send(cluster.now, "invalidate")
