@@ -49,11 +49,8 @@ class Zombie(Checker):
     def _judge_prunes(self, run: Timeline, prunes: Iterable[tuple[PoolRequest, str, Span]], subject: str) -> Verdict:
         deadlines = Deadlines(run, self.within, list_gaps(run))
         for prune, member, absent in prunes:
-            at, until = absent
-            for observer in run.observers:
-                life = run.life_at(observer, at)
-                if life is None or life.member == member:
-                    continue
+            until = absent.ended
+            for observer, at in self._observers(run, member, absent):
                 unlisted = run.coverage[observer].unlisted
                 removed_at = run.first_seen(observer, member, unlisted, at, until)
                 back_at = run.first_seen(observer, member, set(Status) - unlisted, removed_at, until)
@@ -63,7 +60,7 @@ class Zombie(Checker):
                     deadlines.evidence.append(wrong_view(back_at, seen, Truth.PRUNED, "again after it was pruned"))
                 elif deadline is not None and removed_at > deadline:
                     seen = run.view(observer, member, deadline)
-                    when = f"{took(deadline - at)} after it was pruned"
+                    when = f"{took(deadline - absent.began)} after it was pruned"
                     deadlines.evidence.append(wrong_view(deadline, seen, Truth.PRUNED, when))
         success = holds(
             f"{count(deadlines.judged, 'view')} removed a pruned member for good", judged=deadlines.judged
@@ -73,6 +70,13 @@ class Zombie(Checker):
         if any(run.coverage[observer].missing is not Status.NONE for observer in run.observers):
             return verdict.noting("the recipe's `missing` hides whether a list still has a member that is gone")
         return verdict
+
+    def _observers(self, run: Timeline, member: str, absent: Span) -> Iterator[tuple[str, float]]:
+        """Yield each agent that has to remove a member, and when its time for that begins."""
+        for observer in run.observers:
+            life = run.life_at(observer, absent.began)
+            if life is not None and life.member != member:
+                yield observer, absent.began
 
 
 class StaysOut(Zombie):
@@ -88,6 +92,21 @@ class StaysOut(Zombie):
         if verdict:  # a program may let the member back in only after a while
             return verdict.noting(f"observed for {took(min(span.seconds for _, _, span in prunes))} or more")
         return verdict
+
+    def _observers(self, run: Timeline, member: str, absent: Span) -> Iterator[tuple[str, float]]:
+        """Also those that start later and list the member, but not those that are pruned too, and so get no news."""
+        deadline = absent.began + self.within
+        removed = {other for _, other, span in _prunes(run) if span.overlaps(absent.began, deadline)}
+        for observer in run.observers:
+            if run.life_at(observer, absent.began) is None:
+                next_start = run.absent_until(observer, absent.began)
+                listed = set(Status) - run.coverage[observer].unlisted
+                at = run.first_seen(observer, member, listed, next_start, absent.ended)
+            else:
+                at = absent.began
+            life = run.life_at(observer, at)
+            if life is not None and life.member not in removed:
+                yield observer, at
 
 
 def _prunes(run: Timeline) -> Iterator[tuple[PoolRequest, str, Span]]:

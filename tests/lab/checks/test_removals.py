@@ -7,6 +7,7 @@ from moot.lab.model.operations import Join, Prune
 from tests.support.runs import POLLED, covered, crash, fault, history, life, outcome, prune, saw, symptoms
 
 DROPPED = [prune(10, "c"), saw(10.1, "a", "c", "none"), saw(11, "b", "c", "none")]
+DOWN_MEANWHILE = [crash(5, "b"), *DROPPED[:2], life(30, "b", "started"), saw(31, "b", "c", "alive")]
 
 
 @pytest.mark.parametrize(
@@ -18,6 +19,9 @@ DROPPED = [prune(10, "c"), saw(10.1, "a", "c", "none"), saw(11, "b", "c", "none"
         ([*DROPPED[:2], *fault(9, 40, "cut b"), saw(41, "b", "c", "none")], []),
         ([*DROPPED, Command(60, Join(("c",), ("a",))), saw(70, "b", "c", "alive")], []),
         ([*DROPPED, crash(50, "c"), life(60, "c", "started"), saw(70, "b", "c", "alive")], []),
+        ([*DROPPED, prune(20, "b"), saw(20.1, "a", "b", "none")], []),  # c is out, and gets no more news
+        (DOWN_MEANWHILE, ["b c pruned-as-alive"]),
+        ([*DOWN_MEANWHILE, saw(33, "b", "c", "none")], []),
     ],
 )
 def test_a_pruned_member_stays_out_until_it_is_asked_back(records: list[Record], expected: list[str]) -> None:
