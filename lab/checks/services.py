@@ -10,7 +10,7 @@ from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
 from moot.lab.checks.excuses import Deadlines
 from moot.lab.checks.gaps import AFTERMATH, doubted, list_gaps, unreadable_list
-from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.timeline import Span, Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
@@ -26,11 +26,11 @@ from moot.lab.model.history.records import (
     Value,
     Waited,
 )
-from moot.lab.model.operations import ForceLeave, Prune
+from moot.lab.model.operations import ForceLeave, Prune, StartOperation
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import original_of
 from moot.lab.model.symptoms import Claim, Symptom, Truth
-from moot.lab.model.views import Status
+from moot.lab.model.views import GONE, Status
 
 
 class Delivery(Checker):
@@ -278,7 +278,7 @@ def _follows_removal(run: Timeline, ended: Life) -> bool:
     if ended.agent not in run.coverage or run.coverage[ended.agent].is_exact:  # such a member refutes its removal
         return False
     removals = [
-        command.began
+        (command.began, command.operation.by[0])
         for command in run.history.of(Command)
         if isinstance(command.operation, ForceLeave | Prune)
         and ended.agent in command.operation.member
@@ -287,12 +287,24 @@ def _follows_removal(run: Timeline, ended: Life) -> bool:
     ]
     if not removals:
         return False
-    removed_at = max(removals)
-    holdups = [*(span for span, _ in run.faults), *run.pauses[ended.agent]]
+    removed_at, sender = max(removals)
+    if _has_returned(run, ended.agent, sender, Span(removed_at, ended.at)):
+        return False
+    cuts = [span for span, fault in run.faults if run.links([fault], any_block=True).cuts(ended.agent).either_way]
+    holdups = [*cuts, *run.pauses[ended.agent]]
     delays = [span.ended for span in holdups if span.covers(removed_at) and run.is_lasting(span)]
     if run.life_at(ended.agent, removed_at) is None:
         delays.append(run.absent_until(ended.agent, removed_at))
     return ended.at <= max([removed_at, *delays]) + AFTERMATH * run.pace
+
+
+def _has_returned(run: Timeline, member: str, sender: str, span: Span) -> bool:
+    """Whether a removed member started without its files, or the sender of the removal listed it as alive again."""
+    dropped_at = run.first_seen(sender, member, GONE, *span)
+    if dropped_at < inf and run.first_seen(sender, member, [Status.ALIVE], dropped_at, span.ended) < inf:
+        return True
+    operations = [command.operation for command in run.history.of(Command) if span.covers(command.began)]
+    return any(isinstance(each, StartOperation) and each.fresh and member in each.members for each in operations)
 
 
 class Reached(Checker):

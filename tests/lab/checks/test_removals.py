@@ -3,10 +3,11 @@
 import pytest
 
 from moot.lab.model.history.records import Command, Life, LifeEvent, Overload, Record
-from moot.lab.model.operations import Join, Prune
+from moot.lab.model.operations import Join, Prune, Start
 from tests.support.runs import POLLED, covered, crash, fault, history, life, outcome, prune, saw, symptoms
 
 DROPPED = [prune(10, "c"), saw(10.1, "a", "c", "none"), saw(11, "b", "c", "none")]
+STARTED_FRESH = [life(20, "c", "started"), Command(21, Start(("c",), fresh=True), seconds=1.5)]
 DOWN_MEANWHILE = [crash(5, "b"), *DROPPED[:2], life(30, "b", "started"), saw(31, "b", "c", "alive")]
 
 
@@ -46,6 +47,9 @@ def test_a_view_that_had_no_time_is_not_blamed(records: list[Record]) -> None:
         ([prune(10, "c"), *fault(5, 80, "cut c"), life(81, "c", "ended")], "holds"),
         ([crash(5, "c"), prune(10, "c"), life(80, "c", "started"), life(83, "c", "ended")], "holds"),
         ([prune(10, "c"), life(81, "c", "ended")], "violated"),
+        ([prune(10, "c"), *fault(5, 80, "cut a<>b"), life(81, "c", "ended")], "violated"),
+        ([*DROPPED, saw(12, "a", "c", "alive"), life(20, "c", "ended")], "violated"),
+        ([crash(5, "c"), prune(10, "c"), *STARTED_FRESH, life(23, "c", "ended")], "violated"),
         ([prune(10, "c"), life(11, "b", "ended")], "violated"),
         ([prune(10, "c"), life(9, "c", "ended")], "violated"),
         ([prune(10, "c"), Life(11, "c", LifeEvent.KILLED, is_unasked=True)], "violated"),
