@@ -207,11 +207,14 @@ class AtMost(Checker):
         if not held and (self.most or self.name not in run.value_names):
             return unknown(f"no member ever had the {self.name} {self.equals!r}")
         excesses = [excess for system in self._systems(run) for excess in self._excesses(held, system)]
+        gaps = value_gaps(run, self.name, longer_than=-inf)
         evidence = []
         for span, agents in excesses:
             if span.seconds > self.grace and not run.excusing_overloads(span.began - self.grace, span.ended):
                 text = f"{', '.join(agents)} had the {self.name} {self.equals!r}, for {took(span.seconds)}"
-                symptom = Symptom(agents[-1], self.name, Truth.RUNNING, Claim.REPEATED)
+                # A member that was unreadable at the end may have given up the value earlier.
+                unsure = [agent for agent, gap in gaps if agent in agents and gap.overlaps(span.ended, span.ended)]
+                symptom = Symptom((unsure or agents)[-1], self.name, Truth.RUNNING, Claim.REPEATED)
                 evidence.append(Evidence(span.began, text, symptom=symptom))
         longest = max((span.seconds for span, _ in excesses), default=0.0)
         limit = f"{count(self.most, 'member')} had the {self.name} {self.equals!r}"

@@ -119,6 +119,7 @@ SECOND = role(20, "b", "leader")
         ([SECOND, role(21, "a", "follower")], "holds"),
         ([SECOND, role(22.3, "a", "follower")], "unknown"),  # within one poll
         ([SECOND, role(21.5, "a", None), role(22, "a", "leader"), role(23.5, "a", "follower")], "violated"),
+        ([SECOND, role(20.2, "a", None), role(23, "a", "follower")], "unknown"),
         ([SECOND, crash(19, "a")], "holds"),
         ([SECOND, life(19, "a", "paused")], "holds"),
         ([SECOND, life(19, "a", "paused"), life(30, "a", "resumed")], "violated"),
