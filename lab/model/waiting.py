@@ -6,6 +6,7 @@ from typing import Final, assert_never
 
 from msgspec.structs import replace
 
+from moot.gossip.errors import ConfigError
 from moot.gossip.faults.model import FORGED_NAMES
 from moot.gossip.record import Transport
 from moot.gossip.text import count, natural, printable
@@ -24,7 +25,15 @@ from moot.lab.model.goals import (
     value_name_of,
 )
 from moot.lab.model.operations.faults import ActiveFaults
-from moot.lab.model.selectors import ALL, LEADER, original_of, select, select_with_external, with_agent_names
+from moot.lab.model.selectors import (
+    ALL,
+    LEADER,
+    format_selector,
+    original_of,
+    select,
+    select_with_external,
+    with_agent_names,
+)
 from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
 from moot.lab.model.values import CurrentValues, no_values
 from moot.lab.model.views import Status, Views, agreed, alive_in, groups
@@ -118,7 +127,10 @@ class ClusterState:
             yield _unreported(goal.name)
             return
         selector = with_agent_names(goal.members, self.agent_names)
-        for agent in values if selector == ALL else select(selector, self.members):
+        agents = list(values) if selector == ALL else select(selector, self.members)
+        if not agents:
+            raise ConfigError(f"{format_selector(goal.members)} selects no member")
+        for agent in agents:
             if agent not in values:
                 text = f"{self._describe(agent)}, and reports no {goal.name}"
                 yield Obstacle(text, Symptom(agent, goal.name, Truth.CONNECTED, Claim.EMPTY))

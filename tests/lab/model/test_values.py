@@ -111,3 +111,9 @@ def test_the_simulator_has_no_values() -> None:
             cluster.do("cut leader")
         with pytest.raises(Unsupported, match="no member has a value `state`"):
             cluster.until("state=ok")
+
+
+def test_a_goal_about_no_member_is_an_error() -> None:
+    state = ClusterState(views={}, members=NAMES, processes={}, coverage=dict.fromkeys(NAMES, POLLED), values=ROLES)
+    with pytest.raises(ConfigError, match="selects no member"):
+        state.is_reached(parse_goal("!1-3 role=master"))
