@@ -110,6 +110,8 @@ class _Process:
     is_later: bool
     sponsors: Sequence[ClusterAgent]
     """The peers that add a new agent to a pool that is running."""
+    is_founder: bool = False
+    """Whether the agent is one of a pool's first members, and waits for the others to start without files too."""
     started_at: float | None = None
     """When the process was known to exist, on trio's clock."""
     unready_at: float = -inf
@@ -235,14 +237,18 @@ class RecipeProgram:
         await trio.to_thread.run_sync(_prepare_folder, folder, recipe, variables, startup.wipe)
         self._known.refresh()
         is_new = not await trio.Path(folder / MEMBER_MARK).exists()
-        sponsors = self._sponsors(to_join) if is_new and startup.is_later else []
+        is_entering = is_new and startup.is_later
+        up = self._peers_that_are_up(to_join)
+        has_pool = any(not self._processes[peer.name].is_founder for peer in up)
+        is_founder = is_entering and not has_pool and agent.name in self._spec.names
+        sponsors = up if is_entering and not is_founder and recipe.added != Added() else []
         if sponsors:
             output = "" if recipe.added.before is None else await self._admit(agent, recipe.added.before, sponsors)
             command += fill_words(recipe.added.arguments, {**variables, "output": output})
         self._interval = poll_interval(recipe, len(members))
         earlier_id = self._processes[agent.name].id if agent.name in self._processes and not is_new else None
         self._processes[agent.name] = _Process(
-            variables, self._interval, is_new, startup.is_later, sponsors, earlier_id=earlier_id
+            variables, self._interval, is_new, startup.is_later, sponsors, is_founder, earlier_id=earlier_id
         )
         return Launch(Execute(command, str(folder), dict(environment_of(recipe, variables))))
 
@@ -255,6 +261,8 @@ class RecipeProgram:
         if process.sponsors:
             await self._finish_adding(agent, process.sponsors)
         await self._mark_as_member(agent)
+        if process.is_founder:
+            await self._set_up_again(agent)
         if original_of(agent.name) == agent.name:  # a clone may exit, because its name is taken
             since = max(process.started_at or trio.current_time(), process.unready_at)
             await trio.sleep_until(since + LATER_SURVIVAL_TIME)
@@ -313,12 +321,19 @@ class RecipeProgram:
         if fitting and self._spec.join and pool[0].name == agent.name:
             await self._wait_until(agent, "setup", max(fitting, key=lambda setup: setup.from_size), OPERATION_TIMEOUT)
 
-    def _sponsors(self, peers: Sequence[str]) -> list[ClusterAgent]:
-        """The peers that can run the actions of `added`. Empty if the recipe has no such table."""
-        if self._recipe.added == Added():
-            return []
+    async def _set_up_again(self, agent: ClusterAgent) -> None:
+        """Run the setup if all first members of the agent's pool have started without files, and are ready."""
         members = self._supervisor().described_members()
-        # In a restart, the peers that start together with the agent have no process yet.
+        names = [other.name for other in initial_pool(self._spec, members[agent.name][0])]
+        processes = [self._processes[name] for name in names if name in self._processes]
+        founders = [process for process in processes if process.is_founder and not process.is_new]
+        if len(founders) == len(names):
+            for process in founders:
+                process.is_founder = False
+            await self._set_up(members[names[0]][1])
+
+    def _peers_that_are_up(self, peers: Sequence[str]) -> list[ClusterAgent]:
+        members = self._supervisor().described_members()
         agents = [members[name][1] for name in peers if name in self._processes]
         return [agent for agent in agents if agent.state in (ProcessState.RUNNING, ProcessState.PAUSED)]
 

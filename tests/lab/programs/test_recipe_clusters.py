@@ -353,6 +353,14 @@ def test_a_store_is_set_up_once_and_its_members_are_selected_by_value(tmp_path: 
         assert (tmp_path / "calls").read_text().splitlines() == ["setup", "prune id1", "before moot-3", "after id3"]
 
 
+def test_a_store_is_set_up_again_only_if_all_members_lose_their_files(tmp_path: Path) -> None:
+    with cluster_of(tmp_path, STORE, size=2) as cluster:
+        cluster.do("restart all")
+        cluster.do("restart all fresh")
+        cluster.do("restart 1 fresh")
+        assert (tmp_path / "calls").read_text().splitlines() == ["setup", "setup", "before moot-1", "after id1"]
+
+
 def test_a_member_that_dies_at_once_is_not_reported_as_added(tmp_path: Path) -> None:
     recipe = 'command = ["sh", "-c", "[ $number = 1 ] && exec sleep 600; sleep 0.1; exit 3"]\nready.run = "true"'
     with cluster_of(tmp_path, recipe) as cluster, pytest.raises(ClusterError, match=r"moot-2 .* code 3"):
