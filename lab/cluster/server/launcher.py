@@ -62,6 +62,11 @@ class _Process:
     def is_lost(self) -> bool:
         return bool(self.why_unobservable) or (self.agent.has_ended and not self.is_observed)
 
+    @property
+    def may_be_daemon(self) -> bool:
+        """Whether a program exited without an error at its first start. Later, it may have been removed."""
+        return bool(self.command) and self.exit_code == 0 and self.log_start == 0
+
 
 class Launcher:
     """Writes the logs to `directory`. `fork_server` is the control socket from `start_fork_server`.
@@ -203,7 +208,7 @@ class Launcher:
             process = self._latest.get(agent.name)
             if process is None:
                 raise ClusterError(f"{agent.name} could not be started")
-            advice = "; a program must stay in the foreground" if process.command and process.exit_code == 0 else ""
+            advice = "; a program must stay in the foreground" if process.may_be_daemon else ""
             raise await self._explained(f"{agent.name} {describe_exit(process.exit_code)}{advice}", process)
 
     async def _explained(self, problem: str, process: _Process) -> ClusterError:

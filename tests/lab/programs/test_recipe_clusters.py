@@ -361,6 +361,12 @@ def test_a_store_is_set_up_again_only_if_all_members_lose_their_files(tmp_path: 
         assert (tmp_path / "calls").read_text().splitlines() == ["setup", "setup", "before moot-1", "after id1"]
 
 
+def test_a_member_that_refuses_to_start_again_is_not_taken_for_a_daemon(tmp_path: Path) -> None:
+    recipe = 'command = ["sh", "-c", "echo hello; mkdir once && exec sleep 600; exit 0"]'
+    with cluster_of(tmp_path, recipe) as cluster, pytest.raises(ClusterError, match="code 0\n"):
+        cluster.do("restart 1")
+
+
 def test_a_member_that_dies_at_once_is_not_reported_as_added(tmp_path: Path) -> None:
     recipe = 'command = ["sh", "-c", "[ $number = 1 ] && exec sleep 600; sleep 0.1; exit 3"]\nready.run = "true"'
     with cluster_of(tmp_path, recipe) as cluster, pytest.raises(ClusterError, match=r"moot-2 .* code 3"):
