@@ -45,7 +45,7 @@ from moot.lab.model.selectors import ALL, CLONE, original_of, value_names
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.values import CurrentValues, Reporter, no_values
 from moot.lab.model.views import Views
-from moot.lab.model.waiting import ClusterState
+from moot.lab.model.waiting import Situation
 
 PEERS_MAX: Final = 3
 """How many running members a starting agent tries to join, unless the operation names them."""
@@ -132,10 +132,10 @@ class Interpreter:
                 changes.append(op.Kill((name,)))
         return changes
 
-    def state(self) -> ClusterState:
+    def state(self) -> Situation:
         """The current state, which says whether a goal is reached."""
         current = self.current
-        return ClusterState(
+        return Situation(
             views=self.views(),
             members=self.roster.members,
             processes={name: self._backend.state(name) for name in self.roster.names},

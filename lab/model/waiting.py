@@ -50,7 +50,7 @@ _STATES: Final = {
 
 
 @dataclass(frozen=True, kw_only=True)
-class ClusterState:
+class Situation:
     """The views, processes and faults of a cluster at one moment.
 
     The methods raise ConfigError for a number or pattern that selects no member, and Unsupported if no member has the

@@ -11,7 +11,7 @@ from moot.lab.model.history.records import Record, Seen, Waited
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.views import Status
-from moot.lab.model.waiting import ClusterState
+from moot.lab.model.waiting import Situation
 from tests.support.runs import POLLED, covered, crash, fault, history, life, outcome, pause, saw, started, symptoms
 
 CLIENT = Coverage(POLLED.program, (), is_exact=False, sends_heartbeats=True, failover=300.0)
@@ -117,7 +117,7 @@ def test_a_client_that_leaves_need_not_be_listed_as_left() -> None:
 def test_goals_ask_a_majority(goal: str, client: str, statuses: str, cut: str | None, is_reached: bool) -> None:
     faults = () if cut is None else (parse_operation(cut),)
     servers = dict.fromkeys("abc", Status.ALIVE)
-    state = ClusterState(
+    state = Situation(
         views={name: servers | {"x": Status(word)} for name, word in zip("abc", statuses.split(), strict=True)},
         members="abcx",
         processes=dict.fromkeys("abc", ProcessState.RUNNING) | {"x": ProcessState(client)},

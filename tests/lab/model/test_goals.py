@@ -15,7 +15,7 @@ from moot.lab.model.history.records import Record
 from moot.lab.model.operations import Partition
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import Status, View, Views, groups
-from moot.lab.model.waiting import ClusterState
+from moot.lab.model.waiting import Situation
 from tests.lab.model.strategies import goals
 from tests.support.runs import crash, history, saw, started
 
@@ -59,10 +59,10 @@ def test_observers_are_grouped_by_the_members_that_they_see_as_alive() -> None:
     assert groups(views) == [["b", "c"], ["a"]]
 
 
-def state_of(views: Views, **processes: ProcessState) -> ClusterState:
+def state_of(views: Views, **processes: ProcessState) -> Situation:
     """The members are a, b and c. Those without a view have exited, unless `processes` says otherwise."""
     states = {name: ProcessState.RUNNING if name in views else ProcessState.ENDED for name in "abc"} | processes
-    return ClusterState(views=views, members="abc", processes=states, strangers={"x", "z", "ghost-1"}, external={"x"})
+    return Situation(views=views, members="abc", processes=states, strangers={"x", "z", "ghost-1"}, external={"x"})
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from moot.lab.model.operations import Partition
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.selectors import parse_selector, select
 from moot.lab.model.values import CurrentValues, Reporter
-from moot.lab.model.waiting import ClusterState
+from moot.lab.model.waiting import Situation
 from moot.lab.runs import simulated
 from moot.lab.runs.scenario_file import load
 from moot.testing import SimulatedCluster
@@ -83,9 +83,7 @@ def test_a_selector_without_a_clear_meaning_is_refused(values: CurrentValues, se
 def test_goals_by_value(values: CurrentValues, faults: ActiveFaults, goal: str, obstacle: str) -> None:
     processes = {name: ProcessState.RUNNING if name in values.of("id") else ProcessState.ENDED for name in NAMES}
     coverage = dict.fromkeys(NAMES, POLLED)
-    state = ClusterState(
-        views={}, members=NAMES, processes=processes, coverage=coverage, faults=faults, values=values
-    )
+    state = Situation(views={}, members=NAMES, processes=processes, coverage=coverage, faults=faults, values=values)
     found = "".join(map(str, state.obstacles(parse_goal(goal))))
     assert found.startswith(obstacle) if obstacle else not found
 
@@ -114,6 +112,6 @@ def test_the_simulator_has_no_values() -> None:
 
 
 def test_a_goal_about_no_member_is_an_error() -> None:
-    state = ClusterState(views={}, members=NAMES, processes={}, coverage=dict.fromkeys(NAMES, POLLED), values=ROLES)
+    state = Situation(views={}, members=NAMES, processes={}, coverage=dict.fromkeys(NAMES, POLLED), values=ROLES)
     with pytest.raises(ConfigError, match="selects no member"):
         state.is_reached(parse_goal("!1-3 role=master"))
