@@ -8,10 +8,10 @@ from moot.http.client.api import ApiClient, ApiError
 from moot.lab.checks.convergence import Convergence
 from moot.lab.checks.accuracy import Accuracy
 from moot.lab.checks.detection import Detection
-from moot.lab.checks.membership import LeftStaysLeft, NeverFalls, Resurrection, Zombie
+from moot.lab.checks.membership import LeftStaysLeft, NeverFalls, Resurrection, StaysOut, Zombie
 from moot.lab.checks.services import Answered, Commands, Delivery, Exits, KeyCoverage, Reached
 from moot.lab.checks.traffic import Quiet
-from moot.lab.checks.values import SameValue
+from moot.lab.checks.values import AtMost, SameValue
 from moot.lab.checks.verdicts import Verdict
 from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.errors import ClusterError
@@ -28,6 +28,7 @@ __all__ = [
     "Answered",
     "ApiClient",
     "ApiError",
+    "AtMost",
     "BaseCluster",
     "BlockingCluster",
     "CheckFailed",
@@ -56,6 +57,7 @@ __all__ = [
     "SimulatedCluster",
     "SimulatedGroup",
     "SimulatedOptions",
+    "StaysOut",
     "Verdict",
     "Views",
     "Zombie",

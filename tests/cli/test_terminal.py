@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from moot.lab.cluster.directory import Phase, clusters_in
 from tests.cli.commands import complete, moot
 from tests.support.processes import MOOT, is_running, until
 
@@ -82,7 +83,7 @@ def test_ctrl_c_reaches_the_command_of_a_cluster_once(own_state_folder: Path) ->
         terminal.read_until("counting")
         terminal.press(b"\x03")
         assert terminal.finish() == 41
-    assert list(own_state_folder.iterdir()) == []
+    assert clusters_in(Phase.ENDED) == ["moot"]
 
 
 def test_ctrl_c_on_a_live_cluster_ends_all_agents_cleanly(own_state_folder: Path) -> None:

@@ -54,13 +54,13 @@ class Chromium:
         assert "error" not in response, response
         return dict(response["result"])
 
-    async def open(self, url: str) -> None:
-        """Navigate to a page and wait until it has loaded."""
+    async def open(self, url: str, *, refreshes: int = 0) -> None:
+        """Navigate to a page and wait until it has loaded, along with the pages that it refreshes to."""
         self._events.clear()
         result = await self.call("Page.navigate", url=url)
         assert "errorText" not in result, result
         with trio.fail_after(TIMEOUT):
-            while "Page.loadEventFired" not in self._events:
+            while self._events.count("Page.loadEventFired") <= refreshes:
                 self._events.append(str((await self._receive()).get("method")))
 
     def events(self, kinds: Collection[str]) -> list[str]:

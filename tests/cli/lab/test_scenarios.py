@@ -33,7 +33,7 @@ from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulated import run, run_trial
 from moot.lab.runs.workers import workers
 from tests.cli.commands import moot
-from tests.support.processes import MOOT, TIMEOUT, Child, Piped, is_running, start, until
+from tests.support.processes import MOOT, TIMEOUT, Child, Piped, is_running, ps, start, until
 
 SOUND = """
 name = "sound"
@@ -328,7 +328,7 @@ def cpu_ticks(pid: int) -> int:
 def workers_of(pid: int) -> list[int]:
     """The worker processes of a search."""
     children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-    return [int(child) for child in children if b"spawn_main" in Path(f"/proc/{child}/cmdline").read_bytes()]
+    return [int(child) for child in children if "spawn_main" in ps(int(child), "args")]
 
 
 @pytest.mark.live

@@ -126,7 +126,7 @@ async def test_the_browser_gets_the_token_from_a_private_file_and_cannot_add_oth
     open_in_browser(cluster.page())
     assert cluster.page().partition("#")[2] not in opened[0]
     assert os.stat(opened[0].removeprefix("file://")).st_mode & 0o077 == 0
-    await browser.open(opened[0])
+    await browser.open(opened[0], refreshes=1)
     await shows(browser, ".verdict", "All 3 agents agree")
 
     (tmp_path / "x.toml").write_text('command = "sleep 600"')

@@ -87,5 +87,8 @@ def test_only_the_problem_that_a_report_describes_gets_its_link(
 def test_known_problems_name_what_exists(program: str) -> None:
     symptoms = {Symptom("", "", truth, claim).name for truth in Truth for claim in Claim}
     for problem in known_problems(program):
-        assert problem.check in {expect.check for expect in library.scenario(problem.scenario).expects}
+        example = Path(__file__).parents[3] / "examples" / program / f"{problem.scenario}.toml"
+        scenario = library.scenario(str(example) if example.exists() else problem.scenario)
+        assert scenario.name == problem.scenario
+        assert problem.check in {expect.check for expect in scenario.expects}
         assert problem.symptom in {"", *symptoms}
