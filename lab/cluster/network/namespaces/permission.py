@@ -1,19 +1,24 @@
 """Gains the right to create namespaces as an ordinary user, or says why that is impossible."""
 
 import os
+from typing import Final
 
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.processes import linux
 from moot.lab.cluster.processes.linux import Namespace
 
+NOBODY: Final = 65_534
+
 
 def enter_user_namespace() -> None:
     """Call this before starting any thread. Raises ConfigError, with the remedy.
 
-    The process keeps its user id, and stays in the machine's network. Programs that it starts have no special rights.
+    The process stays in the machine's network, and programs that it starts have no special rights. It keeps its user
+    id, except that root appears as `nobody`: a program that sees the id 0 counts on rights that it lacks here, as
+    Nomad's client does with cgroups, or refuses to run, as PostgreSQL does.
     """
     try:
-        linux.unshare_user(os.geteuid(), os.getegid())
+        linux.unshare_user(os.geteuid() or NOBODY, os.getegid() or NOBODY)
         linux.unshare(Namespace.HOST_NAME)  # AppArmor grants a user namespace, but then denies its use
         linux.withhold_capabilities_from_programs()
     except OSError as error:
