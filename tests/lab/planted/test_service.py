@@ -63,7 +63,7 @@ BUGS = [  # the longest runs come first
     Bug(service.NeverDetects, "dark-host", "dead-as-alive"),
     Bug(service.OneIsBlind, "dark-host", "dead-as-alive"),
     Bug(service.DetectsLate, "dark-host", "dead-as-alive"),
-    Bug(service.Resurrects, "dark-host", "dead-as-alive"),
+    Bug(service.Resurrects, str(Path(__file__).with_name("crash.toml")), "dead-as-alive"),
     Bug(service.FailsHealthyMembers, "dark-host", "running-as-failed"),
     Bug(service.ShowsHealthyMembersAsLeft, "dark-host", "running-as-left"),
     Bug(service.DropsHealthyMember, "dark-host", "running-as-unlisted"),

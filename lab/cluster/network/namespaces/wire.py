@@ -40,6 +40,8 @@ TIMESTAMP_SPACE: Final = socket.CMSG_SPACE(TIMESPEC.size)
 OFFLOAD: Final = struct.Struct("4xH4x")
 """The struct virtio_net_hdr that precedes each frame. The field is the data per segment in bytes, or 0."""
 ETHERNET_HEADER: Final = MAC + MAC + ETH_P_IP.to_bytes(2)
+_FRAME: Final = memoryview(bytearray(FRAME_MAX))
+"""The buffer for all reads. The switch has one thread, and most reads find an acknowledgement or nothing."""
 
 
 class Packet(NamedTuple):
@@ -125,8 +127,9 @@ class Wire:
 
 def _read(queue: socket.socket) -> Packet | None:
     try:
-        frame, [(_, _, timestamp)], _, _ = queue.recvmsg(FRAME_MAX, TIMESTAMP_SPACE)
+        size, [(_, _, timestamp)], _, _ = queue.recvmsg_into([_FRAME], TIMESTAMP_SPACE)
     except OSError:  # the queue is empty, or the link is down
         return None
     seconds, nanoseconds = TIMESPEC.unpack(timestamp)
-    return Packet(frame[OFFLOAD.size + len(ETHERNET_HEADER) :], frame[: OFFLOAD.size], seconds + nanoseconds / 1e9)
+    data = bytes(_FRAME[OFFLOAD.size + len(ETHERNET_HEADER) : size])
+    return Packet(data, bytes(_FRAME[: OFFLOAD.size]), seconds + nanoseconds / 1e9)
