@@ -13,6 +13,7 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 
 from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.network.namespaces.permission import NOBODY
 from moot.lab.model.spec import build_spec
 from tests.cli.commands import moot
 from tests.support.agents import do
@@ -74,7 +75,7 @@ def test_a_program_its_commands_and_exec_share_one_host(tmp_path: Path, monkeypa
         agent = cluster.status().agents[number - 1]
         seen = run_on(number, sys.executable, "-c", LOOK)
         *facts, ipc = seen.split()
-        assert facts == [agent.host, agent.name, note, note, note, "None", str(os.getuid())]
+        assert facts == [agent.host, agent.name, note, note, note, "None", str(os.getuid() or NOBODY)]
         do(cluster, f"call look by {number}")
         assert (tmp_path / "seen").read_text() == seen
         assert (cluster.folder / f"{agent.name}.log").read_text().endswith(seen)
