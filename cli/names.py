@@ -158,7 +158,8 @@ def full_name(asked: str, observer: str, members: Collection[Member], name: str,
     if agent := cluster_agent(asked, name):
         if any(member["Name"] == agent.member for member in members):
             return agent.member
-        reason = "it has been pruned, or has never joined this pool" if agent.is_member else "it is a client"
+        is_client = not agent.is_member or agent.role == "client"
+        reason = "it is a client" if is_client else "it has been pruned, or has never joined this pool"
         raise click.ClickException(f"{observer} knows no member {agent.member}; {reason}")
     raise click.ClickException(printable(f"{observer} knows no member {name}; {_hint(name, members, to_remove)}"))
 

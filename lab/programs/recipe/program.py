@@ -265,7 +265,7 @@ class RecipeProgram:
             await self._set_up_again(agent)
         if original_of(agent.name) == agent.name:  # a clone may exit, because its name is taken
             since = max(process.started_at or trio.current_time(), process.unready_at)
-            await trio.sleep_until(since + LATER_SURVIVAL_TIME)
+            await trio.sleep_until(since + LATER_SURVIVAL_TIME * min(1.0, self._recipe.pace))
 
     async def _listening(self, agent: ClusterAgent) -> None:
         recipe = self._recipe

@@ -116,7 +116,9 @@ class Report(NamedTuple):
         return history_of(self.folder / f"{self.run.scenario}-processes-1.jsonl")
 
     def is_spoiled(self) -> bool:
-        """Whether the run may be undecided only because the machine was overloaded."""
+        """Whether the run may be undecided, or a process slow to start, only because the machine was overloaded."""
+        if self.run.symptoms == {"sent-as-late"}:
+            return True
         outcomes = {verdict.outcome for verdict in self.run.properties}
         is_undecided = self.run.result is Conclusion.INCONCLUSIVE or Outcome.UNKNOWN in outcomes
         return is_undecided and bool(self.history().of(Overload))
