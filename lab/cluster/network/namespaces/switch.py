@@ -232,6 +232,10 @@ class Switch:
                 self._send(Packet(port_unreachable(packet.data, header)), source, [0.0], Faults())
 
     def _forward_to(self, to: _Link, packet: Packet, header: Header, source: _Link) -> None:
+        if not (self._faults.links or self._faults.sides or self._faults.slow):  # a shortcut for large transfers
+            self._write(packet, to)
+            self._record(packet, is_lost=False)
+            return
         are_members = source.name in self._members and to.name in self._members
         faults = self._faults if are_members else self._faults_of_outsiders
         ports = source.names_of(header.source_port) + to.names_of(header.to_port) if faults.links else []

@@ -92,22 +92,23 @@ class Wire:
 
     def __init__(self, queues: Sequence[socket.socket]) -> None:
         self.queues = queues
-        self._first: dict[socket.socket, Packet] = {}
+        self._first_small: Packet | None = None
+        self._first_full: Packet | None = None
         """The oldest packet of each queue, if it has been read already."""
         self._allows_offload: bool | None = None
 
     def receive(self) -> Packet | None:
         """The oldest packet. Call this until it returns None, because `queues` may be empty before that."""
-        for queue in self.queues:
-            self._read_first(queue)
-        if not self._first:
-            return None
-        self._read_first(self.queues[0])  # an older packet may have arrived while the other queue was being read
-        return self._first.pop(min(self._first, key=lambda queue: self._first[queue].sent_at))
-
-    def _read_first(self, queue: socket.socket) -> None:
-        if queue not in self._first and (packet := _read(queue)):
-            self._first[queue] = packet
+        small_queue, full_queue = self.queues
+        full = self._first_full or _read(full_queue)
+        small = self._first_small or _read(small_queue)
+        if small and not full:  # an older packet may have arrived while the other queue was being read
+            full = _read(full_queue)
+        if small and (not full or small.sent_at <= full.sent_at):
+            self._first_small, self._first_full = None, full
+            return small
+        self._first_small, self._first_full = small, None
+        return full
 
     def send(self, packet: Packet) -> None:
         """Raises OSError."""
