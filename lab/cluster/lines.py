@@ -4,12 +4,15 @@ msgspec's own JSON codec is not used, because it rejects the lone surrogates tha
 """
 
 import json
+import threading
 from collections.abc import AsyncIterable, AsyncIterator
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from msgspec import convert, to_builtins
 
 T = TypeVar("T")
+DECODING: Final = threading.Lock()
+"""msgspec analyses a type on its first use, and can crash the process if two threads do that at the same time."""
 
 
 def encode_line(message: object) -> bytes:
@@ -18,7 +21,8 @@ def encode_line(message: object) -> bytes:
 
 def decode_line(line: bytes | str, kind: type[T]) -> T:
     """Raises ValueError if the line is not a message of this type."""
-    return convert(json.loads(line), kind)
+    with DECODING:
+        return convert(json.loads(line), kind)
 
 
 async def read_lines(stream: AsyncIterable[bytes | bytearray]) -> AsyncIterator[list[bytes]]:

@@ -130,3 +130,20 @@ async def test_records_wait_for_a_full_disk_but_never_leave_a_gap(
             with pytest.raises(OSError, match="the history has ended early"):
                 await file.flush()
     assert [decode_record(line) for line in file.path.read_text().splitlines()] == samples[:4]
+
+
+DECODING_AT_ONCE = """
+import sys, threading
+from moot.lab.cluster.control import Response
+from moot.lab.cluster.lines import decode_line, encode_line
+from moot.lab.model.operations import Kill
+from moot.lab.model.operations.result import OperationResult
+line = encode_line(Response(OperationResult(operation=Kill(("a",)), did="x")))
+sys.setswitchinterval(1e-6)
+for _ in range(16):
+    threading.Thread(target=decode_line, args=(line, Response[OperationResult])).start()
+"""
+
+
+def test_threads_can_decode_their_first_responses_at_once() -> None:
+    subprocess.run([sys.executable, "-c", DECODING_AT_ONCE], check=True)  # a new process, where no type is cached
