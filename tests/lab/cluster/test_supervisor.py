@@ -1,6 +1,8 @@
 """The supervisor survives simultaneous, invalid and failing requests, and its history is complete."""
 
 import os
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import pairwise
