@@ -18,6 +18,7 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.system import open_descriptors, path_of
 from moot.lab.cluster.client import Cluster, find
 from moot.lab.model import operations as op
+from moot.lab.model.backend import ProcessState
 from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.operations.syntax import VERBS, parse_operation
 from moot.lab.model.selectors import Selector, parse_selector
@@ -116,12 +117,12 @@ for _name in VERBS:
 @chaos.command("random", context_settings={"show_default": True})
 @click.option("--seed", type=int, default=1, help="The same seed produces the same faults.")
 @click.option("--for", "lasts", default="60s", metavar="TIME", type=DURATION, help="Total duration.")
-@click.option("--every", default="5s", metavar="TIME", type=DURATION, help="Duration of each fault.")
+@click.option("--every", default="5s", metavar="TIME", type=DURATION, help="Time between faults.")
 @click.option(
     "--faults",
     default="kill,pause,partition,loss,slow",
     metavar="KIND,...",
-    help="Faults to choose from.",
+    help="Faults to choose from. These cannot be undone: join, force-leave, prune, move, fresh, clone.",
 )
 @click.option(
     "--members",
@@ -132,7 +133,7 @@ for _name in VERBS:
 )
 @name_option
 def random_faults(seed: int, lasts: float, every: float, faults: str, members: Selector, name: str | None) -> None:
-    """Inject random faults for a while, one after the other.
+    """Inject random faults for a while. Up to three of them overlap.
 
     At the end, even after Ctrl-C, this command undoes its own faults, and starts the agents that it has ended.
     """
@@ -147,9 +148,10 @@ def random_faults(seed: int, lasts: float, every: float, faults: str, members: S
         step = RandomFaults(faults=kinds, lasts=lasts, every=every)
     cluster = find(name)
     with usage_errors():
-        chosen = tuple(agent.name for agent in cluster.status().select(members) if agent.is_member)
+        selected = cluster.status().select(members)
+    chosen = tuple(agent.name for agent in selected if agent.is_member and agent.state is ProcessState.RUNNING)
     if not chosen:
-        raise click.UsageError("--members selects no member")
+        raise click.UsageError("--members selects no running member")
     stop = threading.Event()
     began = cluster.status().age
     session = ProcessSession(cluster, lambda at, line: echo(f"{at - began:6.1f}s  {line}"), stop=stop)

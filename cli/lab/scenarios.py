@@ -20,19 +20,18 @@ from moot.cli.console import (
     print_table,
     usage_errors,
 )
+from moot.cli.lab.explore import explore, shrink
+from moot.cli.lab.findings import describe_size
 from moot.cli.lab.options import network_option, program_option, serf_option
 from moot.cli.lab.search import (
     CORES,
     all_option,
     dask_option,
-    explore,
     note_hidden_file,
     scenario_argument,
     scenarios_argument,
     scenarios_of,
     seed_option,
-    shrink,
-    size_of,
 )
 from moot.cli.lab.sweep import sweep
 from moot.cli.lab.trace import trace
@@ -52,6 +51,7 @@ from moot.lab.runs.resize import resized
 from moot.lab.runs.results import Conclusion, Result, Trial, exit_code, not_started
 from moot.lab.runs.simulated import run_trial
 from moot.lab.runs.workers import workers
+from moot.lab.search.shrink import Size
 
 EVIDENCE_MAX = 5
 COLOURS = {Outcome.HOLDS: "green", Outcome.VIOLATED: "red", Outcome.UNKNOWN: "yellow", Outcome.ERROR: "red"}
@@ -426,5 +426,5 @@ def check(files: tuple[str, ...]) -> int:
             for warning in scenario.cluster.warnings():
                 echo(f"warning: {warning}", err=True)
             expectations = text.count(len(scenario.expects), "expectation")
-            echo(f"{library.source(name)}: {scenario.name}, {size_of(scenario)}, {expectations}")
+            echo(f"{library.source(name)}: {scenario.name}, {describe_size(Size.of(scenario))}, {expectations}")
     return code

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from moot.lab.checks.agreement import AgreementChecker, Dispute, Examination
 from moot.lab.checks.gaps import describe_outsiders, list_gaps
 from moot.lab.checks.heartbeats import Servers
+from moot.lab.checks.splits import sides_of
 from moot.lab.checks.timeline import Span, Timeline
 from moot.lab.checks.verdicts import Verdict, wrong_view
 from moot.lab.model.connectivity import Connectivity
@@ -22,7 +23,8 @@ class Convergence(AgreementChecker):
 
     They must stay that way until the next disturbance. A member counts as alive only at its current address, and
     until a view has suspected it for 30 s (times the program's pace). If `listed` is set, views must also agree
-    about the status of members that are gone.
+    about the status of members that are gone. With `excuse-splits`, parts of a pool are judged separately if
+    operations have left them no way to find each other, as when they have forced each other out.
 
     While links are cut, each set of members that all reach each other is judged by itself. A member is left out if an
     agent that it is cut off from can still talk to that set, because accusations spread by gossip. Paused agents
@@ -33,6 +35,7 @@ class Convergence(AgreementChecker):
     """
 
     listed: bool = False
+    excuse_splits: bool = False
 
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
@@ -51,7 +54,12 @@ class Convergence(AgreementChecker):
         readable = set(run.observers) - unreadable
         awake = run.awake(at)
         found = Examination(is_partial=len(awake) < len(member_of) or bool(unreadable))
-        for members in run.pools_before(window.ended).split(sorted(awake - run.heartbeat_clients)):
+        pools = run.pools_before(window.ended).split(sorted(awake - run.heartbeat_clients))
+        if self.excuse_splits:
+            sides = [side for members in pools for side in sides_of(run, members, *window)]
+            found.is_partial |= len(sides) > len(pools)
+            pools = sides
+        for members in pools:
             pool = frozenset(members)
             for clique in _cliques(links, pool):
                 found.is_partial |= clique != pool

@@ -99,7 +99,7 @@ class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
 
 
 class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
-    """Inject random faults, one at a time. A new one starts every `every` seconds, for `lasts` seconds in all."""
+    """Inject random faults that overlap. One starts every `every` seconds, and all end after `lasts` seconds."""
 
     faults: tuple[str, ...] = field(name="random")
     lasts: Seconds = field(name="for")

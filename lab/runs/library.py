@@ -25,7 +25,7 @@ from moot.lab.model.history import History
 from moot.lab.model.operations import Add
 from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
-from moot.lab.model.spec import SERF_PROGRAMS
+from moot.lab.model.spec import SERF_PROGRAMS, program_name
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.results import Result, result_of
 from moot.lab.runs.scenario_file import load
@@ -111,6 +111,15 @@ def recipes_of(scenario: Scenario) -> list[str]:
     added = [roster.group_for(operation).program for operation in operations if isinstance(operation, Add)]
     programs = dict.fromkeys([*scenario.cluster.programs, *added])
     return [program for program in programs if program not in SERF_PROGRAMS]
+
+
+def needs_processes(scenario: Scenario) -> str:
+    """What a scenario needs that the simulator cannot do, such as `run consul`. Empty if there is nothing."""
+    if recipes := recipes_of(scenario):
+        return f"run {program_name(recipes[0])}"
+    if scenario.cluster.clients:
+        return "run client agents"
+    return "read configuration files" if any(group.config for group in scenario.cluster.groups) else ""
 
 
 def check_value_names(scenario: Scenario) -> None:

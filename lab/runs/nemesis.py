@@ -1,9 +1,12 @@
-"""Generates random faults, like Jepsen's nemesis. The seed determines them all before the run begins."""
+"""Draws random faults and membership operations, like Jepsen's nemesis. A seed determines them before a run begins.
 
-from collections.abc import Callable, Sequence
+`random` steps, `moot chaos random` and `moot lab explore` all use `Nemesis`, and differ only in their timing.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from math import ceil
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -11,89 +14,142 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.faults.model import Clock
 from moot.lab.model import operations as op
 from moot.lab.model.operations import Links, Operation
+from moot.lab.model.outlook import Outlook
 from moot.lab.model.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step
 from moot.lab.model.selectors import ALL, Selector, select
 
-FaultGenerator: TypeAlias = Callable[[Random, Sequence[str]], Operation]
+ATTEMPTS: Final = 50
+"""How many operations are drawn until one makes sense."""
+OVERLAP_MAX: Final = 3
+"""In a `random` step, a fault lasts for up to this many intervals."""
 
 
-def _member(rng: Random, names: Sequence[str]) -> Selector:
-    return (rng.choice(names),)
+class Cast(NamedTuple):
+    """The material for one operation: its target, another member, and the target's side of a partition."""
+
+    target: Selector
+    other: Selector
+    side: Selector
+    rng: Random
+
+    def share(self) -> float:
+        return self.rng.randint(1, 30) / 100
+
+    def delay(self) -> float:
+        return self.rng.randint(10, 200) / 1000
+
+    def links(self) -> Links:
+        """From or to the target, with one other member or with all."""
+        ends = [self.target, self.rng.choice([self.other, ALL])]
+        source, to = self.rng.sample(ends, 2)
+        return Links(source, to)
 
 
-def _share(rng: Random) -> float:
-    return rng.randint(1, 30) / 100
-
-
-def _delay(rng: Random) -> float:
-    return rng.randint(10, 200) / 1000
-
-
-def _partition(rng: Random, names: Sequence[str]) -> op.Partition:
-    size = rng.randint(1, max(1, len(names) - 1))
-    group = tuple(sorted(rng.sample(names, size)))
-    return op.Partition((group,))
-
-
-def _cut(rng: Random, names: Sequence[str]) -> op.Cut:
-    if len(names) == 1:
-        return op.Cut(links=Links((names[0],), ALL))
-    source, to = rng.sample(names, 2)
-    return op.Cut(links=Links((source,), (to,)))
-
-
-FAULT_GENERATORS: Final[dict[str, FaultGenerator]] = {
-    "kill": lambda rng, names: op.Kill(_member(rng, names)),
-    "pause": lambda rng, names: op.Pause(_member(rng, names)),
-    "restart": lambda rng, names: op.Restart(_member(rng, names)),
-    "leave": lambda rng, names: op.Leave(_member(rng, names)),
-    "partition": _partition,
-    "cut": _cut,
-    "reject": lambda rng, names: op.Reject(links=Links(ALL, _member(rng, names))),
-    "mtu": lambda rng, names: op.Mtu(rng.randint(200, 1200)),
-    "loss": lambda rng, names: op.Loss(_share(rng)),
-    "delay": lambda rng, names: op.Delay(_delay(rng)),
-    "duplicate": lambda rng, names: op.Duplicate(_share(rng)),
-    "reorder": lambda rng, names: op.Reorder(_share(rng), _delay(rng)),
-    "slow": lambda rng, names: op.Slow(_member(rng, names), rng.randint(100, 2000) / 1000),
-    "clock": lambda rng, names: op.SetClock(_member(rng, names), Clock(offset=float(rng.randint(1, 60)))),
+KINDS: Final[Mapping[str, Callable[[Cast], Operation]]] = {
+    "kill": lambda cast: op.Kill(cast.target),
+    "pause": lambda cast: op.Pause(cast.target),
+    "restart": lambda cast: op.Restart(cast.target),
+    "leave": lambda cast: op.Leave(cast.target),
+    "partition": lambda cast: op.Partition((cast.side,)),
+    "cut": lambda cast: op.Cut(links=cast.links()),
+    "reject": lambda cast: op.Reject(links=Links(ALL, cast.target)),
+    "mtu": lambda cast: op.Mtu(cast.rng.randint(200, 1200)),
+    "loss": lambda cast: op.Loss(cast.share()),
+    "delay": lambda cast: op.Delay(cast.delay()),
+    "duplicate": lambda cast: op.Duplicate(cast.share()),
+    "reorder": lambda cast: op.Reorder(cast.share(), cast.delay()),
+    "slow": lambda cast: op.Slow(cast.target, cast.rng.randint(100, 2000) / 1000),
+    "clock": lambda cast: op.SetClock(cast.target, Clock(offset=float(cast.rng.randint(1, 60)))),
+    # these cannot be undone
+    "join": lambda cast: op.Join(cast.target, cast.other),
+    "force-leave": lambda cast: op.ForceLeave(cast.target, by=cast.other),
+    "prune": lambda cast: op.Prune(cast.target, by=cast.other),
+    "move": lambda cast: op.Move(cast.target),
+    "fresh": lambda cast: op.Restart(cast.target, fresh=True),
+    "clone": lambda cast: op.Clone(cast.target),
 }
 
 
+def kind_of(operation: Operation) -> str:
+    """The key in `KINDS` of an operation that the nemesis has drawn."""
+    return "fresh" if isinstance(operation, op.Restart) and operation.fresh else operation.verb
+
+
 def check_kinds(kinds: Sequence[str]) -> None:
-    """Raises ConfigError unless there is at least one kind of fault, and each can be generated."""
-    choices = ", ".join(FAULT_GENERATORS)
+    """Raises ConfigError unless there is at least one kind, and each can be drawn."""
+    choices = ", ".join(KINDS)
     if not kinds:
         raise ConfigError(f"name at least one kind of fault; choose from {choices}")
     for kind in kinds:
-        if kind not in FAULT_GENERATORS:
+        if kind not in KINDS:
             raise ConfigError(f"{kind!r} is not a random fault; choose from {choices}")
 
 
+class Nemesis:
+    """Draws operations of some `kinds` on the `targets`. Half of them hit one victim, so that they interact.
+
+    The caller applies the operations that it uses to `outlook`.
+    """
+
+    def __init__(self, rng: Random, kinds: Sequence[str], outlook: Outlook, targets: Sequence[str]) -> None:
+        self._rng = rng
+        self._kinds = kinds
+        self._outlook = outlook
+        self._targets = targets
+        self._victim = rng.choice(targets)
+
+    def draw(self) -> Operation | None:
+        """An operation that the outlook allows, or None if none was found."""
+        drawn = (KINDS[self._rng.choice(self._kinds)](self.cast()) for _ in range(ATTEMPTS))
+        return next(filter(self._outlook.allows, drawn), None)
+
+    def cast(self) -> Cast:
+        rng = self._rng
+        target = rng.choice([self._victim, rng.choice(self._targets)])
+        others = [name for name in self._outlook.members if name != target]
+        fellows = [name for name in self._targets if name != target]
+        side = [target, *rng.sample(fellows, rng.randrange(max(1, len(fellows))))]
+        return Cast((target,), (rng.choice(others),) if others else ALL, tuple(sorted(side)), rng)
+
+
 def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()) -> Scenario:
-    """Replace a scenario's random faults with the concrete steps that the seed generates.
+    """Replace a scenario's random faults with the concrete steps that the seed generates. Raises ConfigError.
 
     If `names` is given, the faults target these members instead of the scenario's own.
     """
-    rng = Random(f"monkey/{seed}")  # with another prefix, each seed would give different faults
+    rng = Random(f"nemesis/{seed}")
     steps: list[AnyStep] = []
     remaining = 0.0  # of a random step's last fault, from whose end the next step counts
     for step in scenario.steps:
         delayed = step.with_delay(step.after + remaining) if step.at is None else step
         remaining = 0.0
         if isinstance(delayed, RandomFaults):
-            drawn = _draw(delayed, rng, select(delayed.members, names or scenario.cluster.names))
-            steps += drawn
-            remaining = drawn[-1].lasts or 0.0
+            drawn = list(_draw_steps(delayed, rng, names or scenario.cluster.names))
+            if not drawn:
+                raise ConfigError(f"the cluster is too small for the random faults {', '.join(delayed.faults)}")
+            steps += [replace(drawn[0], at=delayed.at, after=delayed.after), *drawn[1:]]
+            remaining = max(0.0, round(delayed.lasts - sum(each.after for each in drawn), TIME_DIGITS))
         else:
             steps.append(delayed)
     return replace(scenario, steps=tuple(steps))
 
 
-def _draw(random: RandomFaults, rng: Random, members: Sequence[str]) -> list[Step]:
-    steps = []
-    for number in range(max(1, ceil(round(random.lasts / random.every, TIME_DIGITS)))):
-        fault = FAULT_GENERATORS[rng.choice(random.faults)](rng, members)
-        lasts = min(random.every, round(random.lasts - number * random.every, TIME_DIGITS))
-        steps.append(Step(do=(fault,), after=random.every, lasts=lasts, lenient=True))
-    return [replace(steps[0], at=random.at, after=random.after), *steps[1:]]
+def _draw_steps(random: RandomFaults, rng: Random, members: Sequence[str]) -> Iterator[Step]:
+    """Yield a step for each interval in which an operation is possible. All faults end with the last interval."""
+    outlook = Outlook(members)
+    nemesis = Nemesis(rng, random.faults, outlook, select(random.members, members))
+    undos: dict[int, list[Operation]] = {}
+    previous = 0
+    for interval in range(max(1, ceil(round(random.lasts / random.every, TIME_DIGITS)))):
+        for undo in filter(outlook.allows, undos.pop(interval, ())):
+            outlook.apply(undo)
+        if (operation := nemesis.draw()) is None:
+            continue
+        outlook.apply(operation)
+        length = rng.randint(1, OVERLAP_MAX)
+        if (inverse := op.inverse(operation)) is not None:
+            undos.setdefault(interval + length, []).append(inverse)
+        lasts = round(min(length * random.every, random.lasts - interval * random.every), TIME_DIGITS)
+        after = round((interval - previous) * random.every, TIME_DIGITS)
+        yield Step(do=(operation,), after=after, lasts=lasts, lenient=True)
+        previous = interval

@@ -90,6 +90,8 @@ class RunOptions(Struct, frozen=True, kw_only=True):
 
     keep: bool = False
     """Leave the clusters running."""
+    keeps_failed: bool = True
+    """Keep the logs and the history of a failed run among the user's old runs."""
     report: Path | None = None
     """The folder that receives the agents' logs."""
     capture: bool = False
@@ -120,7 +122,7 @@ def run_trial_on_agents(
                 cluster, lambda at, line: progress(f"{at:6.1f}s  {line}"), timeout=timeout, stop=stop
             )
             result = _play(scenario, seed, session, timeout)
-            cluster.keeps_run = result.conclusion is Conclusion.FAILED
+            cluster.keeps_run = options.keeps_failed and result.conclusion is Conclusion.FAILED
             if logs is not None:
                 result = replace(result, logs=_copy_logs(cluster, logs))
             with suppress(ClusterError):  # the cluster has died

@@ -5,6 +5,7 @@ import socket
 import tempfile
 import threading
 from collections.abc import Generator, Iterator, Sequence
+from concurrent.futures import Executor
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -36,12 +37,21 @@ def run_on_workers(trials: Sequence[Trial], scheduler: str, options: RunOptions)
     """
     names = run_names((scenario.name, "processes", seed) for scenario, seed in trials)
     with workers(1, scheduler) as executor:
-        for result, files in executor.map(partial(_run, options), trials, names):
-            if options.report is None:
-                yield result
-                continue
-            _write(files, options.report)
-            yield replace(result, logs={agent: options.report / log for agent, log in result.logs.items()})
+        for returned in executor.map(partial(_run, options), trials, names):
+            yield _received(returned, options.report)
+
+
+def run_on_worker(executor: Executor, trial: Trial, name: str, options: RunOptions) -> Result:
+    """Like `run_trial_on_agents`, on one of the Dask workers behind an executor."""
+    return _received(executor.submit(_run, options, trial, name).result(), options.report)
+
+
+def _received(returned: _Returned, report: Path | None) -> Result:
+    result, files = returned
+    if report is None:
+        return result
+    _write(files, report)
+    return replace(result, logs={agent: report / log for agent, log in result.logs.items()})
 
 
 def _write(files: dict[Path, bytes], report: Path) -> None:

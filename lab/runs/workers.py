@@ -8,7 +8,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
-from concurrent.futures import BrokenExecutor, Executor, ProcessPoolExecutor
+from concurrent.futures import BrokenExecutor, Executor, Future, ProcessPoolExecutor
 from contextlib import contextmanager
 from math import ceil
 from typing import Any, Final, TypeVar
@@ -31,8 +31,10 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
     With one job, calls run in this process. Raises GossipError when workers die.
     """
     if dask:
-        with _dask(dask) as executor:
-            yield executor
+        with _dask_client(dask) as client:
+            if not client.nthreads():
+                click.echo(f"waiting for a worker; start one with `dask worker {dask}`", err=True)
+            yield client.get_executor(pure=False)
     elif jobs == 1:
         yield _InThisProcess()
     else:
@@ -80,14 +82,25 @@ def _with_progress_lines(results: Iterator[R], total: int, title: str) -> Iterat
 
 
 class _InThisProcess(Executor):
-    """Runs each call when its result is needed."""
+    """Runs a submitted call at once, and each call of `map` when its result is needed."""
+
+    def submit(self, fn: Callable[..., R], /, *arguments: Any, **keywords: Any) -> Future[R]:
+        future: Future[R] = Future()
+        future.set_result(fn(*arguments, **keywords))
+        return future
 
     def map(self, fn: Callable[..., R], *iterables: Iterable[Any], **_: Any) -> Iterator[R]:
         return map(fn, *iterables)
 
 
+def dask_threads(address: str) -> int:
+    """How many calls the workers of a Dask scheduler can run at a time, and at least 1. Raises ConfigError."""
+    with _dask_client(address) as client:
+        return max(1, sum(client.nthreads().values()))
+
+
 @contextmanager
-def _dask(address: str) -> Iterator[Executor]:
+def _dask_client(address: str) -> Iterator[Any]:
     try:
         distributed: Any = importlib.import_module("distributed")
     except ImportError:
@@ -97,10 +110,8 @@ def _dask(address: str) -> Iterator[Executor]:
     except (OSError, ValueError) as error:
         raise ConfigError(f"no Dask scheduler answers at {address}: {error}") from None
     with client:
-        if not client.nthreads():
-            click.echo(f"waiting for a worker; start one with `dask worker {address}`", err=True)
         try:
-            yield client.get_executor(pure=False)
+            yield client
         except distributed.KilledWorker as error:
             raise GossipError(f"Dask abandoned a run that killed several workers: {error}") from None
 

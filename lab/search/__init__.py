@@ -1,1 +1,1 @@
-"""Many runs of one scenario: to find failures, to shrink them, and to compare settings."""
+"""Many runs: to find failures, to shrink them, and to compare settings."""

@@ -1,118 +1,115 @@
-"""Reduces a failing scenario to a minimal one that fails in the same way, like Zeller's ddmin."""
+"""Proposes smaller scenarios that may fail in the same way. `findings` decides which to run, and how often."""
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final
+from typing import NamedTuple
 
-from msgspec import Struct
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
-from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import Evidence, Outcome
+from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.model import operations as op
-from moot.lab.model.goals import Groups, HasStatus
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Waited
-from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step
+from moot.lab.model.operations import Operation
+from moot.lab.model.outlook import Outlook
+from moot.lab.model.roster import Roster
+from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Scenario, Step
+from moot.lab.model.selectors import CLONE, original_of
 from moot.lab.runs import scenario_file
-from moot.lab.runs.results import Result, Trial
+from moot.lab.search.cases import SIZE_MIN
+from moot.lab.search.failures import Failure
 from moot.lab.search.variations import renumber
 
-SEEDS: Final = 3
-"""Shrinking changes how a run unfolds, so each candidate is tried with this many seeds."""
-CRASH: Final = "crash"
-"""The value of `Finding.check` when the engine raised an exception."""
+
+class Size(NamedTuple):
+    """Sizes compare in the order of these fields."""
+
+    operations: int
+    members: int
+    steps: int
+    seconds: float
+
+    @classmethod
+    def of(cls, scenario: Scenario) -> "Size":
+        operations = sum(len(step.do) for step in scenario.steps if isinstance(step, Step))
+        return cls(operations, scenario.cluster.size, len(scenario.steps), scenario.least_seconds)
 
 
-class Finding(Struct, frozen=True):
-    """A violated expectation, or an exception in the engine."""
+def guesses(scenario: Scenario, failure: Failure, formed_at: float) -> Iterator[Scenario]:
+    """The scenarios that a failed run suggests, smallest first. Its first step could start at `formed_at`.
 
-    check: str
-    summary: str
-    evidence: str
-    expect: Expect | None = None
-    faults: frozenset[str] = frozenset()
-    """The kinds of faults active when the violation occurred. `down` means an exited agent, `pause` a paused one."""
-    cause: tuple[str, ...] = ()
-    """For a failed wait, its kind of goal and the verbs that the goal depends on, such as `failed` and `kill`.
-
-    Shrinking must keep them, because a wait for `3 failed` also fails, trivially, if member 3 is never killed.
+    They lack the steps that came too late to matter, and those that concern neither the subject nor the observer.
     """
-
-    def is_like(self, other: "Finding") -> bool:
-        """Whether another run went wrong in the same way, and not just because more faults were active."""
-        if self.check == CRASH:
-            return other.check == self.check and self.summary == other.summary
-        return (self.expect, self.cause) == (other.expect, other.cause) and other.faults <= self.faults
-
-
-def findings(result: Result) -> tuple[Finding, ...]:
-    """The violations in a simulated run."""
-    if result.crash:
-        return (Finding(CRASH, result.crash.where, result.crash.message),)
-    found = []
-    for expect, verdict in result.verdicts:
-        if verdict.outcome is Outcome.VIOLATED and expect.verdict == "holds":
-            first = verdict.evidence[0] if verdict.evidence else Evidence(0.0, "")
-            faults = _active_faults(Timeline(result.history), first.at)
-            cause = _cause(result.history, first.record, faults) if isinstance(first.record, Waited) else ()
-            found.append(Finding(expect.name, verdict.summary, first.text, expect, faults, cause))
-    return tuple(found)
+    timely = []
+    now = formed_at
+    for index, step in enumerate(scenario.steps):
+        now = step.due(formed_at, now)  # in the run it was no earlier
+        if now <= failure.since or _is_repair(step):
+            timely.append(index)
+    symptom = failure.symptom
+    casts = [{symptom.subject}, {symptom.subject, symptom.observer}] if symptom else []
+    choices = [[index for index in timely if _concerns(scenario, index, members)] for members in casts]
+    return _worth_trying(scenario, (_keeping(scenario, indexes) for indexes in [*choices, timely]))
 
 
-def _active_faults(run: Timeline, at: float) -> frozenset[str]:
-    kinds = {fault.verb for fault in run.faults_at(at)}
-    if any(pause.covers(at) for pauses in run.pauses.values() for pause in pauses):
-        kinds.add("pause")
-    if any(life.ended <= at and not run.life_at(life.agent, at) for life in run.lifetimes):
-        kinds.add("down")
-    return frozenset(kinds)
+def reductions(scenario: Scenario, *, thorough: bool) -> Iterator[Scenario]:
+    """Scenarios that lack some part, like those of Zeller's ddmin. `thorough` adds many that gain little."""
+    kinds: list[Callable[[Scenario], Iterator[Scenario]]] = [fewer_steps, fewer_operations]
+    kinds += [fewer_members, shorter] if thorough else [without_bystander]
+    return _worth_trying(scenario, (smaller for kind in kinds for smaller in kind(scenario)))
 
 
-def _cause(history: History, failed: Waited, faults: frozenset[str]) -> tuple[str, ...]:
-    """Compute `Finding.cause` from the operations on the goal's members, or from joins if the goal names none."""
-    if failed.is_startup:
-        return ()
-    operations = [command.operation for command in history.of(Command) if command.at <= failed.at]
-    joins = [operation.verb for operation in operations if isinstance(operation, op.Join)]
-    match failed.goal:
-        case HasStatus(members, status):
-            relevant = [operation for operation in operations if set(members).intersection(_subjects(operation))]
-            return (status.value, *(operation.verb for operation in relevant))
-        case Groups():
-            return ("groups", *sorted(faults), *joins)
+def _worth_trying(original: Scenario, candidates: Iterator[Scenario]) -> Iterator[Scenario]:
+    """If the original follows the rules of generated cases, the candidates must follow them too.
+
+    Otherwise shrinking could turn a bug into a misuse that has the same symptom.
+    """
+    follows_rules = _tidied(original) == original
+    for candidate in candidates:
+        tidied = _tidied(candidate) if follows_rules else candidate
+        if tidied is not None and Size.of(tidied) < Size.of(original) and _is_valid(tidied):
+            yield tidied
+
+
+def _tidied(scenario: Scenario) -> Scenario | None:
+    """Drop the steps that make no sense. Returns None if a fault remains, or if a case would not have such steps."""
+    outlook = Outlook(scenario.cluster.names)
+    kept = []
+    for index, step in enumerate(scenario.steps):
+        if not (isinstance(step, Step) and step.lenient and step.lasts is None and len(step.do) == 1):
+            return None
+        operation = _resolved(scenario, step.do[0])
+        if outlook.allows(operation):
+            outlook.apply(operation)
+            kept.append(index)
+    return None if outlook.ending() else _keeping(scenario, kept)
+
+
+def _resolved(scenario: Scenario, operation: Operation) -> Operation:
+    """An operation on a member that a step creates, or that cannot run, is returned as it is."""
+    try:
+        return Roster(scenario.cluster).resolve(operation)
+    except GossipError:
+        return operation
+
+
+def _is_repair(step: AnyStep) -> bool:
+    match step:
+        case Step(do=[op.Heal() | op.Clear() | op.Resume()]):
+            return True
+        case Step(do=[op.Kill([name])]):
+            return CLONE in name
         case _:
-            return ("agreed", *joins)
+            return False
 
 
-def _subjects(operation: op.Operation) -> Sequence[str]:
-    """The members whose status an operation changes directly."""
-    match operation:
-        case op.Kill() | op.Pause() | op.Resume() | op.Leave() | op.StartOperation():
-            return operation.members
-        case op.ForceLeave(member) | op.Prune(member):
-            return member
-        case _:
-            return ()
-
-
-def smaller_trials(trial: Trial, first_failing: Callable[[Sequence[Trial]], Trial | None]) -> Iterator[Trial]:
-    """Yield successively smaller failing trials. `first_failing` runs candidates and returns the first that fails."""
-    changed = True
-    while changed:
-        changed = False
-        for reduction in (fewer_steps, fewer_members, fewer_operations, shorter):
-            while found := first_failing(_trials(reduction(trial.scenario), trial.seed)):
-                trial = found
-                changed = True
-                yield trial
-
-
-def _trials(scenarios: Iterator[Scenario], seed: int) -> list[Trial]:
-    """Pair each valid scenario with the failing seed first, then with other seeds."""
-    candidates = [scenario for scenario in scenarios if _is_valid(scenario)]
-    seeds = [seed, *(other for other in range(SEEDS) if other != seed)][:SEEDS]
-    return [Trial(scenario, candidate) for candidate in seeds for scenario in candidates]
+def _concerns(scenario: Scenario, index: int, members: set[str]) -> bool:
+    """Whether a step can affect one of these members directly. A partition affects all."""
+    step = scenario.steps[index]
+    if not isinstance(step, Step):
+        return True
+    for operation in step.do:
+        names = set(map(original_of, op.names_in(_resolved(scenario, operation))))
+        if not names or isinstance(operation, op.Partition) or not names.isdisjoint(members):
+            return True
+    return False
 
 
 def _is_valid(scenario: Scenario) -> bool:
@@ -124,20 +121,39 @@ def _is_valid(scenario: Scenario) -> bool:
     return True
 
 
+def _keeping(scenario: Scenario, indexes: Sequence[int]) -> Scenario:
+    """Keep some steps. A removed step passes its wait on, so that whatever had time to happen still has."""
+    steps: list[AnyStep] = []
+    waits = []
+    for index, step in enumerate(scenario.steps):
+        waits.append(step.after)
+        if index in indexes:
+            wait = round(sum(waits), TIME_DIGITS) if steps else waits[0]
+            steps.append(step if step.at is not None else step.with_delay(wait))
+            waits = []
+    return replace(scenario, steps=tuple(steps))
+
+
 # reductions: each yields simpler versions of a scenario, smallest first
 
 
 def fewer_steps(scenario: Scenario) -> Iterator[Scenario]:
-    """Remove some steps; the rest keep their times."""
-    steps = scenario.steps
-    if steps:
+    count = len(scenario.steps)
+    if count == 1:
         yield replace(scenario, steps=())
-    for first, last in _chunks(len(steps)):
-        rest = list(steps[last:])
-        if rest and rest[0].at is None:
-            pause = sum(step.after for step in steps[first:last] if step.at is None)
-            rest[0] = replace(rest[0], after=round(rest[0].after + pause, 6))
-        yield replace(scenario, steps=(*steps[:first], *rest))
+    for first, last in _chunks(count):
+        yield _keeping(scenario, [*range(first), *range(last, count)])
+
+
+def without_bystander(scenario: Scenario) -> Iterator[Scenario]:
+    """Remove the last member that no step names, unless the cluster would become too small to have a majority."""
+    cluster = scenario.cluster
+    operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
+    named = {original_of(name) for operation in operations for name in op.names_in(_resolved(scenario, operation))}
+    bystanders = [number for number, name in enumerate(cluster.names[: cluster.size], 1) if name not in named]
+    if bystanders and cluster.size > SIZE_MIN and len(cluster.groups) == 1:
+        kept = [number for number in range(1, cluster.size + 1) if number != bystanders[-1]]
+        yield renumber(scenario, {number: index for index, number in enumerate(kept, 1)})
 
 
 def fewer_members(scenario: Scenario) -> Iterator[Scenario]:

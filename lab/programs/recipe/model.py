@@ -137,6 +137,8 @@ class Recipe(Struct, frozen=True, kw_only=True):
     """Other names of the command's executable, in case the first one is not installed."""
     install: str = ""
     """Advice for users who lack the executable."""
+    version_argument: str = ""
+    """The argument that makes the executable print its version, such as `--version`."""
     root: bool = False
     """Whether the program and its commands are root on their host."""
     environment: dict[str, str] = {}

@@ -1,0 +1,310 @@
+"""The commands that search for failures, and shrink them: `moot lab explore` and `shrink`."""
+
+import itertools
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import AbstractContextManager
+from functools import partial
+from math import inf
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import click
+
+from moot.cli.console import DURATION, echo, exit_on_signal, json_option, print_json, usage_errors
+from moot.cli.lab.findings import finding_json, follow, print_finding, save
+from moot.cli.lab.options import program_option, speed_option
+from moot.cli.lab.search import (
+    CORES,
+    all_option,
+    dask_option,
+    runnable_scenario,
+    scenario_argument,
+    scenarios_argument,
+    scenarios_of,
+    seed_option,
+)
+from moot.gossip import text
+from moot.gossip.errors import ConfigError
+from moot.lab.model.scenario import Scenario
+from moot.lab.model.spec import program_name
+from moot.lab.programs.versions import version_of
+from moot.lab.runs import library
+from moot.lab.runs.nemesis import expand_random_steps
+from moot.lab.runs.processes import check_speed
+from moot.lab.runs.results import Trial
+from moot.lab.runs.workers import workers
+from moot.lab.search import cases, runners
+from moot.lab.search.categories import Category, format_categories
+from moot.lab.search.findings import Finding
+from moot.lab.search.search import Search, Source
+from moot.lab.search.variations import randomize
+
+SIMULATED_SEEDS: Final = 1000
+REAL_SECONDS: Final = 600.0
+"""The limits of a search that has neither --seeds nor --for."""
+CLUSTERS_PER_CORE: Final = 3
+FIRST_ATTEMPTS: Final = 12
+"""How often `shrink` runs a scenario on real agents until it fails for the first time."""
+KNOWN_FILE: Final = "known.txt"
+
+jobs_option = click.option(
+    "--jobs",
+    type=click.IntRange(1, 256),
+    metavar="N",
+    help=f"Parallel runs.  [default: one per core, or {CLUSTERS_PER_CORE} per core on real agents]",
+)
+
+
+class _Setting(NamedTuple):
+    """Where and how the runs of a search are made. `programs` is empty for the simulator."""
+
+    programs: Sequence[str]
+    speed: float
+    jobs: int | None
+    dask: str | None
+
+    def runner(self) -> AbstractContextManager[runners.Runner]:
+        if self.programs:
+            return runners.real_agents(self.jobs or CLUSTERS_PER_CORE * CORES, self.dask, self.speed)
+        return runners.simulator(self.jobs or CORES, self.dask)
+
+    def check(self, scenarios: Sequence[Scenario]) -> str:
+        """Returns a text such as `nomad 1.11.3, at 10 times its speed`. Raises UsageError before anything starts."""
+        if self.dask and self.jobs:
+            raise click.UsageError("with --dask, each thread of a worker takes one run at a time; leave out --jobs")
+        if not self.programs:
+            if self.speed != 1:
+                raise click.UsageError("--speed needs a real program; add --program")
+            return "moot, simulated"
+        with usage_errors(), workers(1, self.dask) as executor:  # only the workers need to have the program
+            list(executor.map(partial(check_speed, speed=self.speed), scenarios))
+            versions = zip(self.programs, executor.map(version_of, self.programs), strict=True)
+            names = " and ".join(f"{program_name(program)} {version}".strip() for program, version in versions)
+        return names if self.speed == 1 else f"{names}, at {self.speed:g} times its speed"
+
+
+def _adapted(scenarios: dict[str, Scenario], program: str | None) -> list[Scenario]:
+    with usage_errors():
+        return [
+            library.for_program(scenario, program, built_in=library.is_built_in(name)) if program else scenario
+            for name, scenario in scenarios.items()
+        ]
+
+
+def _real_programs(scenarios: Sequence[Scenario], program: str | None) -> list[str]:
+    """The programs to run. The list is empty if no program was asked for, and the simulator can do the job."""
+    if program:
+        return [program]
+    if all(scenario.cluster.programs == ["moot"] and not library.needs_processes(scenario) for scenario in scenarios):
+        return []
+    return list(dict.fromkeys(name for scenario in scenarios for name in scenario.cluster.programs))
+
+
+@click.command("explore")
+@scenarios_argument
+@all_option
+@program_option
+@speed_option
+@click.option(
+    "--for", "seconds", type=DURATION, metavar="TIME", help="Stop after this time.  [default: 10m on real agents]"
+)
+@click.option(
+    "--seeds",
+    type=click.IntRange(min=1),
+    metavar="N",
+    help=f"Stop after this many seeds.  [default: {SIMULATED_SEEDS} in the simulator]",
+)
+@click.option("--from", "first", type=int, default=1, show_default=True, metavar="SEED", help="The first seed.")
+@click.option(
+    "--out",
+    type=click.Path(file_okay=False, path_type=Path),
+    default="findings",
+    show_default=True,
+    metavar="DIR",
+    help="Where to save each finding's scenario and report.",
+)
+@click.option(
+    "--known",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    metavar="FILE",
+    help=f"A file with one known symptom per line.  [default: DIR/{KNOWN_FILE}, if it exists]",
+)
+@jobs_option
+@dask_option
+@json_option
+def explore(
+    names: tuple[str, ...],
+    everything: bool,
+    program: str | None,
+    speed: float,
+    seconds: float | None,
+    seeds: int | None,
+    first: int,
+    out: Path,
+    known: Path | None,
+    jobs: int | None,
+    dask: str | None,
+    as_json: bool,
+) -> int:
+    """Search for membership bugs: `moot lab explore --program consul --speed 5 --for 10m`.
+
+    Without a scenario, each seed draws a few overlapping faults and membership operations. With scenarios, it
+    shuffles their members and shifts their steps. Without --program, moot's own agents run in the simulator.
+
+    Failures are grouped by symptom, and each finding is shrunk. Ctrl-C keeps the findings so far. The exit code is 1
+    if a finding is not known, and otherwise 2 if a simulated run, or half of the real ones, had no verdict.
+    """
+    scenarios = _adapted(scenarios_of(names, everything), program) if names or everything else []
+    setting = _Setting(_real_programs(scenarios, program), speed, jobs, dask)
+    known_names = _read_known(known or out / KNOWN_FILE)
+    if seconds is None and seeds is None:
+        seconds, seeds = (REAL_SECONDS, None) if setting.programs else (None, SIMULATED_SEEDS)
+    numbers = itertools.count(first) if seeds is None else range(first, first + seeds)
+    if scenarios:
+        subject = setting.check(scenarios)
+        source = _variations(scenarios, numbers)
+    else:
+        target = _examine(program, dask) if program else cases.Target()
+        subject = setting.check([cases.generate(target, first)])
+        source = _generated(target, numbers)
+        echo(f"{subject}: drawing from {', '.join(target.kinds)}", err=True)
+    out.mkdir(parents=True, exist_ok=True)
+
+    def is_new(name: str) -> bool:
+        return name not in known_names
+
+    def file_of(finding: Finding) -> Path | None:
+        """A known finding keeps the files of the search that has shrunk it."""
+        return out / f"{library.file_name(finding.name)}{library.SUFFIX}" if is_new(finding.name) else None
+
+    with exit_on_signal("the findings so far are saved"), setting.runner() as runner:
+        search = Search(runner, source, shrinks=is_new)
+        try:
+            follow(search, inf if seconds is None else seconds, file_of)
+        finally:
+            _conclude(search, subject, file_of, as_json=as_json)
+    if any(is_new(finding.name) for finding in search.findings):
+        return 1
+    doubtful = search.categories[Category.UNDECIDED] + search.categories[Category.INVALID]
+    is_enough = 2 * doubtful < search.categories.total() and (bool(setting.programs) or not doubtful)
+    return 0 if is_enough else 2
+
+
+def _examine(program: str, dask: str | None) -> cases.Target:
+    with usage_errors(), workers(1, dask) as executor:
+        return executor.submit(cases.examine, program).result()
+
+
+def _read_known(file: Path) -> set[str]:
+    """A `#` begins a comment. Raises UsageError."""
+    try:
+        lines = file.read_text(encoding="utf-8", errors="replace").splitlines()
+    except FileNotFoundError:
+        return set()
+    except OSError as error:
+        raise click.UsageError(f"{file}: {error.strerror}") from None
+    return {line.partition("#")[0].strip() for line in lines}
+
+
+def _variations(scenarios: Sequence[Scenario], seeds: Iterable[int]) -> Source:
+    trials = (Trial(randomize(scenario, seed), seed) for seed in seeds for scenario in scenarios)
+    return lambda findings: next(trials, None)
+
+
+def _generated(target: cases.Target, seeds: Iterable[int]) -> Source:
+    remaining = iter(seeds)
+
+    def next_trial(findings: Sequence[Finding]) -> Trial | None:
+        seed = next(remaining, None)
+        avoided = {trigger for finding in findings for trigger in finding.exhausted_triggers}
+        return None if seed is None else Trial(cases.generate(target, seed, avoided), seed)
+
+    return next_trial
+
+
+def _conclude(search: Search, subject: str, file_of: Callable[[Finding], Path | None], *, as_json: bool) -> None:
+    """Save the findings that have a file, and print all."""
+    new = [(finding, file, save(finding, file)) for finding in search.findings if (file := file_of(finding))]
+    known = {finding.name: len(finding.triggers) for finding in search.findings if file_of(finding) is None}
+    runs = text.count(search.categories.total(), "run")
+    if as_json:
+        counts = {category.value: search.categories[category] for category in Category}
+        findings = list(itertools.starmap(finding_json, new))
+        print_json(
+            {"subject": subject, "runs": counts, "findings": findings, "known": known, "doubts": search.doubts}
+        )
+        return
+    categories = f" ({format_categories(search.categories.elements())})" if search.categories else ""
+    echo(f"{subject}: {runs}{categories}, {text.count(len(new), 'new finding' if known else 'finding')}")
+    for category, reason in search.doubts.items():
+        echo(f"  first {category} run: {reason}")
+    for name, hits in known.items():
+        echo(f"  known: {name}, in {hits} of {runs}")
+    for finding, file, report in new:
+        print_finding(finding, file, report, [f"{len(finding.triggers)} of {runs}"])
+
+
+@click.command("shrink")
+@scenario_argument
+@program_option
+@speed_option
+@seed_option
+@click.option("--symptom", metavar="NAME", help="The symptom to keep, as `explore` names it.  [default: the first]")
+@click.option("--for", "seconds", type=DURATION, metavar="TIME", help="Stop after this time.")
+@click.option(
+    "--out", type=click.Path(dir_okay=False, path_type=Path), metavar="FILE", help="[default: NAME-small.toml]"
+)
+@jobs_option
+@dask_option
+@json_option
+def shrink(
+    name: str,
+    program: str | None,
+    speed: float,
+    seed: int,
+    symptom: str | None,
+    seconds: float | None,
+    out: Path | None,
+    jobs: int | None,
+    dask: str | None,
+    as_json: bool,
+) -> None:
+    """Make a failing scenario as small as possible, and measure how often it fails.
+
+    Removes steps, operations and members, as long as the same symptom shows. Each smaller scenario is saved at once,
+    so that Ctrl-C keeps the smallest one so far. A scenario for moot's own agents runs in the simulator, unless you
+    give --program.
+    """
+    (scenario,) = _adapted({name: runnable_scenario(name)}, program)
+    setting = _Setting(_real_programs([scenario], program), speed, jobs, dask)
+    subject = setting.check([scenario])
+    file = out or Path(f"{library.file_name(scenario.name)}-small{library.SUFFIX}")
+    seeds = range(seed, seed + (FIRST_ATTEMPTS if setting.programs else 1))
+    trials = (Trial(expand_random_steps(scenario, number), number) for number in seeds)
+
+    def wanted() -> Finding | None:
+        return next((finding for finding in search.findings if symptom in (None, finding.name)), None)
+
+    with exit_on_signal("the smallest scenario so far, if any, is saved"), setting.runner() as runner:
+        search = Search(
+            runner,
+            lambda findings: None if wanted() else next(trials, None),
+            shrinks=lambda found: wanted() is None and symptom in (None, found),
+        )
+        try:
+            follow(search, inf if seconds is None else seconds, lambda each: file if each is wanted() else None)
+        finally:
+            if (finding := wanted()) is not None and as_json:
+                print_json({"subject": subject, **finding_json(finding, file, save(finding, file))})
+            elif finding is not None:
+                echo(f"{subject}: {text.count(search.shrinking_runs, 'run')} for shrinking")
+                print_finding(finding, file, save(finding, file), [])
+    if wanted() is None:
+        raise ConfigError(f"{name} {_why_nothing(search, symptom)}")
+
+
+def _why_nothing(search: Search, symptom: str | None) -> str:
+    if search.findings:
+        return f"shows {', '.join(finding.name for finding in search.findings)}, but not {symptom}"
+    outcomes = format_categories(search.categories.elements()) or "no run has finished"
+    return f"has no violation to shrink ({'; '.join([outcomes, *search.doubts.values()])})"

@@ -1,0 +1,165 @@
+"""Follows a search for `moot lab explore` and `shrink`: shows its progress, and saves and prints its findings."""
+
+import shlex
+import shutil
+import sys
+import time
+from collections.abc import Callable
+from math import ceil, inf
+from pathlib import Path
+from typing import Final
+
+import click
+from msgspec.structs import replace
+
+from moot.cli.console import echo
+from moot.gossip import text
+from moot.gossip.durations import go_duration
+from moot.gossip.errors import ConfigError
+from moot.lab.page.report import write_report
+from moot.lab.runs import library
+from moot.lab.runs.results import Result
+from moot.lab.runs.scenario_file import dump
+from moot.lab.runs.workers import PROGRESS_INTERVAL
+from moot.lab.search.findings import Example, Finding
+from moot.lab.search.search import Search
+from moot.lab.search.shrink import Size
+from moot.lab.search.stories import story_of, title_of
+
+SUGGESTED_REPEATS: Final = 10
+ERASE_LINE: Final = "\r\x1b[K"
+
+
+def follow(search: Search, seconds: float, file_of: Callable[[Finding], Path | None]) -> None:
+    """Run a search with progress on stderr. Each smaller scenario is saved at once, if its finding has a file."""
+    progress = _Progress(seconds)
+    saved: dict[str, Example] = {}
+    slots = search.slots
+    try:
+        for _ in search.run(seconds):
+            for finding in search.findings:
+                file = file_of(finding)
+                if file is not None and saved.get(finding.name) is not finding.example:
+                    verb = "shrunk" if finding.name in saved else "found"
+                    saved[finding.name] = finding.example
+                    _write(file, dump(_renamed(finding).scenario))
+                    progress.announce(f"{verb} {finding.name}: {describe_size(Size.of(finding.smallest.scenario))}")
+            if search.slots < slots:
+                slots = search.slots
+                progress.announce(f"the machine is overloaded; going on with {text.count(slots, 'run')} at a time")
+            progress.show(search)
+    finally:
+        progress.erase()
+
+
+class _Progress:
+    """A line that changes on a terminal, and otherwise is repeated now and then."""
+
+    def __init__(self, seconds: float) -> None:
+        self._shown_at = time.monotonic()
+        self._deadline = self._shown_at + seconds
+        self._is_terminal = sys.stderr.isatty()
+
+    def show(self, search: Search) -> None:
+        now = time.monotonic()
+        parts = [text.count(search.categories.total(), "run"), text.count(len(search.findings), "finding")]
+        if search.shrinking_runs:
+            parts.append(f"{text.count(search.shrinking_runs, 'run')} for shrinking")
+        if self._deadline < inf:
+            parts.append(f"{go_duration(max(0, ceil(self._deadline - now)))} left")
+        if self._is_terminal:
+            click.echo(ERASE_LINE + ", ".join(parts), err=True, nl=False)
+        elif now - self._shown_at >= PROGRESS_INTERVAL:
+            self._shown_at = now
+            click.echo(", ".join(parts), err=True)
+
+    def announce(self, line: str) -> None:
+        self.erase()
+        echo(line, err=True)
+
+    def erase(self) -> None:
+        if self._is_terminal:
+            click.echo(ERASE_LINE, err=True, nl=False)
+
+
+def describe_size(size: Size) -> str:
+    """A text such as `3 members, 2 steps, 2 operations`."""
+    parts = [(size.members, "member"), (size.steps, "step"), (size.operations, "operation")]
+    return ", ".join(text.count(number, noun) for number, noun in parts)
+
+
+def _renamed(finding: Finding) -> Result:
+    """The finding's example, as a run of a scenario that is named after the finding."""
+    result = finding.example.result
+    speed = result.history.speed
+    story = f"{title_of(finding.example)}." + (f" Found at {speed:g} times the normal speed." if speed != 1 else "")
+    scenario = replace(result.scenario, name=finding.name, story=story)
+    return replace(result, scenario=scenario, history=replace(result.history, scenario=finding.name))
+
+
+def _write(file: Path, content: str) -> None:
+    try:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(content, encoding="utf-8")
+    except OSError as error:
+        raise ConfigError(f"cannot write {file}: {error.strerror}") from None
+
+
+def save(finding: Finding, file: Path) -> Path:
+    """Write a finding's scenario, and a report beside it. Returns the report's page. Raises ConfigError."""
+    result = _renamed(finding)
+    _write(file, dump(result.scenario))
+    folder = file.with_name(f"{file.stem}-report")
+    (name,) = library.run_names([(finding.name, result.history.source, result.history.seed)])
+    logs = folder / "logs" / name
+    try:
+        shutil.rmtree(logs, ignore_errors=True)  # those of an earlier search with the same seed
+        if result.logs:
+            logs.mkdir(parents=True)
+        copies = {agent: Path(shutil.copy(log, logs)) for agent, log in result.logs.items()}
+    except OSError as error:
+        raise ConfigError(f"cannot write the report: {logs}: {error.strerror}") from None
+    return write_report([replace(result, logs=copies)], folder)
+
+
+def command_for(finding: Finding, file: Path) -> str:
+    """The command that repeats a finding."""
+    history = finding.example.result.history
+    words = ["moot", "lab", "run", str(file)]
+    if finding.is_simulated:
+        words += ["--sim", "--seed", str(history.seed)]
+    else:
+        words += ["--speed", f"{history.speed:g}"] if history.speed != 1 else []
+        words += ["--repeat", str(SUGGESTED_REPEATS)]
+    return shlex.join(words)
+
+
+def print_finding(finding: Finding, file: Path, report: Path, remarks: list[str]) -> None:
+    """Print a finding's title, how often it failed, its story, and how to repeat it."""
+    case = finding.smallest
+    rate = f"this case in {case.failed_repeats} of {case.repeats} repeats" if case.repeats else "not repeated"
+    title = click.style(text.printable(title_of(finding.example)), bold=True)
+    click.echo(f"\n{title}    {'; '.join([*remarks, rate])}")
+    story = story_of(finding.example)
+    width = max((len(line.operation) for line in story), default=0)
+    for line in story:
+        echo(f"  {line.at:4.0f} s  {line.operation:{width}}    {line.effect}".rstrip())
+    echo(f"  {command_for(finding, file)}")
+    echo(f"  report: {report}")
+
+
+def finding_json(finding: Finding, file: Path, report: Path) -> dict[str, object]:
+    case = finding.smallest
+    return {
+        "symptom": finding.name,
+        "title": title_of(finding.example),
+        "runs": len(finding.triggers),
+        "repeats": case.repeats,
+        "failed_repeats": case.failed_repeats,
+        "size": Size.of(case.scenario)._asdict(),
+        "speed": finding.example.result.history.speed,
+        "story": [line._asdict() for line in story_of(finding.example)],
+        "scenario": str(file),
+        "report": str(report),
+        "command": command_for(finding, file),
+    }

@@ -1,0 +1,58 @@
+"""Finds the splits of a pool that no program could repair, because operations have removed every way back.
+
+A member can contact only those whose current addresses it has learned, and it has no reason to contact one that has
+left. So a pool stays split if, for example, both sides of a partition force each other out.
+"""
+
+from collections.abc import Sequence
+
+from moot.lab.checks.timeline import Lifetime, Timeline
+from moot.lab.model.history.records import Command
+from moot.lab.model.operations import ForceLeave, Leave, Prune
+from moot.lab.model.pools import Pools
+from moot.lab.model.selectors import Selector
+from moot.lab.model.views import Status
+
+
+def sides_of(run: Timeline, pool: Sequence[str], since: float, until: float) -> list[Selector]:
+    """Divide the agents that run from `since` to `until` into the sets that can still find each other."""
+    lives = [life for agent in pool if (life := run.life_at(agent, since)) is not None]
+    removed = _removed_members(run, until)
+    sides = Pools(())
+    for observer in lives:
+        is_joining = not _has_joined(run, observer, until)  # it was started with addresses to join
+        for subject in lives:
+            is_dismissed = subject.member in removed and _lists_as_left(run, observer, subject, until)
+            if is_joining or (_has_learned(run, observer, subject, until) and not is_dismissed):
+                sides.merge(observer.agent, subject.agent)
+    return sides.split(pool)
+
+
+def _removed_members(run: Timeline, until: float) -> set[str]:
+    removed: set[str] = set()
+    for command in run.history.of(Command):
+        match command.operation:
+            case Leave(members) | ForceLeave(members) | Prune(members) if command.began < until:
+                removed.update(members)
+    return removed
+
+
+def _lists_as_left(run: Timeline, observer: Lifetime, subject: Lifetime, until: float) -> bool:
+    _, latest = run.course(observer.agent, subject.member, observer.began, until)[-1]
+    return latest.status in run.coverage[observer.agent].equivalents(Status.LEFT) | {Status.NONE}
+
+
+def _has_learned(run: Timeline, observer: Lifetime, subject: Lifetime, until: float) -> bool:
+    """Whether a process has listed a member at its current address."""
+    return any(
+        seen.status is not Status.NONE and not run.is_old_address(subject.member, seen.address, subject.began)
+        for _, seen in run.course(observer.agent, subject.member, observer.began, until)
+    )
+
+
+def _has_joined(run: Timeline, observer: Lifetime, until: float) -> bool:
+    return any(
+        run.first_seen(observer.agent, member, [Status.ALIVE], observer.began, until) < until
+        for member in run.lives_by_member
+        if member != observer.member
+    )

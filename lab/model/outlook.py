@@ -1,0 +1,95 @@
+"""Predicts the state of a cluster's processes and links, so that a plan has only operations that make sense."""
+
+from collections.abc import Sequence
+
+from moot.lab.model import operations as op
+from moot.lab.model.backend import ProcessState
+from moot.lab.model.connectivity import Connectivity
+from moot.lab.model.operations import Operation
+from moot.lab.model.operations.faults import ActiveFaults, apply, changes_of, place_of
+from moot.lab.model.selectors import CLONE
+
+
+class Outlook:
+    """The state after some resolved operations, if each succeeds. At first, all `members` are running."""
+
+    def __init__(self, members: Sequence[str]) -> None:
+        self.members = members
+        self._states = dict.fromkeys(members, ProcessState.RUNNING)
+        self._faults: ActiveFaults = ()
+        self._clone = ""
+
+    def in_state(self, state: ProcessState) -> list[str]:
+        return [name for name in self.members if self._states[name] is state]
+
+    def allows(self, operation: Operation) -> bool:
+        """Whether an operation can run, would change something, and leaves the pool a way to recover."""
+        running = set(self.in_state(ProcessState.RUNNING))
+        paused = set(self.in_state(ProcessState.PAUSED))
+        if not self._states.keys() >= set(op.names_in(operation)):
+            return False
+        match operation:
+            case op.Kill(members) if members == (self._clone,):
+                return self._states[self._clone] is ProcessState.RUNNING
+            case op.Kill(members):
+                return set(members) <= running | paused and self._spares_one(members)
+            case op.Pause(members) | op.Leave(members) | op.Restart(members, fresh=False):
+                return set(members) <= running and self._spares_one(members)
+            case op.Resume(members):
+                return set(members) <= paused
+            case op.Start(members, fresh=False):
+                return set(members).isdisjoint(running | paused)
+            case op.Clone(members):
+                return not self._clone and len(members) == 1 and members[0] in running
+            case op.StartOperation(members):  # without its address or its files, a member depends on a peer
+                return all(name not in paused and self._reaches_peer(name) for name in members)
+            case op.Join(members, targets):
+                return {*members, *targets} <= running and set(members).isdisjoint(targets)
+            case op.ForceLeave(member) | op.Prune(member):
+                return set(operation.by) <= running.difference(member)
+            case op.Heal():
+                return apply(self._faults, operation) != self._faults
+            case op.Clear():
+                return bool(self._faults or paused)
+            case op.Partition(groups) if len(groups) == 1 and len(groups[0]) == len(self.members):
+                return False
+            case _ if changes := changes_of(operation):
+                return set(map(place_of, changes)).isdisjoint(map(place_of, self._faults))
+            case _:
+                return isinstance(operation, op.Fault) and apply(self._faults, operation) != self._faults
+
+    def _spares_one(self, members: Sequence[str]) -> bool:
+        return len(self.members) == 1 or not set(members).issuperset(self.in_state(ProcessState.RUNNING))
+
+    def _reaches_peer(self, name: str) -> bool:
+        cut_off = Connectivity(self._faults, self.members, {}, any_block=True).cuts(name).either_way
+        return any(peer != name and peer not in cut_off for peer in self.in_state(ProcessState.RUNNING))
+
+    def apply(self, operation: Operation) -> None:
+        """Note an operation that `allows` has accepted."""
+        match operation:
+            case op.Kill(members) | op.Leave(members):
+                self._states |= dict.fromkeys(members, ProcessState.ENDED)
+            case op.Pause(members):
+                self._states |= dict.fromkeys(members, ProcessState.PAUSED)
+            case op.Clone(members):
+                self._clone = f"{members[0]}{CLONE}2"
+                self._states[self._clone] = ProcessState.RUNNING
+            case op.Resume(members) | op.StartOperation(members):
+                self._states |= dict.fromkeys(members, ProcessState.RUNNING)
+            case op.Clear():
+                self._faults = ()
+                self._states |= dict.fromkeys(self.in_state(ProcessState.PAUSED), ProcessState.RUNNING)
+            case _ if isinstance(operation, op.Fault | op.Heal):
+                self._faults = apply(self._faults, operation)
+
+    def repairs(self) -> list[Operation]:
+        """The operations that would each undo one fault, pause or exit."""
+        undos = [undo for fault in self._faults if (undo := op.inverse(fault)) is not None]
+        resumes = [op.Resume((name,)) for name in self.in_state(ProcessState.PAUSED)]
+        starts = [op.Start((name,)) for name in self.in_state(ProcessState.ENDED)]
+        return [*undos, *resumes, *starts]
+
+    def ending(self) -> list[Operation]:
+        """The operations after which the members should agree. Those that are down stay down."""
+        return [operation for operation in (op.Kill((self._clone,)), op.Clear()) if self.allows(operation)]

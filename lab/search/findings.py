@@ -1,0 +1,180 @@
+"""A finding collects the failures that have one symptom, and looks for the smallest scenario that shows it.
+
+Real runs are not deterministic, so one failure accepts a smaller scenario, and only several passes reject it. In this
+order, a finding
+
+1. tries what the history of its smallest scenario suggests,
+2. measures the rate p at which that scenario fails,
+3. tries each blind reduction until it has a chance of `MISS_CHANCE` to be overlooked, unless p is too low for that.
+"""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from math import ceil, log
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from moot.lab.checks.run import ready_at
+from moot.lab.model.scenario import Scenario
+from moot.lab.runs.results import Result, Trial
+from moot.lab.runs.scenario_file import dump
+from moot.lab.search.failures import Failure, failures_of
+from moot.lab.search.shrink import Size, guesses, reductions
+
+REPEATS: Final = 6
+"""How many runs measure a rate."""
+RATE_MIN: Final = 0.2
+MISS_CHANCE: Final = 0.1
+SIMULATED_ATTEMPTS: Final = 3
+"""A simulated run can be reproduced at any rate. But shrinking changes how it unfolds, so other seeds get a try."""
+HITS_MAX: Final = 3
+"""After this many failures with the same trigger, a search stops generating that trigger."""
+
+
+class Example(NamedTuple):
+    """A run that has shown a finding."""
+
+    result: Result
+    failure: Failure
+
+    @property
+    def seed(self) -> int:
+        return self.result.history.seed
+
+
+@dataclass(eq=False)
+class Case:
+    """A scenario that a finding has tried. Its runs have consecutive seeds, beginning with `seed`.
+
+    The `repeats` are the valid runs after the `example`, which itself does not count, because it was selected.
+    """
+
+    scenario: Scenario
+    seed: int
+    example: Example | None = None
+    started: int = 0
+    running: int = 0
+    repeats: int = 0
+    failed_repeats: int = 0
+
+    @property
+    def is_measured(self) -> bool:
+        return self.repeats >= REPEATS
+
+    @property
+    def is_rare(self) -> bool:
+        return self.is_measured and self.failed_repeats < RATE_MIN * self.repeats
+
+
+class Finding:
+    """All failures with the same name as the example's. With `shrinks`, `next_run` proposes further runs."""
+
+    def __init__(self, example: Example, *, shrinks: bool) -> None:
+        self.name = example.failure.name
+        self.triggers: list[str] = []
+        """The trigger of each run in which the search has seen this finding. Runs for shrinking do not count."""
+        self._shrinks = shrinks
+        self.is_simulated = example.result.history.source == "simulator" or example.result.crash is not None
+        self._cases: dict[str, Case] = {}
+        self._plan: Iterator[Case | None] = iter(())
+        self._planned_for: Case | None = None
+        self.add(example)
+
+    @property
+    def smallest(self) -> Case:
+        """The smallest case that has failed. One that fails rarely is the last resort."""
+        failing = [case for case in self._cases.values() if case.example is not None]
+        return min(failing, key=lambda case: (case.is_rare and not self.is_simulated, Size.of(case.scenario)))
+
+    @property
+    def example(self) -> Example:
+        """The first failure of the smallest case."""
+        example = self.smallest.example
+        assert example is not None
+        return example
+
+    @property
+    def examples(self) -> list[Example]:
+        """The runs that are or may become the `example`."""
+        return [case.example for case in self._cases.values() if case.example is not None]
+
+    @property
+    def running(self) -> int:
+        return sum(case.running for case in self._cases.values())
+
+    @property
+    def exhausted_triggers(self) -> set[str]:
+        return {trigger for trigger in self.triggers if self.triggers.count(trigger) >= HITS_MAX}
+
+    def add(self, example: Example) -> None:
+        """Note a failure that the search has seen."""
+        self.triggers.append(example.failure.trigger)
+        scenario = example.result.scenario
+        if self._cases and Size.of(scenario) >= Size.of(self.smallest.scenario) and not self._needs_other_case():
+            return
+        case = self._case(scenario, example.seed)
+        case.started = max(case.started, 1)
+        case.example = case.example or example
+
+    def _needs_other_case(self) -> bool:
+        return self._shrinks and not self.is_simulated and self._rate() is None
+
+    def next_run(self) -> tuple[Case, Trial] | None:
+        """A run to make, whose result goes to `record`. None means that there is nothing to do for now."""
+        if self._shrinks and self._planned_for is not self.smallest:
+            self._planned_for = self.smallest
+            self._plan = self._plan_for(self.smallest, self.example)
+        case = next(self._plan, None)
+        if case is None:
+            return None
+        case.started += 1
+        case.running += 1
+        return case, Trial(case.scenario, case.seed + case.started - 1)
+
+    def record(self, case: Case, result: Result) -> None:
+        case.running -= 1
+        same = next(filter(self.example.failure.is_like, failures_of(result)), None)
+        if case.example is None:
+            case.example = None if same is None else Example(result, same)
+        elif same is not None or not result.error:
+            case.repeats += 1
+            case.failed_repeats += same is not None
+
+    def _case(self, scenario: Scenario, seed: int) -> Case:
+        return self._cases.setdefault(dump(scenario), Case(scenario, seed))
+
+    def _plan_for(self, smallest: Case, example: Example) -> Iterator[Case | None]:
+        """Yield a case for each run to make, or None while the plan waits for results."""
+        expect = example.failure.expect
+        scenario = replace(smallest.scenario, expects=(expect,)) if expect else smallest.scenario
+        formed_at = ready_at(example.result.history)
+        yield from self._attempts(guesses(scenario, example.failure, formed_at), example.seed, 1)
+        if not self.is_simulated and self._rate() is None:
+            yield from self._measure(smallest)
+        for attempt in range(1, self._attempts_needed() + 1):
+            yield from self._attempts(reductions(scenario, thorough=self.is_simulated), example.seed, attempt)
+        yield from self._measure(smallest)
+
+    def _attempts(self, scenarios: Iterable[Scenario], seed: int, attempt: int) -> Iterator[Case]:
+        cases = (self._case(scenario, seed) for scenario in scenarios)
+        return (case for case in cases if case.started < attempt and case.example is None)
+
+    def _measure(self, case: Case) -> Iterator[Case | None]:
+        started_max = case.started + 2 * REPEATS  # in case the runs are invalid
+        while not case.is_measured and (case.running or case.started < started_max):
+            yield case if case.repeats + case.running < REPEATS and case.started < started_max else None
+
+    def _rate(self) -> float | None:
+        """The rate of the smallest case that is known to fail often enough. It is below 1, so as not to be rash."""
+        usable = [case for case in self._cases.values() if case.is_measured and not case.is_rare]
+        if not usable:
+            return None
+        case = min(usable, key=lambda case: Size.of(case.scenario))
+        return case.failed_repeats / (case.repeats + 1)
+
+    def _attempts_needed(self) -> int:
+        if self.is_simulated:
+            return SIMULATED_ATTEMPTS
+        rate = self._rate()
+        return 0 if rate is None else ceil(log(MISS_CHANCE) / log(1 - rate))

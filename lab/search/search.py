@@ -1,0 +1,117 @@
+"""Runs many trials at a time, groups their failures into findings, and shrinks those while it goes on searching."""
+
+import time
+from collections import Counter, deque
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, wait
+from functools import partial
+from typing import Final, TypeAlias
+
+from moot.gossip.errors import GossipError
+from moot.lab.checks.timeline import Timeline
+from moot.lab.runs.headlines import headline_of
+from moot.lab.runs.results import Result, Trial
+from moot.lab.search.categories import Category, category_of
+from moot.lab.search.failures import failures_of
+from moot.lab.search.findings import Example, Finding
+from moot.lab.search.runners import Runner
+
+Source: TypeAlias = Callable[[Sequence[Finding]], Trial | None]
+"""Receives the findings so far, and returns the next trial, or None if there is none."""
+TICK: Final = 0.5
+SHRINKING_SHARE: Final = 2 / 3
+"""The share of the runs in progress that can serve shrinking, as long as the source has trials."""
+HOPELESS_RUNS: Final = 10
+"""A search ends if this many runs are invalid before any is valid."""
+LOAD_WINDOW: Final = 8
+"""If the lab was overloaded in more than half of this many runs, fewer runs are made at a time."""
+
+
+class Search:
+    """`shrinks` says whether a finding with a given name is worth shrinking."""
+
+    def __init__(self, runner: Runner, source: Source, shrinks: Callable[[str], bool]) -> None:
+        self.findings: list[Finding] = []
+        self.categories: Counter[Category] = Counter()
+        """The finished trials of the source. Runs for shrinking do not count."""
+        self.doubts: dict[Category, str] = {}
+        """The reason of the first run that was undecided, and of the first that was invalid."""
+        self.shrinking_runs = 0
+        self.slots = runner.slots
+        """How many runs are made at a time."""
+        self._runner = runner
+        self._source = source
+        self._shrinks = shrinks
+        self._pending: dict[Future[Result], Callable[[Result], None]] = {}
+        self._overloaded: deque[bool] = deque(maxlen=LOAD_WINDOW)
+        self._next_start = 0.0
+
+    def run(self, seconds: float) -> Iterator[None]:
+        """Go on until there is nothing left to run, or for `seconds`. Yields often, so that the caller can look.
+
+        Raises GossipError if no run is valid.
+        """
+        deadline = time.monotonic() + seconds
+        while (now := time.monotonic()) < deadline:
+            if now >= self._next_start and len(self._pending) < self.slots:
+                if self._start_run():
+                    self._next_start = now + self._runner.spacing
+                    continue
+                if not self._pending:
+                    return
+            if not self._pending:
+                time.sleep(max(0.0, min(TICK, self._next_start - now)))
+            done, _ = wait(self._pending, TICK, FIRST_COMPLETED)
+            for future in [future for future in self._pending if future in done]:
+                self._finish_run(future)
+            yield
+
+    def _start_run(self) -> bool:
+        """Returns False if there is nothing to start."""
+        is_shrinking_due = sum(finding.running for finding in self.findings) < SHRINKING_SHARE * self.slots
+        return (is_shrinking_due and self._start_shrinking()) or self._start_searching() or self._start_shrinking()
+
+    def _start_searching(self) -> bool:
+        trial = self._source(self.findings)
+        if trial is not None:
+            self._pending[self._runner.submit(trial)] = self._record
+        return trial is not None
+
+    def _start_shrinking(self) -> bool:
+        for finding in sorted(self.findings, key=lambda finding: finding.running):
+            if (planned := finding.next_run()) is not None:
+                case, trial = planned
+                self._pending[self._runner.submit(trial)] = partial(finding.record, case)
+                self.shrinking_runs += 1
+                return True
+        return False
+
+    def _finish_run(self, future: Future[Result]) -> None:
+        result = future.result()
+        self._pending.pop(future)(result)
+        if not any(example.result is result for finding in self.findings for example in finding.examples):
+            self._runner.discard(result)
+        self._overloaded.append(_was_overloaded(result))
+        if 2 * sum(self._overloaded) > LOAD_WINDOW:
+            self.slots = max(1, self.slots * 3 // 4)
+            self._overloaded.clear()
+
+    def _record(self, result: Result) -> None:
+        failures = {failure.name: failure for failure in reversed(failures_of(result))}  # the first of each name
+        for name, failure in reversed(failures.items()):
+            if finding := next((finding for finding in self.findings if finding.name == name), None):
+                finding.add(Example(result, failure))
+            else:
+                self.findings.append(Finding(Example(result, failure), shrinks=self._shrinks(name)))
+        category = Category.VIOLATED if failures else category_of(result)
+        if category is Category.UNDECIDED and _was_overloaded(result):
+            category = Category.INVALID
+        self.categories[category] += 1
+        if category in (Category.UNDECIDED, Category.INVALID):
+            self.doubts.setdefault(category, f"{result}: {headline_of(result).reason}")
+        if self.categories[Category.INVALID] == self.categories.total() == HOPELESS_RUNS:
+            raise GossipError(f"the first {HOPELESS_RUNS} runs were invalid; {self.doubts[Category.INVALID]}")
+
+
+def _was_overloaded(result: Result) -> bool:
+    return result.history.source == "processes" and bool(Timeline(result.history).serious_overloads())

@@ -1,0 +1,100 @@
+"""Puts a finding into words: a title, and what each operation of its example did to the views."""
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from math import inf
+from typing import Final, NamedTuple
+
+from moot.gossip.text import count, natural
+from moot.lab.checks.timeline import Span, Timeline
+from moot.lab.model.history.records import Command, Seen
+from moot.lab.model.operations import map_selectors
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.selectors import Selector, numbered
+from moot.lab.model.symptoms import Claim, Truth
+from moot.lab.model.views import Status
+from moot.lab.search.findings import Example
+
+CHANGES_MAX: Final = 3
+NAMES_MAX: Final = 3
+_SUBJECTS: Final = {
+    Truth.LEFT: "A member that has left",
+    Truth.UNREACHABLE: "An unreachable member",
+    Truth.NONEXISTENT: "A member that never existed",
+}
+_CLAIMS: Final = {
+    Claim.UNLISTED: "unlisted",
+    Claim.OLD_ADDRESS: "at an old address",
+    Claim.WRONG_ADDRESS: "at a wrong address",
+}
+
+
+class Line(NamedTuple):
+    """An operation, the seconds since the first one, and what followed until the next one."""
+
+    at: float
+    operation: str
+    effect: str
+
+
+def title_of(example: Example) -> str:
+    """A sentence such as "A running member stays `leaving` in 1 view"."""
+    failure = example.failure
+    symptom = failure.symptom
+    if symptom is not None and symptom.claim is Claim.EXITED:
+        return "A member exits by itself"
+    if symptom is None or symptom.claim is Claim.OLDER or not isinstance(failure.evidence[0].record, Seen):
+        return failure.summary.partition(";")[0]
+    subject = _SUBJECTS.get(symptom.truth, f"A {symptom.truth} member")
+    verb = "stays" if _lasts(Timeline(example.result.history), failure.evidence[0].record) else "is"
+    views = count(len({piece.symptom.observer for piece in failure.evidence if piece.symptom}), "view")
+    return f"{subject} {verb} {_CLAIMS.get(symptom.claim, f'`{symptom.claim}`')} in {views}"
+
+
+def _lasts(run: Timeline, seen: Seen) -> bool:
+    last = run.view(seen.observer, seen.subject, run.end)
+    return (last.status, last.address, last.suspected) == (seen.status, seen.address, seen.suspected)
+
+
+def story_of(example: Example) -> list[Line]:
+    """A line for each operation, with the changes of the views about the subject, and one for the evidence."""
+    run = Timeline(example.result.history)
+    failure = example.failure
+    subject = failure.symptom.subject if failure.symptom else ""
+    commands = sorted(run.history.of(Command), key=lambda command: command.began)
+    zero = commands[0].began if commands else run.formed_at
+    lines = []
+    for command, (began, ended) in zip(commands, pairwise([*(each.began for each in commands), inf]), strict=True):
+        effects = list(_changes(run, subject, Span(began, ended), zero))
+        if len(effects) > CHANGES_MAX:
+            effects[1:-1] = ["..."]
+        if command.error:
+            effects.insert(0, f"failed: {command.error.splitlines()[0]}")
+        lines.append(Line(began - zero, _text_of(command, run.history.names), "; ".join(effects)))
+    lines += [Line(piece.at - zero, "", piece.text) for piece in failure.evidence[:1]]
+    return sorted(lines, key=lambda line: line.at)
+
+
+def _changes(run: Timeline, subject: str, span: Span, zero: float) -> Iterator[str]:
+    """Yield a sentence for each status that views gave the subject, in the order in which they first did."""
+    by_status: dict[Status, list[Seen]] = {}
+    latest: dict[str, Seen] = {}
+    for seen in run.history.of(Seen):
+        if seen.subject != subject or seen.observer == subject:
+            continue
+        before = latest.get(seen.observer)
+        latest[seen.observer] = seen
+        if span.covers(seen.at) and (before is None or before.status is not seen.status):
+            by_status.setdefault(seen.status, []).append(seen)
+    for status, changes in by_status.items():
+        observers = sorted({seen.observer for seen in changes}, key=natural)
+        named = ", ".join(observers) if len(observers) <= NAMES_MAX else count(len(observers), "member")
+        yield f"{Claim.of(status).sentence(named, subject, plural=len(observers) > 1)} ({changes[0].at - zero:.0f} s)"
+
+
+def _text_of(command: Command, names: Sequence[str]) -> str:
+    def by_number(selector: Selector) -> Selector:
+        is_numbered = all(name in names for name in selector)
+        return numbered(sorted(names.index(name) + 1 for name in selector)) if is_numbered else selector
+
+    return format_operation(map_selectors(command.operation, by_number))
