@@ -22,8 +22,10 @@ import trio
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.system import raise_file_limit
 from moot.lab.cluster import directory
+from moot.lab.cluster.clock import ClusterClock
 from moot.lab.cluster.control import Failure, NewCluster, Response
 from moot.lab.cluster.directory import Phase
+from moot.lab.cluster.fast_clock import Loader
 from moot.lab.cluster.folder import ClusterFolder, describe_write_error
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.model import Endpoint
@@ -62,6 +64,7 @@ def create_supervisor(
     fork_server: socket.socket,
     access: NamespaceAccess | None,
     scheduler: TrioScheduler,
+    loader: Loader | None,
 ) -> Supervisor:
     """Raises GossipError."""
     token = _token_for(request)
@@ -83,12 +86,14 @@ def create_supervisor(
         if name in ("moot", "client"):
             return MootProgram(spec, files, network, token=token, measure_http=request.measure_http)
         if name == "serf":
-            return SerfProgram(spec, files, network, scheduler, token=token)
+            return SerfProgram(spec, files, network, scheduler, token=token, speed=request.speed)
         recipe = load_recipe(name)
         check_together([program for program, _ in loaded], [recipe])
         check_recipe(recipe_for(recipe, role), spec)
         recipes.append(recipe)
-        return RecipeProgram(recipe, spec, files.folder, network, scheduler, lambda: supervisor, role=role)
+        return RecipeProgram(
+            recipe, spec, files.folder, network, scheduler, lambda: supervisor, role=role, speed=request.speed
+        )
 
     supervisor = Supervisor(
         request,
@@ -98,6 +103,7 @@ def create_supervisor(
         fork_server=fork_server,
         scheduler=scheduler,
         token=token,
+        loader=loader,
     )
     return supervisor
 
@@ -113,7 +119,9 @@ def _create_network(
     if directory.SHARED_HOST:
         return Loopback(PortAllocator(directory.SHARED_HOST, former, avoid), scheduler)
     addresses = AddressAllocator(former, [endpoint.host for endpoint in avoid])
-    return Loopback(addresses, scheduler) if access is None else Namespaces(access, addresses, folder.path, scheduler)
+    if access is None:
+        return Loopback(addresses, scheduler)
+    return Namespaces(access, addresses, folder.path, scheduler, request.speed)
 
 
 def _token_for(request: NewCluster) -> str:
@@ -123,16 +131,20 @@ def _token_for(request: NewCluster) -> str:
 
 
 async def supervise(
-    request: NewCluster, folder: ClusterFolder, fork_server: socket.socket, access: NamespaceAccess | None
+    request: NewCluster,
+    folder: ClusterFolder,
+    fork_server: socket.socket,
+    access: NamespaceAccess | None,
+    loader: Loader | None,
 ) -> None:
     """Run a cluster until it ends."""
     with trio.open_signal_receiver(*SHUTDOWN_SIGNALS) as signals:
         async with trio.open_nursery() as nursery:
-            scheduler = TrioScheduler(nursery)
+            scheduler = TrioScheduler(nursery, ClusterClock(request.speed))
             try:
                 if request.saved is None:
                     request.spec = with_group_files(request.spec)
-                supervisor = create_supervisor(request, folder, fork_server, access, scheduler)
+                supervisor = create_supervisor(request, folder, fork_server, access, scheduler, loader)
             except GossipError as error:
                 _give_up(request, folder, error)
                 return
@@ -215,6 +227,7 @@ def main() -> None:
             os.chdir(request.saved.working_directory)
     try:
         _open_log(folder)
+        loader = None if request.speed == 1 else Loader()
         access = _prepare_network(request)
     except GossipError as error:
         _give_up(request, folder, error)
@@ -224,7 +237,7 @@ def main() -> None:
     forget_machine_variables(has_host=access is not None)
     fork_server = start_fork_server()
     raise_file_limit()  # each agent needs several
-    trio.run(supervise, request, folder, fork_server, access)
+    trio.run(supervise, request, folder, fork_server, access, loader)
 
 
 if __name__ == "__main__":

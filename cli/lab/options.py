@@ -12,6 +12,7 @@ from click.shell_completion import CompletionItem
 from moot.cli.console import echo, parsed_by
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.client import find
+from moot.lab.cluster.clock import SPEED_MAX
 from moot.lab.cluster.directory import Phase, check_name, clusters_in
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.spec import PROCESSES_MAX
@@ -53,6 +54,13 @@ network_option = click.option(
     "--network",
     type=click.Choice(["loopback", "namespaces"]),
     help="Where the members run.  [default: loopback if all are moot agents, else namespaces]",
+)
+speed_option = click.option(
+    "--speed",
+    type=click.FloatRange(1, SPEED_MAX),
+    default=1.0,
+    metavar="N",
+    help="Run Go programs with a clock that is N times as fast (experimental).",
 )
 
 

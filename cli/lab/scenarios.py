@@ -20,7 +20,7 @@ from moot.cli.console import (
     print_table,
     usage_errors,
 )
-from moot.cli.lab.options import network_option, program_option, serf_option
+from moot.cli.lab.options import network_option, program_option, serf_option, speed_option
 from moot.cli.lab.search import (
     CORES,
     all_option,
@@ -46,7 +46,7 @@ from moot.lab.page.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.applicability import skip_reasons
 from moot.lab.runs.headlines import format_tally, headline_of, tally
-from moot.lab.runs.processes import RunOptions, run_on_agents
+from moot.lab.runs.processes import RunOptions, check_speed, run_on_agents
 from moot.lab.runs.remote import run_on_workers
 from moot.lab.runs.resize import resized
 from moot.lab.runs.results import Conclusion, Result, Trial, exit_code, not_started
@@ -101,6 +101,7 @@ def lab() -> None:
 @serf_option
 @program_option
 @network_option
+@speed_option
 @click.option("--capture", is_flag=True, help="Save all packets in the report, for `moot lab trace` and Wireshark.")
 @click.option("--quick", is_flag=True, help="Limit random faults to 24 s and the final wait to 5 s.")
 @click.option(
@@ -129,6 +130,7 @@ def run(
     serf: int,
     program: str | None,
     network: NetworkKind | None,
+    speed: float,
     capture: bool,
     quick: bool,
     jobs: int | None,
@@ -146,6 +148,8 @@ def run(
     scenarios = scenarios_of(names, everything)
     if simulated and (serf or program or network or capture or keep):
         raise click.UsageError("--serf, --program, --network, --capture and --keep need real agents; leave out --sim")
+    if simulated and speed != 1:
+        raise click.UsageError("--speed needs real agents; the simulator already runs as fast as it can")
     if capture and report is None:
         raise click.UsageError("--capture saves the packets in the report; add --report DIR")
     if keep and (dask or len(scenarios) * repeat > 1):
@@ -160,8 +164,11 @@ def run(
             adapted.append(
                 _adapt(library.quick(sized) if quick else sized, library.is_built_in(name), program, serf, network)
             )
+        options = RunOptions(keep=keep, report=report, capture=capture, timeout=timeout, speed=speed)
+        if not dask:  # each worker checks its own machine
+            for scenario in adapted:
+                check_speed(scenario, speed)
     trials = [Trial(scenario, seed) for scenario in adapted for seed in seeds]
-    options = RunOptions(keep=keep, report=report, capture=capture, timeout=timeout)
     results = _simulate(trials, jobs or CORES, dask) if simulated else _run_real(trials, jobs, dask, options)
     return _follow(results, trials, "simulator" if simulated else "processes", report, as_json=as_json)
 
@@ -293,6 +300,7 @@ def _run_json(result: Result) -> dict[str, Any]:
     return {
         "scenario": result.scenario.name,
         "seed": result.history.seed,
+        "speed": result.history.speed,
         "size": result.scenario.cluster.size,
         "result": headline.conclusion.value,
         "reason": headline.reason,

@@ -76,16 +76,17 @@ class Cluster:
         numbered: bool = False,
         measure_http: bool = False,
         capture: Path | None = None,
+        speed: float = 1.0,
     ) -> "Cluster":
         """Start a new cluster's supervisor, which exits when the calling process exits. Call `start_agents` next.
 
         If the name is taken and `numbered` is true, the cluster is called `NAME-2` and so on. With `measure_http`,
         the history includes the agents' HTTP response times. `capture` is a pcap file for all packets between the
-        agents, which needs namespaces. Raises ConfigError or ClusterError.
+        agents, which needs namespaces. `speed` is that of the `ClusterClock`. Raises ConfigError or ClusterError.
         """
         spec.check_for_processes()
         pcap = None if capture is None else str(capture)
-        return cls._launch(control.NewCluster(spec, name, purpose, numbered, measure_http, pcap))
+        return cls._launch(control.NewCluster(spec, name, purpose, numbered, measure_http, pcap, speed=speed))
 
     @classmethod
     @contextmanager

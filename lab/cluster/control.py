@@ -39,6 +39,8 @@ class NewCluster(Struct):
     """The path of a pcap file for all packets between the agents."""
     saved: SavedCluster | None = None
     """Start this stopped or dead cluster again. `spec` is its `spec`."""
+    speed: float = 1.0
+    """How many times faster than the machine's the cluster's clock runs."""
 
 
 class _Request(Struct, tag=True, tag_field="call"): ...

@@ -4,10 +4,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from moot.gossip.record import Transport
+from moot.lab.cluster.clock import ClusterClock
 from moot.lab.cluster.directory import HISTORY
 from moot.lab.cluster.lines import DECODING
 from moot.lab.model.backend import ProcessState
@@ -166,8 +167,9 @@ class ClusterStatus(Struct, kw_only=True):
     """The agents whose views may be out of date, with the reasons."""
     faults: list[str]
     """The active faults and pauses, written as operations."""
+    clock: ClusterClock = field(default_factory=ClusterClock)
     age: float = 0.0
-    """Seconds since the cluster started."""
+    """Seconds since the cluster started, on its clock."""
     busy: bool = False
     """Whether any operation is still in progress."""
     pools: list[Selector] = []
@@ -210,12 +212,12 @@ class ClusterStatus(Struct, kw_only=True):
 class HistoryLocation(Struct):
     """The first `size` bytes of the history file in a cluster's directory are the records so far.
 
-    If `size` is None, all complete lines are. `names` and `began` are as in `History`.
+    If `size` is None, all complete lines are. `names` are as in `History`.
     """
 
     size: int | None
     names: list[str]
-    began: float
+    clock: ClusterClock
 
     def read(self, folder: Path) -> History:
         """Client agents are omitted, because checkers would mistake them for missing members. Raises OSError."""
@@ -225,17 +227,18 @@ class HistoryLocation(Struct):
             decoded = [decode_record(line) for line in lines]
         records = [record for record in decoded if not isinstance(record, Life) or record.agent in self.names]
         records.sort(key=lambda record: record.at)  # busy agents report late
-        return History(self.names, source="processes", began=self.began, records=records)
+        return History(
+            self.names, source="processes", began=self.clock.began_at, records=records, speed=self.clock.speed
+        )
 
 
 class RunSummary(Struct):
     """All that is needed to read a cluster's logs and history without its supervisor. It has no secrets.
 
-    `began` is as in `History`. If `has_ended` is false, the supervisor had no chance to record its end.
+    If `has_ended` is false, the supervisor had no chance to record its end.
     """
 
     status: ClusterStatus
-    began: float
     has_ended: bool = False
     cause_of_death: str | None = None
 

@@ -45,7 +45,7 @@ class SavedRun:
         """If the cluster has died, the history says that the run was aborted. Raises ConfigError or OSError."""
         names = [agent.name for agent in self.status().members]
         try:
-            history = HistoryLocation(None, names, self._summary.began).read(self.folder)
+            history = HistoryLocation(None, names, self.status().clock).read(self.folder)
         except ConfigError as error:
             raise ConfigError(f"{self.folder / directory.HISTORY} has a damaged line ({error}); remove it") from None
         if cause := self.cause_of_death:

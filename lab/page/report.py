@@ -103,6 +103,8 @@ def _replay(result: Result, scenario: Path) -> str:
     command = ["moot", "lab", "run", str(scenario), "--seed", str(result.history.seed)]
     if result.history.source == "simulator":
         command.append("--sim")
+    if result.history.speed != 1:
+        command += ["--speed", f"{result.history.speed:g}"]
     return shlex.join(command)
 
 
@@ -111,6 +113,8 @@ def _verdicts(result: Result, replay: str) -> str:
     judged = sorted(result.verdicts, key=lambda pair: (not result.is_failure(*pair), not _is_marked(result, *pair)))
     headline = headline_of(result)
     notes = [f"Omitted: {operation}." for operation in result.omitted]
+    if result.history.speed != 1:
+        notes.append(f"The program ran at {result.history.speed:g} times its speed. All times are on its clock.")
     if result.is_aborted:
         notes.append(f"Not finished: {result.error.splitlines()[0]}")
     return f"""<section id="verdicts" aria-labelledby="verdicts-title">
@@ -170,7 +174,7 @@ def _junit(runs: Sequence[Result], replays: Sequence[str]) -> bytes:
     """JUnit XML with a test suite per run and a test case per checker. An unknown outcome counts as an error."""
     root = Xml.Element("testsuites", name="moot")
     for result, replay in zip(runs, replays, strict=True):
-        title = f"{result.scenario.name} ({result.history.source}, seed {result.history.seed})"
+        title = f"{result.scenario.name} ({result.history.source}, {result.conditions})"
         suite = Xml.SubElement(root, "testsuite", name=_clean(title))
         for case in _cases(result, replay):
             case.set("classname", _clean(f"moot.{result.history.source}.{result.scenario.name}".replace(" ", "-")))

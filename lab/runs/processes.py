@@ -13,12 +13,18 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.clock import SPEED_MAX
 from moot.lab.cluster.directory import Purpose
+from moot.lab.cluster.fast_clock import Loader
 from moot.lab.cluster.saved import SavedRun
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Ended, Life
-from moot.lab.model.scenario import Scenario
+from moot.lab.model.operations import Add
+from moot.lab.model.roster import Roster
+from moot.lab.model.scenario import Scenario, Step
+from moot.lab.model.spec import program_name
+from moot.lab.programs.executables import executable_for
 from moot.lab.runs.library import run_names
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.play import Player
@@ -26,7 +32,7 @@ from moot.lab.runs.results import Conclusion, Result, Trial, not_started, result
 from moot.lab.session.processes import ProcessSession
 
 JUDGE_TIME: Final = 3.0
-"""A run that is still undecided is judged this many seconds before its timeout."""
+"""A run that is still undecided is judged this many of the machine's seconds before its timeout."""
 
 
 def _copy_logs(cluster: Cluster, folder: Path) -> dict[str, Path]:
@@ -45,7 +51,7 @@ def _capture_path(report: Path, name: str) -> Path:
     return report.absolute() / f"{name}.pcap"
 
 
-def _play(scenario: Scenario, seed: int, session: ProcessSession, timeout: float) -> Result:
+def _play(scenario: Scenario, seed: int, session: ProcessSession, speed: float) -> Result:
     """Start the agents, and play and judge a scenario. Raises Unsupported if it does not apply."""
     cluster = session.cluster
     player = Player(scenario, seed, session)
@@ -63,7 +69,7 @@ def _play(scenario: Scenario, seed: int, session: ProcessSession, timeout: float
         has_formed = True
         player.play()
         _check_observed(cluster)
-        result = player.result(within=timeout - JUDGE_TIME - session.now)
+        result = player.result(within=session.timeout - JUDGE_TIME * speed - session.now)
         _check_observed(cluster)
     except Unsupported:
         raise
@@ -85,6 +91,27 @@ def _check_observed(cluster: Cluster) -> None:
         raise ClusterError(f"{name} cannot be observed: {reason}")
 
 
+def check_speed(scenario: Scenario, speed: float) -> None:
+    """Raises ConfigError unless this machine can run all members of a scenario at a speed, also those that it adds.
+
+    No member starts. At the speed 1, this does nothing.
+    """
+    if speed == 1:
+        return
+    loader = Loader()
+    roster = Roster(scenario.cluster, lambda agent: agent.name)
+    operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
+    added = [roster.group_for(operation) for operation in operations if isinstance(operation, Add)]
+    groups = {(group.program, group.role): group for group in (*scenario.cluster.member_groups, *added)}
+    if scenario.cluster.moot_clients:
+        raise ConfigError("moot's clients cannot run on a faster clock")
+    for group in groups.values():
+        try:
+            loader.check(executable_for(group))
+        except ConfigError as error:
+            raise ConfigError(f"{program_name(group.program)} cannot run on a faster clock: {error}") from None
+
+
 class RunOptions(Struct, frozen=True, kw_only=True):
     """How to run trials on real agents. Raises ConfigError."""
 
@@ -96,8 +123,14 @@ class RunOptions(Struct, frozen=True, kw_only=True):
     """Also save each run's packets there, as `NAME.pcap`."""
     timeout: float | None = None
     """Overrides the scenarios' own timeouts, in seconds."""
+    speed: float = 1.0
+    """How many times faster than the machine's the members' clocks run. All times of a run are on their clock."""
 
     def __post_init__(self) -> None:
+        if not 1 <= self.speed <= SPEED_MAX:
+            raise ConfigError(f"choose a speed between 1 and {SPEED_MAX}")
+        if self.keep and self.speed != 1:
+            raise ConfigError("a cluster with a faster clock cannot be kept; leave out --keep or --speed")
         if self.capture and self.report is None:
             raise ConfigError("packets are saved in the report; add --report DIR")
 
@@ -108,18 +141,25 @@ def run_trial_on_agents(
     """Run one trial, whose files in the report have this name. Setting `stop` aborts it."""
     scenario, seed = trial
     report = options.report
-    history = History(scenario.cluster.names, scenario.name, seed, "processes")
+    history = History(scenario.cluster.names, scenario.name, seed, "processes", speed=options.speed)
     logs = report / "logs" / name if report else None
     try:
+        check_speed(scenario, options.speed)
         pcap = _capture_path(report, name) if report and options.capture else None
         with Cluster.start(
-            scenario.cluster, "lab", Purpose.EXPERIMENT, numbered=True, measure_http=True, capture=pcap
+            scenario.cluster,
+            "lab",
+            Purpose.EXPERIMENT,
+            numbered=True,
+            measure_http=True,
+            capture=pcap,
+            speed=options.speed,
         ) as cluster:
             timeout = options.timeout or scenario.timeout
             session = ProcessSession(
                 cluster, lambda at, line: progress(f"{at:6.1f}s  {line}"), timeout=timeout, stop=stop
             )
-            result = _play(scenario, seed, session, timeout)
+            result = _play(scenario, seed, session, options.speed)
             cluster.keeps_run = result.conclusion is Conclusion.FAILED
             if logs is not None:
                 result = replace(result, logs=_copy_logs(cluster, logs))

@@ -62,7 +62,13 @@ class Result(Struct, frozen=True):
     """The log file of each real agent."""
 
     def __str__(self) -> str:
-        return f"{self.scenario.name} (seed {self.history.seed})"
+        return f"{self.scenario.name} ({self.conditions})"
+
+    @property
+    def conditions(self) -> str:
+        """What sets the run apart from others of its scenario, such as `seed 1` or `seed 1, speed 10`."""
+        seed, speed = self.history.seed, self.history.speed
+        return f"seed {seed}" if speed == 1 else f"seed {seed}, speed {speed:g}"
 
     @property
     def is_aborted(self) -> bool:

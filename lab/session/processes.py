@@ -1,4 +1,4 @@
-"""A session on real agents: the machine's clock, and the supervisor's control socket."""
+"""A session on real agents: the cluster's clock, and the supervisor's control socket."""
 
 import threading
 import time
@@ -14,7 +14,7 @@ from moot.lab.cluster.client import Cluster
 from moot.lab.model.errors import Aborted
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Overload, Record
+from moot.lab.model.history.records import Overload, Record, Waited
 from moot.lab.model.operations import Operation, Request
 from moot.lab.model.operations.faults import Change
 from moot.lab.model.operations.result import OperationResult
@@ -25,7 +25,7 @@ from moot.lab.session.session import POLL_INTERVAL, Progress, Session
 
 T = TypeVar("T")
 DRAIN_TIME: Final = 0.5
-"""How long to wait for the agents' latest records, in seconds."""
+"""How long to wait for the agents' latest records, in the machine's seconds."""
 
 
 class ProcessSession(Session):
@@ -42,12 +42,12 @@ class ProcessSession(Session):
         timeout: float = inf,
         stop: threading.Event | None = None,
     ) -> None:
-        asked_at = time.monotonic()  # taken first, so that `now` is never behind the time of a record
         status = cluster.status()
-        super().__init__(status.spec, progress)
+        self._clock = status.clock
+        # A faster clock must not multiply the requests to the supervisor.
+        super().__init__(status.spec, progress, POLL_INTERVAL * self._clock.speed)
         self.cluster = cluster
-        self._began = asked_at - status.age
-        self._timeout = timeout
+        self.timeout = timeout
         self._stop = stop or threading.Event()
         self._own_records: list[Record] = []
         self._has_open_requests = False
@@ -55,7 +55,15 @@ class ProcessSession(Session):
 
     @property
     def now(self) -> float:
-        return time.monotonic() - self._began
+        return self._clock.now
+
+    def start(self, within: float) -> Waited:
+        """Processes start no sooner on a faster clock, so `within` and `timeout` count the machine's seconds here."""
+        speed, timeout = self._clock.speed, self.timeout
+        self.timeout = timeout * speed
+        waited = super().start(within * speed)
+        self.timeout = timeout + waited.at - waited.at / speed
+        return waited
 
     def members(self) -> Mapping[str, str]:
         return {agent.name: agent.member for agent in self.cluster.status().members}
@@ -67,14 +75,14 @@ class ProcessSession(Session):
         return self.cluster.changes()
 
     def _start_agents(self, within: float) -> Future[None]:
-        return _in_thread(partial(self.cluster.start_agents, within))
+        return _in_thread(partial(self.cluster.start_agents, within / self._clock.speed))
 
     def _submit(self, operation: Operation, *, lenient: bool, background: bool) -> Future[OperationResult]:
         self._has_open_requests |= isinstance(operation, Request) and self._progress is not None
         return _in_thread(partial(self.cluster.do, operation, lenient=lenient, background=background))
 
     def _pass_time(self, until: float, pending: Future[Any] | None) -> None:
-        seconds = max(0.0, min(until - self.now, POLL_INTERVAL))
+        seconds = max(0.0, min((until - self.now) / self._clock.speed, POLL_INTERVAL))
         if pending is None:
             time.sleep(seconds)
             self._report_failed_requests()
@@ -83,7 +91,7 @@ class ProcessSession(Session):
         self.cluster.check_alive()
         if self._stop.is_set():
             raise Aborted("the run was interrupted")
-        if self.now >= self._timeout:
+        if self.now >= self.timeout:
             raise Aborted("the run took longer than --timeout")
 
     def _report_failed_requests(self) -> None:

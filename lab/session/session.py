@@ -58,8 +58,11 @@ class Session(ABC):
     it had begun. With `lenient`, such a failure is recorded as excused.
     """
 
-    def __init__(self, spec: ClusterSpec, progress: Progress | None = None) -> None:
+    def __init__(
+        self, spec: ClusterSpec, progress: Progress | None = None, poll_interval: float = POLL_INTERVAL
+    ) -> None:
         self.spec = spec
+        self._poll_interval = poll_interval
         self._progress = progress
         self._injections = Injections()
         self._injecting = threading.RLock()
@@ -135,7 +138,7 @@ class Session(ABC):
         """Let the cluster run until a condition is true. Returns False after `within` seconds."""
         deadline = round(self.now + within, TIME_DIGITS)  # so that the simulated clock can reach it exactly
         while not (is_true := condition()) and self.now < deadline:
-            self._advance(min(self.now + POLL_INTERVAL, deadline))
+            self._advance(min(self.now + self._poll_interval, deadline))
         return is_true
 
     def until(self, goal: Goal, within: float) -> Waited:
@@ -168,7 +171,7 @@ class Session(ABC):
     def _complete(self, pending: Future[Any]) -> None:
         """Let the cluster run until a task is done. Raises the task's error."""
         while not pending.done():
-            self._advance(self.now + POLL_INTERVAL, pending)
+            self._advance(self.now + self._poll_interval, pending)
         pending.result()
 
     def _advance(self, until: float, pending: Future[Any] | None = None) -> None:
@@ -183,7 +186,7 @@ class Session(ABC):
 
     def _undo_when_due(self, injection: Injection) -> None:
         if injection.awaits_resume(self.changes()):
-            self._undo_times[injection] = round(self.now + POLL_INTERVAL, TIME_DIGITS)
+            self._undo_times[injection] = round(self.now + self._poll_interval, TIME_DIGITS)
             return
         try:
             self.undo(injection)

@@ -10,6 +10,7 @@ from typing import Final, Protocol, TypeAlias
 
 import trio
 
+from moot.lab.cluster.fast_clock import Loader
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes import Launch, Processes, logs
@@ -17,7 +18,8 @@ from moot.lab.cluster.processes.diagnosis import describe_command, describe_exit
 from moot.lab.cluster.processes.fork_server import Execute, ProcessChange
 from moot.lab.cluster.processes.secrets import Secrets
 from moot.lab.cluster.program import Program
-from moot.lab.model.backend import ProcessState, Scheduler
+from moot.lab.cluster.server.scheduler import TrioScheduler
+from moot.lab.model.backend import ProcessState
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history.records import Record
 
@@ -71,11 +73,19 @@ class _Process:
 class Launcher:
     """Writes the logs to `directory`. `fork_server` is the control socket from `start_fork_server`.
 
+    With a `loader`, the processes run on the scheduler's clock.
+
     The methods that wait or check raise ClusterError, with the cause, if an agent has exited or cannot be observed.
     """
 
     def __init__(
-        self, directory: Path, network: Network, fork_server: socket.socket, scheduler: Scheduler, listener: Listener
+        self,
+        directory: Path,
+        network: Network,
+        fork_server: socket.socket,
+        scheduler: TrioScheduler,
+        listener: Listener,
+        loader: Loader | None,
     ) -> None:
         self.processes = Processes(fork_server, scheduler, self._on_change)
         self._ready_timeout = READY_TIMEOUT
@@ -83,6 +93,7 @@ class Launcher:
         self._network = network
         self._scheduler = scheduler
         self._listener = listener
+        self._loader = loader
         self._latest: dict[str, _Process] = {}
         self._launching = trio.Lock()
         self._is_stopping = False
@@ -101,11 +112,19 @@ class Launcher:
             log_start = await trio.to_thread.run_sync(_end_of, log)
             await self._network.admit(agent)
             launch = await prepare()  # last, because the program expects the process from then on
+            on_clock = self._on_cluster_clock(agent, launch)
             self._listener.on_starting(agent)
-            await self.processes.start(agent, launch, log, self._network.host_of(agent))
+            await self.processes.start(agent, on_clock, log, self._network.host_of(agent))
             executed = launch.body if isinstance(launch.body, Execute) else Execute([], "")
             self._latest[agent.name] = _Process(agent, program, executed.command, executed.environment, log_start)
             self._scheduler.spawn(partial(self._observe, self._latest[agent.name]))
+
+    def _on_cluster_clock(self, agent: ClusterAgent, launch: Launch) -> Launch:
+        if self._loader is None:
+            return launch
+        if not isinstance(launch.body, Execute):
+            raise ClusterError(f"{agent.name} cannot run on this cluster's faster clock")
+        return launch._replace(body=self._loader.wrap(launch.body, self._scheduler.clock))
 
     async def stop(self, within: float) -> list[str]:
         """End all processes, and start no more. Returns the agents that did not exit within `within` seconds."""

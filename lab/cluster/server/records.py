@@ -2,13 +2,13 @@
 
 import errno
 import os
-import time
 from collections.abc import Hashable, Sequence
 from pathlib import Path
 from typing import Final
 
 import trio
 
+from moot.lab.cluster.clock import ClusterClock
 from moot.lab.model.history import History, encode_record
 from moot.lab.model.history.records import FaultBegan, FaultEnded, Introduced, Life, LifeEvent, Record, Seen, Value
 
@@ -56,22 +56,21 @@ class HistoryFile:
 class RecentRecords:
     """The records for the live page, in arrival order. Of old records, only those needed for the state are kept."""
 
-    def __init__(self, began: float | None = None) -> None:
-        self._began = time.monotonic() if began is None else began
-        self.began_at = time.time() - self.now()
-        """The Unix time at which the records' time begins. `began` is that time on the monotonic clock."""
+    def __init__(self, clock: ClusterClock | None = None) -> None:
+        self.clock = clock or ClusterClock()
         self.records: list[Record] = []
         self.position = 0
         """The number of records so far, including those that were dropped."""
         self._added = trio.Event()
 
     def now(self) -> float:
-        return time.monotonic() - self._began
+        return self.clock.now
 
     def history(self, names: Sequence[str]) -> History:
         """The records sorted by time. They arrive out of order, because busy agents may report up to 2 s late."""
         ordered = sorted(self.records, key=lambda record: record.at)
-        return History(list(names), source="processes", began=self.began_at, records=ordered)
+        clock = self.clock
+        return History(list(names), source="processes", began=clock.began_at, records=ordered, speed=clock.speed)
 
     async def wait(self, position: int) -> None:
         """Wait until more than `position` records have been added."""

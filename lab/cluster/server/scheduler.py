@@ -1,32 +1,32 @@
 """The supervisor's clock and background tasks."""
 
-import time
 import traceback
 from collections.abc import Awaitable, Callable
 from math import inf
 
 import trio
 
+from moot.lab.cluster.clock import ClusterClock
+
 
 class TrioScheduler:
-    """Implements `moot.lab.model.backend.Scheduler`. Its time begins when it is created."""
+    """Implements `moot.lab.model.backend.Scheduler`. Its times are on `clock`."""
 
-    def __init__(self, nursery: trio.Nursery) -> None:
-        self.began = time.monotonic()
-        """The start time on the machine's monotonic clock, which all processes share."""
+    def __init__(self, nursery: trio.Nursery, clock: ClusterClock) -> None:
+        self.clock = clock
         self._nursery = nursery
         self._changed = trio.Event()
 
     @property
     def now(self) -> float:
-        return time.monotonic() - self.began
+        return self.clock.now
 
     def spawn(self, task: Callable[[], Awaitable[None]]) -> None:
         """Run a task in the background. If it fails, the error goes to the log, and the cluster keeps running."""
         self._nursery.start_soon(_log_errors, task)
 
     async def until(self, condition: Callable[[], bool], within: float = inf) -> None:
-        with trio.move_on_after(within):
+        with trio.move_on_after(within / self.clock.speed):
             while not condition():
                 await self._changed.wait()
 

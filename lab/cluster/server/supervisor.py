@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.control import CheckScenario, NewCluster
 from moot.lab.cluster.directory import Purpose
+from moot.lab.cluster.fast_clock import Loader
 from moot.lab.cluster.folder import ClusterFolder
 from moot.lab.cluster.model import (
     ClusterAgent,
@@ -64,6 +65,7 @@ class Supervisor:
     """A cluster in `folder`. `programs` returns the program of a group, or raises ConfigError.
 
     `fork_server` is the control socket from `start_fork_server`. `token` protects the agents' APIs; it may be empty.
+    `loader` is needed if the scheduler's clock is faster than the machine's.
     """
 
     def __init__(
@@ -76,11 +78,12 @@ class Supervisor:
         fork_server: socket.socket,
         scheduler: TrioScheduler,
         token: str,
+        loader: Loader | None,
     ) -> None:
         spec = request.spec
         self.directory = folder.path
         self.agents: dict[str, ClusterAgent] = {}
-        self.recent = RecentRecords(scheduler.began)
+        self.recent = RecentRecords(scheduler.clock)
         self.store = Store(folder, self._checkpoint)
         self.commands: list[Command] = []
         self._spec = spec
@@ -88,6 +91,7 @@ class Supervisor:
         self._programs = programs
         self._network = network
         self._scheduler = scheduler
+        self._clock = scheduler.clock
         self._token = token
         self._saved = request.saved
         self._not_started = [] if request.saved is None else request.saved.exited
@@ -99,7 +103,7 @@ class Supervisor:
         """The last signal that a recipe's operation has sent to each process."""
         self.support = Support(spec, programs, network)
         self.support.check_groups()
-        self.launcher = Launcher(folder.path, network, fork_server, scheduler, self)
+        self.launcher = Launcher(folder.path, network, fork_server, scheduler, self, loader)
         self.interpreter = Interpreter(spec, self, scheduler, self._record)
         self._processes = self.launcher.processes
         self._stalls = StallWatch(self.on_record)
@@ -168,6 +172,7 @@ class Supervisor:
             spec=replace(self._spec, keys=tuple(map(key_name, self._spec.keys))),
             pid=os.getpid(),
             directory=str(self.directory),
+            clock=self._clock,
             agents=[replace(agent) for agent in self._attached(interpreter.roster.names)],
             faults=fault_texts(interpreter.changes()),
             pools=interpreter.pools.split(interpreter.roster.members),
@@ -185,14 +190,14 @@ class Supervisor:
             token=self._token,
             working_directory=self._working_directory,
         )
-        return Checkpoint(cluster, RunSummary(self._outline(), self.recent.began_at))
+        return Checkpoint(cluster, RunSummary(self._outline()))
 
     async def flush_history(self) -> HistoryLocation:
         """Write all records so far to the history file. Raises ClusterError if that is not possible."""
         with suppress(ClusterError):  # `run` reports a broken network
             await self._note_overloads()
         await self.store.save()
-        return HistoryLocation(self.store.history.size, self.interpreter.roster.members, self.recent.began_at)
+        return HistoryLocation(self.store.history.size, self.interpreter.roster.members, self._clock)
 
     async def _note_overloads(self) -> None:
         self._stalls.check()
@@ -331,7 +336,7 @@ class Supervisor:
         """Take a record whose time is on the machine's monotonic clock."""
         if isinstance(record, Command):
             record = self._with_agent_names(record)
-        self.interpreter.observe(replace(record, at=round(record.at - self._scheduler.began, 6)))
+        self.interpreter.observe(self._clock.convert(record))
 
     def _with_agent_names(self, command: Command) -> Command:
         """Translate the addresses and member names of a request that went straight to an agent."""
@@ -379,7 +384,8 @@ class Supervisor:
         return self.support.member_name(agent)
 
     def coverage(self, name: str) -> Coverage:
-        return self.support.coverage(self.interpreter.roster.agents[name])
+        coverage = self.support.coverage(self.interpreter.roster.agents[name])
+        return replace(coverage, interval=coverage.interval * self._clock.speed)  # polls keep the machine's pace
 
     def can_join(self, name: str, other: str) -> bool:
         agents = self.interpreter.roster.agents

@@ -16,9 +16,9 @@ page neither parses nor formats operations. It is ignored when a file is read.
 import json
 from collections.abc import Iterable, Iterator
 from hashlib import blake2b
-from typing import Final, Literal, TypeAlias, TypeVar
+from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 
-from msgspec import Struct, ValidationError, convert, to_builtins
+from msgspec import Meta, Struct, ValidationError, convert, to_builtins
 
 from moot.gossip.errors import ConfigError
 from moot.lab.model.goals import format_goal
@@ -37,7 +37,8 @@ R = TypeVar("R", bound=Record)
 class History(Struct, tag_field="moot-history", tag=FORMAT):
     """The records of a run. `names` lists the members.
 
-    For a run on real agents, `began` is the Unix start time, which is used to match records to log lines.
+    For a run on real agents, `began` is the Unix start time, which is used to match records to log lines. The
+    members' clocks ran `speed` times as fast as the machine's, and all records are on their time.
     """
 
     names: list[str] = []
@@ -46,6 +47,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
     source: Source = "simulator"
     began: Time = 0.0
     records: list[Record] = []
+    speed: Annotated[float, Meta(ge=1.0, le=1e6)] = 1.0
 
     def add(self, record: Record) -> None:
         self.records.append(record)
@@ -72,6 +74,8 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
         }
         if self.began:
             header["began"] = self.began
+        if self.speed != 1:
+            header["speed"] = self.speed
         return header
 
     def dump(self) -> Iterator[str]:

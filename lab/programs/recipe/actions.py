@@ -63,9 +63,13 @@ class Caller:
         """The beginning of a result, for a message. Programs often repeat their arguments in an error."""
         return excerpt(self._secrets.hide(output.decode(errors="replace")).encode())
 
+    def time_limit(self, default: float) -> float:
+        """The action's own timeout in seconds, or else `default`."""
+        return self._timeout or default
+
     async def call(self, timeout: float) -> bytes:  # noqa: ASYNC109  # the action's own timeout overrides it
         """The response's body or the command's output, within `timeout` seconds. Raises ActionFailed."""
-        timeout = self._timeout or timeout
+        timeout = self.time_limit(timeout)
         try:
             with trio.move_on_after(timeout):
                 if self._command is not None:

@@ -113,14 +113,17 @@ class Poller:
         self._caller = caller
         self._report = report
 
-    async def run(self, interval: float, pace: float) -> None:
-        """Poll until cancelled. Raises ClusterError if the output keeps differing from the recipe."""
+    async def run(self, interval: float, pace: float, speed: float) -> None:
+        """Poll until cancelled. Raises ClusterError if the output keeps differing from the recipe.
+
+        `interval` is on the machine's clock, and `speed` is that of the cluster's.
+        """
         matched_at = trio.current_time()
         current_at = matched_at
         try:
             while True:
                 if self._agent.is_running:
-                    await self._poll()
+                    await self._poll(speed)
                     self.has_polled = True
                 else:
                     self._fail(f"{self._agent.name} is not running")
@@ -142,9 +145,18 @@ class Poller:
             self._caller.close()
             self._on_stopped(time.monotonic())
 
-    async def _poll(self) -> None:
+    async def _call(self, speed: float) -> bytes:
+        """On a faster clock, the result is out of date long before the request times out. Raises ActionFailed."""
+        overdue_at = time.monotonic() + self._caller.time_limit(POLL_TIMEOUT) / speed
         try:
-            output = await self._caller.call(POLL_TIMEOUT)
+            return await self._caller.call(POLL_TIMEOUT)
+        finally:
+            if time.monotonic() > overdue_at:
+                self._fail("the response is late", since=overdue_at)
+
+    async def _poll(self, speed: float) -> None:
+        try:
+            output = await self._call(speed)
         except ActionFailed as error:
             self._on_error(error)
             return
@@ -163,11 +175,11 @@ class Poller:
         self.problem = None
         self.is_mismatch = False
 
-    def _fail(self, problem: str, *, is_mismatch: bool = False) -> None:
+    def _fail(self, problem: str, *, is_mismatch: bool = False, since: float | None = None) -> None:
         self.output = None
         self.problem = problem
         self.is_mismatch = is_mismatch
-        self._on_unreadable(time.monotonic())
+        self._on_unreadable(since or time.monotonic())
 
     def _on_error(self, error: ActionFailed) -> None:
         if error.status in WRONG_REQUEST:
@@ -278,9 +290,9 @@ class MemberPoller(Poller):
 class ClientPoller(MemberPoller):
     """Adds the clients that send heartbeats to a server's view. It sends no request while there are none."""
 
-    async def _poll(self) -> None:
+    async def _poll(self, speed: float) -> None:
         if self._known.has_clients:
-            await super()._poll()
+            await super()._poll(speed)
         else:
             self._succeed(b"")
 

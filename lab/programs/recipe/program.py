@@ -130,6 +130,7 @@ class RecipeProgram:
     """Implements `Program`. `folder_of` gives the folder in which an agent runs, by name.
 
     `supervisor` is called only once the cluster starts, because the supervisor needs its programs first.
+    `speed` is that of the cluster's clock.
     """
 
     applies_faults = False
@@ -144,11 +145,13 @@ class RecipeProgram:
         supervisor: Callable[[], Supervision],
         *,
         role: Role,
+        speed: float,
     ) -> None:
         self.traits = Traits(role if recipe.clients else None, recipe.address_variable, recipe_for(recipe, role).same)
         recipe = recipe_for(recipe, role)
         self._recipe = recipe
         self._spec = spec
+        self._speed = speed
         self._folder_of = folder_of
         self._network = network
         self._scheduler = scheduler
@@ -229,7 +232,9 @@ class RecipeProgram:
         folder = self._folder_of(agent.name)
         pool = initial_pool(self._spec, spec)
         to_join = [peer.name for peer in peers] or startup.fallback_peers
-        variables = variables_of(recipe, spec, folder=folder, pool=pool, peers=to_join, members=members)
+        variables = variables_of(
+            recipe, spec, folder=folder, pool=pool, peers=to_join, members=members, speed=self._speed
+        )
         command = fill_words(recipe.command, variables)
         command[0] = executable_of(recipe) or command[0]
         if any(other.name == original_of(agent.name) for other in pool[: recipe.first.count]):
@@ -265,7 +270,7 @@ class RecipeProgram:
             await self._set_up_again(agent)
         if original_of(agent.name) == agent.name:  # a clone may exit, because its name is taken
             since = max(process.started_at or trio.current_time(), process.unready_at)
-            await trio.sleep_until(since + LATER_SURVIVAL_TIME * min(1.0, self._recipe.pace))
+            await trio.sleep_until(since + LATER_SURVIVAL_TIME * min(1.0, self._recipe.pace) / self._speed)
 
     async def _listening(self, agent: ClusterAgent) -> None:
         recipe = self._recipe
@@ -387,7 +392,7 @@ class RecipeProgram:
 
         async def poll(poller: Poller) -> None:
             try:
-                await poller.run(process.interval, recipe.pace)
+                await poller.run(process.interval, recipe.pace, self._speed)
             except ClusterError as error:
                 errors.append(error)
                 nursery.cancel_scope.cancel()

@@ -1,6 +1,7 @@
 """Fills in the variables of a recipe's texts. They are written as `$host` or `${host}`, and `$$` is a dollar sign."""
 
 import itertools
+import math
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -28,6 +29,7 @@ OWN_VARIABLES: Final = (
     "here",
     "python",
     "config",
+    "speed",
 )
 
 
@@ -95,6 +97,7 @@ def variables_of(
     pool: Sequence[AgentSpec],
     peers: Sequence[str],
     members: Mapping[str, tuple[AgentSpec, ClusterAgent]],
+    speed: float = 1.0,
 ) -> Variables:
     """The variables of an agent. `pool` is its `initial_pool`, and `members` has all members in order, by name."""
     numbers = {name: number for number, name in enumerate(members, start=1)}
@@ -120,6 +123,7 @@ def variables_of(
         "here": str(recipe.file.parent),
         "python": sys.executable,
         "config": [agent.group.config] if agent.group.config else [],
+        "speed": str(math.ceil(speed)),
     }
     selections = {
         "all": [other.name for other in pool],

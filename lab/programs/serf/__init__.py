@@ -53,13 +53,21 @@ class SerfProgram:
     traits = Traits()
 
     def __init__(
-        self, spec: ClusterSpec, files: ClusterFiles, network: Network, scheduler: Scheduler, *, token: str
+        self,
+        spec: ClusterSpec,
+        files: ClusterFiles,
+        network: Network,
+        scheduler: Scheduler,
+        *,
+        token: str,
+        speed: float,
     ) -> None:
         self._spec = spec
         self._files = files
         self._network = network
         self._scheduler = scheduler
         self._token = token
+        self._speed = speed
         self._config_file = files.directory / "serf.json"
         self._joins: dict[str, tuple[ClusterAgent, op.Join]] = {}
         """The join with which each agent has last started."""
@@ -134,7 +142,9 @@ class SerfProgram:
         loop = trio.lowlevel.current_trio_token()
         keyring = self._files.keyring(agent.name)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(in_thread, partial(observe_members, agent, self._token, keyring, from_thread))
+            nursery.start_soon(
+                in_thread, partial(observe_members, agent, self._token, keyring, from_thread, self._speed)
+            )
             nursery.start_soon(in_thread, partial(observe_events, agent, self._token, from_thread))
             await self._scheduler.until(lambda: agent.has_ended)
             nursery.cancel_scope.cancel()

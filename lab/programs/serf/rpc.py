@@ -56,16 +56,18 @@ def send_request(agent: ClusterAgent, request: op.Request, token: str) -> op.Rep
     return None
 
 
-def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Report) -> None:
+def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Report, speed: float = 1.0) -> None:
     """Report what the agent sees, until it exits.
 
     Serf reports neither incarnations nor suspicions. The agent's keys are read from its keyring file, if it has one.
+    `speed` is that of the cluster's clock, on which a list is out of date long before its poll times out.
     """
     known: dict[str, Seen] = {}
     observer = Observer(agent.name, report)
     sample_at = 0.0
     is_in_gap = False
     while not agent.has_ended:
+        overdue_at = time.monotonic() + POLL_TIMEOUT / speed
         with (
             contextlib.suppress(OSError, GossipError),  # the agent is starting, is paused, hangs, or has exited
             RpcClient(agent.rpc, token, timeout=POLL_TIMEOUT) as client,
@@ -73,6 +75,9 @@ def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Repo
             while not agent.has_ended:
                 members = {member.name: member for member in client.members()}
                 now = time.monotonic()
+                if known and now > overdue_at and not is_in_gap:
+                    is_in_gap = True
+                    report(Listing(overdue_at, agent.name, is_readable=False))
                 if is_in_gap:
                     is_in_gap = False
                     report(Listing(now, agent.name, is_readable=True))
@@ -94,9 +99,10 @@ def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Repo
                     if keyring.exists():
                         observer.on_keys(now, load_keys(keyring))
                 time.sleep(POLL_INTERVAL)
+                overdue_at = time.monotonic() + POLL_TIMEOUT / speed
         if known and agent.is_running and not is_in_gap:
             is_in_gap = True
-            report(Listing(time.monotonic(), agent.name, is_readable=False))
+            report(Listing(min(time.monotonic(), overdue_at), agent.name, is_readable=False))
         time.sleep(POLL_INTERVAL)
 
 

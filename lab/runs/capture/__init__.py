@@ -55,12 +55,18 @@ class OtherTraffic(NamedTuple):
 
 
 class Capture:
-    """A capture file. `gossip` has the name of the agent at each gossip address, and `began` is a Unix time."""
+    """A capture file. `gossip` has the name of the agent at each gossip address, and `began` is a Unix time.
 
-    def __init__(self, path: Path, began: float, gossip: Mapping[Address, str], decoder: Decoder) -> None:
+    The file is on the machine's clock, and the times of its traffic are on one that runs `speed` times as fast.
+    """
+
+    def __init__(
+        self, path: Path, began: float, gossip: Mapping[Address, str], decoder: Decoder, speed: float = 1.0
+    ) -> None:
         self.agents = list(dict.fromkeys(gossip.values()))
         self._path = path
         self._began = began
+        self._speed = speed
         self._gossip = gossip
         self._names = {address.ip: name for address, name in gossip.items()}
         self._decoder = decoder
@@ -70,7 +76,7 @@ class Capture:
     def of_run(cls, path: Path, history: History, history_file: Path) -> "Capture":
         """The capture of a recorded run. Raises ConfigError."""
         first = next(_packets(path), None)
-        end = max((record.at for record in history.records), default=0.0)
+        end = max((record.at for record in history.records), default=0.0) / history.speed
         if first is not None and not -CLOCK_TOLERANCE <= first.at - history.began <= end + CLOCK_TOLERANCE:
             raise ConfigError(f"{path} was not recorded during the run in {history_file}")
         gossip = {}
@@ -78,7 +84,7 @@ class Capture:
             host, _, port = life.address.rpartition(":")
             with suppress(ValueError):  # only the record of a start has an address
                 gossip[Address.parse(host, int(port))] = life.agent
-        return cls(path, history.began, gossip, Decoder(_keys(history, history_file)))
+        return cls(path, history.began, gossip, Decoder(_keys(history, history_file)), history.speed)
 
     @classmethod
     def alone(cls, path: Path) -> "Capture":
@@ -91,7 +97,7 @@ class Capture:
     def read(self) -> Iterator[Captured | OtherTraffic]:
         """Yield the traffic in order, without the segments that only manage a gossip stream. Raises ConfigError."""
         for packet in _packets(self._path):
-            at = packet.at - self._began
+            at = (packet.at - self._began) * self._speed
             source = self._names.get(packet.source.ip, packet.source.host)
             to = self._names.get(packet.to.ip, packet.to.host)
             if isinstance(packet, ip.Unknown) or not (packet.source in self._gossip or packet.to in self._gossip):

@@ -35,6 +35,8 @@ from moot.lab.model.operations.faults import ActiveFaults, effects, flooded
 
 ATTACKER: Final = "the attacker"
 """The name of the host that floods come from. No agent can have it."""
+SAMPLE_INTERVAL_MIN: Final = 0.2
+"""Limits the cost of samples on a faster clock, in the machine's seconds."""
 WITHOUT_MOUNTS: Final = (
     "this machine forbids mounts, so the members' names do not resolve, and all members share /tmp, /run and "
     "/dev/shm; in Docker, add --security-opt apparmor=unconfined"
@@ -63,12 +65,13 @@ class Namespaces:
     counts_traffic = True
 
     def __init__(
-        self, access: NamespaceAccess, addresses: AddressAllocator, folder: Path, scheduler: Scheduler
+        self, access: NamespaceAccess, addresses: AddressAllocator, folder: Path, scheduler: Scheduler, speed: float
     ) -> None:
         self.capture_problem: str | None = None
         self._switch = access.switch
         self._owner = access.owner
         self._scheduler = scheduler
+        self._speed = speed
         self._addresses = addresses
         self._feed = FaultFeed(scheduler)
         self._hosts = Hosts(folder)
@@ -91,7 +94,7 @@ class Namespaces:
     async def run(self, report: Callable[[Sample | Overload], None]) -> None:
         with self._sampling:
             while True:
-                await trio.sleep(SAMPLE_INTERVAL)
+                await trio.sleep(max(SAMPLE_INTERVAL / self._speed, SAMPLE_INTERVAL_MIN))
                 answer = await self._switch.ask(GetTraffic())
                 now = time.monotonic()
                 for name, sent in answer.traffic.items():
@@ -159,7 +162,7 @@ class Namespaces:
         slow_in_switch = {name: delay for name, delay in everything.slow.items() if name in passive}
         slow_in_agents = {name: delay for name, delay in everything.slow.items() if name not in passive}
         in_switch = Faults(links=everything.links, sides=everything.sides, slow=slow_in_switch)
-        await self._switch.ask(SetFaults(in_switch, frozenset(agent.name for agent in members)))
+        await self._switch.ask(SetFaults(in_switch, frozenset(agent.name for agent in members), self._speed))
         await self._feed.publish(replace(everything, links={}, sides={}, slow=slow_in_agents), members)
         await self._set_victims(flooded(faults), members)
 

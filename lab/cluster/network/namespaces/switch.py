@@ -50,6 +50,8 @@ class SetFaults(Struct, tag=True):
 
     faults: Faults
     members: frozenset[str]
+    speed: float
+    """The speed of the cluster's clock, on which the delays are."""
 
 
 class ResetTraffic(Struct, tag=True):
@@ -121,6 +123,7 @@ class Switch:
         self._delayed: list[tuple[float, int, _Link, Packet]] = []
         self._order = itertools.count()
         self._rng = Random()
+        self._speed = 1.0
         self._overloads = Overloads(time.monotonic())
 
     def run(self) -> None:
@@ -155,7 +158,8 @@ class Switch:
             case Plug(name, address, ports):
                 wire = Wire([socket.socket(fileno=self._new_queues.popleft()) for _ in range(2)])
                 self._plug(_Link(name, socket.inet_aton(address), ports, wire))
-            case SetFaults(faults, members):
+            case SetFaults(faults, members, speed):
+                self._speed = speed
                 self._faults = faults
                 self._faults_of_outsiders = replace(faults, sides={})
                 self._members = members
@@ -264,7 +268,7 @@ class Switch:
         if len(self._delayed) >= DELAYED_MAX:
             self._overloads.dropped += 1
             return False
-        heapq.heappush(self._delayed, (time.monotonic() + delay, next(self._order), to, packet))
+        heapq.heappush(self._delayed, (time.monotonic() + delay / self._speed, next(self._order), to, packet))
         return True
 
     def _deliver_due(self) -> None:

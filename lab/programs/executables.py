@@ -1,0 +1,20 @@
+"""Finds the file that the members of a group run."""
+
+from moot.gossip.errors import ConfigError
+from moot.lab.model.spec import Group
+from moot.lab.programs.recipe.file import load_recipe
+from moot.lab.programs.recipe.requirements import executable_of, recipe_for
+from moot.lab.programs.serf import serf_path
+
+
+def executable_for(group: Group) -> str:
+    """The path of a group's program. Raises ConfigError if it is not installed, or is not a single file."""
+    if group.program == "moot":
+        raise ConfigError("its agents are written in Python; --sim runs them in virtual time")
+    if group.program == "serf":
+        return serf_path()
+    recipe = recipe_for(load_recipe(group.program), group.role)
+    executable = executable_of(recipe)
+    if executable is None:
+        raise ConfigError(f"{recipe.file}: command: its first word depends on the member")
+    return executable
