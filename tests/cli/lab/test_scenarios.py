@@ -144,7 +144,7 @@ def test_an_exception_in_the_engine_is_a_violation(monkeypatch: pytest.MonkeyPat
 
     monkeypatch.setattr(Swim, "on_packet", broken)
     assert "failed: AssertionError in broken: planted" in lab_prints(1, "run", "dead-seed", "--sim")
-    assert "crash: AssertionError in broken (seed 1)" in lab_prints(1, "explore", "dead-seed", "--jobs", "1")
+    assert "crash-AssertionError-in-broken.toml" in lab_prints(1, "explore", "dead-seed", "--seeds=1", "--jobs=1")
 
 
 def test_a_run_that_could_not_start_is_in_its_report(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -278,28 +278,29 @@ def test_each_run_has_a_name_of_its_own() -> None:
 # searches
 
 
-def test_a_violation_is_found_reproduced_and_shrunk_with_any_number_of_processes() -> None:
-    smallest = []
-    for jobs in ("1", "2"):
-        printed = lab_prints(1, "explore", "hasty.toml", "--from", "4", "--seeds", "3", "--jobs", jobs)
-        assert "violated  detection: 3 views did not show a crash within 100ms (seed 4)" in printed
-        reproduce, shrink = (line.split()[3:] for line in printed.splitlines() if "moot lab" in line)
-        assert "violated  detection" in lab_prints(1, *reproduce)
-        printed = lab_prints(0, *shrink, "--jobs", jobs)
-        assert "hasty-small.toml: 2 members, 1 step, 1 operation" in printed
-        lab_prints(1, *printed.splitlines()[1].split()[3:])
-        smallest.append(Path("hasty-small.toml").read_text())
-    assert smallest[0] == smallest[1]
+def test_a_violation_is_found_shrunk_and_reproduced() -> None:
+    printed = lab_prints(1, "explore", "hasty.toml", "--from", "4", "--seeds", "3", "--jobs", "2")
+    assert printed.startswith("moot, simulated: 3 runs (3 violated), 1 finding")
+    assert "3 of 3 runs; this case in 6 of 6 repeats" in printed
+    (reproduce,) = (line.split()[2:] for line in printed.splitlines() if "moot lab" in line)
+    assert "violated  detection" in lab_prints(1, *reproduce)
+    small = json.loads(lab_prints(0, "shrink", "hasty.toml", "--jobs", "1", "--json"))
+    assert (small["symptom"], small["size"]["members"], small["size"]["operations"]) == ("dead-as-alive", 2, 1)
+    lab_prints(1, *small["command"].split()[2:])
+    lab_prints(1, "shrink", "hasty.toml", "--jobs", "1", "--symptom", "left-as-alive")
     lab_prints(1, "shrink", "dead-seed", "--jobs", "1")
 
 
-def test_an_exploration_that_keeps_going_finds_all_seeds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Membership, "choose_failed", lambda self: None)
-    options = ["--seeds", "3", "--jobs", "1", "--keep-going", "--out", str(tmp_path)]
-    printed = lab_prints(1, "explore", "partition-heals", *options)
-    assert printed.startswith("partition-heals: 3 runs: 3 violated")
-    checks = [line.split()[1] for line in printed.splitlines() if line.endswith("(seed 1 and 2 others)")]
-    assert checks == ["convergence:", "reached:"]
+def test_generated_cases_find_a_planted_bug_which_is_then_known(monkeypatch: pytest.MonkeyPatch) -> None:
+    options = ["explore", "--seeds", "12", "--jobs", "1"]
+    assert lab_prints(0, *options) == "moot, simulated: 12 runs (12 held), 0 findings\n"
+    monkeypatch.setattr(Membership, "choose_failed", lambda self: None)  # no member reconnects to failed ones
+    findings = {each["symptom"]: each for each in json.loads(lab_prints(1, *options, "--json"))["findings"]}
+    finding = findings["running-as-failed"]
+    assert finding["size"]["operations"] <= 3
+    assert Path(finding["report"]).exists()
+    Path("findings/known.txt").write_text("".join(f"{name}  # reported\n" for name in findings))
+    assert "known: running-as-failed" in lab_prints(0, *options)
 
 
 def test_a_search_that_stops_early_cancels_its_remaining_runs() -> None:
@@ -310,7 +311,7 @@ def test_a_search_that_stops_early_cancels_its_remaining_runs() -> None:
 
 def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
     printed = lab_prints(0, "explore", "dead-seed", "--seeds", "4", "--jobs", "1")
-    assert printed == "dead-seed: 4 runs: 4 held\n"
+    assert printed == "moot, simulated: 4 runs (4 held), 0 findings\n"
     Path("expected.toml").write_text(HASTY + 'verdict = "violated"')
     lab_prints(0, "explore", "expected.toml", "--seeds", "2", "--jobs", "1")
 
@@ -318,7 +319,7 @@ def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
 def test_an_exploration_with_undecided_runs_does_not_succeed() -> None:
     Path("idle.toml").write_text('name = "idle"\n[[expect]]\ncheck = "detection"')
     printed = lab_prints(2, "explore", "idle.toml", "--seeds", "2", "--jobs", "1")
-    assert printed.startswith("idle.toml: 2 runs: 2 undecided\n  undecided  there was no crash to judge")
+    assert "first undecided run: idle (seed 1): there was no crash to judge" in printed
 
 
 def cpu_ticks(pid: int) -> int:
@@ -344,7 +345,7 @@ def test_a_search_and_its_workers_end_together(target: str) -> None:
     assert code == expected[target]
     assert "Traceback" not in errors
     if target == "killed worker":
-        assert [line for line in errors.splitlines() if " of 10000 runs, about " not in line] == [
+        assert [line for line in errors.splitlines() if "0 findings" not in line] == [
             "moot: a worker process died; if memory ran out, try fewer --jobs"
         ]
     until(lambda: not any(map(is_running, pids)), "the end of all workers")

@@ -125,8 +125,6 @@ def test_a_run_that_cannot_be_simulated_is_a_finding() -> None:
 @pytest.mark.parametrize(
     ("command", "message"),
     [
-        (["explore"], "the simulator, which cannot run consul"),
-        (["shrink"], "the simulator, which cannot run consul"),
         (["sweep", "--vary", "size=3"], "the simulator, which cannot run consul"),
         (["check"], "no recipe defines the value `laeder`"),
     ],

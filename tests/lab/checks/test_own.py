@@ -154,16 +154,5 @@ def test_only_a_scenario_that_is_named_explicitly_runs_code(tmp_path: Path) -> N
 def test_workers_import_checkers(tmp_path: Path) -> None:
     scenario = write_scenario(tmp_path, 'check = "checks.py:all_run"\nat-least = 3')
     out = tmp_path / "out"
-    assert "all_run: too few" in moot("lab", "explore", scenario, "--jobs", "2", "--out", str(out)).stdout
-    shrunk = moot(
-        "lab",
-        "shrink",
-        str(out / "own-1.toml"),
-        "--check",
-        "all_run",
-        "--jobs",
-        "2",
-        "--out",
-        str(out / "small.toml"),
-    )
-    assert "1 member," in shrunk.stdout
+    assert "too few" in moot("lab", "explore", scenario, "--seeds=2", "--jobs=2", f"--out={out}").stdout
+    assert "size = 1\n" in (out / "all_run.toml").read_text()

@@ -1,5 +1,7 @@
 """The built-in scenarios find each bug that is planted in `service.py`, and pass its correct variants."""
 
+import os
+import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -12,10 +14,11 @@ import pytest
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Listing, Overload
+from moot.lab.runs import library
 from moot.lab.runs.library import history_of
 from moot.lab.runs.results import Conclusion
 from tests.lab.planted import service
-from tests.support.processes import MOOT
+from tests.support.processes import MOOT, Piped, within
 
 pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("user_namespaces", "own_state_folder")]
 JOBS = 12
@@ -179,3 +182,16 @@ def test_a_list_that_hangs_is_reported_with_its_member_and_the_history(tmp_path:
     assert service.ODD_ONE in report.run.reason
     assert [gap.is_readable for gap in report.history().of(Listing) if gap.agent == service.ODD_ONE][-1] is False
     assert (report.folder / "partition-heals-processes-1.html").exists()
+
+
+def test_a_search_finds_a_planted_bug_and_keeps_it_after_ctrl_c(tmp_path: Path) -> None:
+    recipe = tmp_path / "service.toml"
+    recipe.write_text(RECIPE.format(service=service.__file__, variant=service.Exits.__name__, statuses=WITH_LEFT))
+    found = tmp_path / "running-as-exited.toml"
+    with Piped(*MOOT, "lab", "explore", f"--program={recipe}", f"--out={tmp_path}", "--jobs=4") as search:
+        assert within(240.0, found.exists)
+        os.kill(search.pid, signal.SIGINT)
+        code, errors = search.finish()
+    assert code == 130, errors
+    assert library.scenario(str(found)).cluster.programs == [str(recipe)]
+    assert list((tmp_path / "running-as-exited-report").glob("*.html"))

@@ -12,14 +12,28 @@ from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Expect, RandomFaults, Step, Wait
 from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
 from moot.lab.model.waiting import Situation
-from moot.lab.runs.nemesis import FAULT_GENERATORS, expand_random_steps
+from moot.lab.runs.nemesis import KINDS, expand_random_steps
 from moot.lab.runs.results import judge
 from moot.lab.runs.simulated import run
 from tests.support.simulated import do, scenario_of, wait
 
+UNDOABLE = tuple(kind for kind in KINDS if kind not in ("join", "force-leave", "prune", "move", "fresh", "clone"))
+
+
+def test_random_faults_overlap_and_can_all_run() -> None:
+    kinds = tuple(kind for kind in KINDS if kind != "clone")
+    history = run(scenario_of(RandomFaults(faults=kinds, lasts=300.0), size=4), 1).history
+    active = peak = 0
+    for record in history.records:
+        active += isinstance(record, FaultBegan) - isinstance(record, FaultEnded)
+        peak = max(peak, active)
+    assert peak > 1
+    assert active == 0
+    assert {"force-leave", "prune", "move", "join"} <= {command.operation.verb for command in history.of(Command)}
+
 
 def test_a_seed_always_draws_the_same_faults_but_each_step_has_its_own() -> None:
-    scenario = scenario_of(*[RandomFaults(faults=tuple(FAULT_GENERATORS), lasts=102.0)] * 2)
+    scenario = scenario_of(*[RandomFaults(faults=UNDOABLE, lasts=102.0)] * 2)
     drawn = expand_random_steps(scenario, 7)
     assert drawn == expand_random_steps(scenario, 7) != expand_random_steps(scenario, 8)
     assert drawn.least_seconds == scenario.least_seconds == 204.0
@@ -127,7 +141,7 @@ def test_expectations_of_the_other_driver_are_not_checked() -> None:
 
 
 def test_random_faults_end_with_their_time_and_leave_other_faults_alone() -> None:
-    random = RandomFaults(faults=tuple(FAULT_GENERATORS), lasts=60.0, every=3.0)
+    random = RandomFaults(faults=UNDOABLE, lasts=60.0, every=3.0)
     result = run(scenario_of(do("delay 1ms"), random, wait("agreed"), size=6), 3)
     active = Counter(format_operation(record.operation) for record in result.history.of(FaultBegan))
     active -= Counter(format_operation(record.operation) for record in result.history.of(FaultEnded))

@@ -5,19 +5,21 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from moot.gossip.serf.membership import Membership
+from moot.lab.checks.verdicts import Evidence
 from moot.lab.model.goals import format_goal
 from moot.lab.model.history.records import Command
 from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.selectors import numbered
 from moot.lab.model.spec import build_spec
+from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.runs import library
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.results import Trial
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulated import run, run_trial
-from moot.lab.search.shrink import findings, smaller_trials
+from moot.lab.search.failures import Failure, failures_of
+from moot.lab.search.shrink import guesses, reductions
 from moot.lab.search.variations import randomize, renumber
 from tests.support.simulated import do, scenario_of, wait
 
@@ -31,9 +33,10 @@ def operations_of(scenario: Scenario) -> list[str]:
 
 
 def smallest(trial: Trial, fails: Callable[[Trial], bool]) -> Scenario:
-    """The last of the smaller trials that fail, or the first one if there is none."""
-    *_, last = [trial, *smaller_trials(trial, lambda trials: next(filter(fails, trials), None))]
-    return last.scenario
+    """Follow the first reduction that still fails, until there is none."""
+    candidates = (Trial(smaller, trial.seed) for smaller in reductions(trial.scenario, thorough=True))
+    found = next(filter(fails, candidates), None)
+    return trial.scenario if found is None else smallest(found, fails)
 
 
 def test_only_the_operations_that_are_needed_remain() -> None:
@@ -84,17 +87,17 @@ def test_added_members_stay_after_the_others_and_keep_the_step_that_adds_them() 
 
 def test_a_failed_wait_keeps_the_operations_that_its_goal_depends_on() -> None:
     def fails(trial: Trial) -> bool:
-        return any(before.is_like(other) for other in findings(run_trial(trial)))
+        return any(before.is_like(other) for other in failures_of(run_trial(trial)))
 
     scenario = scenario_of(do("event x", "kill 3"), wait("3 left", within=10.0))
-    (before,) = findings(run(scenario, 1))
+    (before,) = failures_of(run(scenario, 1))
     assert operations_of(smallest(Trial(scenario, 1), fails)) == ["kill 1"]
 
 
 def test_clones_are_renumbered_with_their_members() -> None:
     clones = scenario_of(do("clone 3 via 1", "kill moot-3~2"), expects=(Expect(check="commands"),))
     for seed in range(4):
-        assert findings(run(randomize(clones, seed), seed)) == ()
+        assert failures_of(run(randomize(clones, seed), seed)) == []
 
 
 def test_operations_on_removed_members_are_removed() -> None:
@@ -118,7 +121,7 @@ def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
     scenario = Scenario(name="dead", steps=(*steps("kill 1-4"), chance), expects=expects)
     written = load(dump(expand_random_steps(scenario, 1)))
     assert run(scenario, 1).digest == run(written, 1).digest
-    assert findings(run(written, 1)) == ()
+    assert failures_of(run(written, 1)) == []
 
 
 def test_a_seed_always_gives_the_same_variation() -> None:
@@ -161,20 +164,28 @@ def test_a_variation_keeps_the_order_of_steps_and_undos(timed: list[Step | Wait]
 
 def test_an_expected_violation_is_not_a_finding() -> None:
     scenario = scenario_of(do("kill 9"), expects=(Expect(check="commands", verdict="violated"),))
-    assert findings(run(scenario, 1)) == ()
+    assert failures_of(run(scenario, 1)) == []
 
 
-def test_a_planted_bug_is_shrunk_to_a_run_that_still_shows_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No member reconnects to failed ones, so a partition never heals."""
-    monkeypatch.setattr(Membership, "choose_failed", lambda self: None)
-    scenario = randomize(library.scenario("partition-heals"), 1)
-    before = next(finding for finding in findings(run(scenario, 1)) if finding.check == "convergence")
-    assert before.expect is not None
+def lenient(*operations: str) -> Scenario:
+    """A scenario like those that a search generates."""
+    return scenario_of(*(replace(do(text, after=10.0), lenient=True) for text in operations), size=4)
 
-    def fails(trial: Trial) -> bool:
-        return any(before.is_like(other) for other in findings(run_trial(trial)))
 
-    found = smallest(Trial(replace(scenario, expects=(before.expect,)), 1), fails)
-    assert load(dump(found)) == found
-    assert found.cluster.size < scenario.cluster.size
-    assert {text.split()[0] for text in operations_of(found)} == {"partition", "heal"}
+def test_a_generated_case_is_not_shrunk_to_one_that_the_generator_would_refuse() -> None:
+    case = lenient("kill 3", "partition 1", "start 3", "clear")
+    smaller = {tuple(operations_of(each)) for each in reductions(case, thorough=False)}
+    assert ("partition 1", "clear") in smaller
+    assert all(("partition 1" in each) == ("clear" in each) for each in smaller)
+    assert all("kill 3" in each for each in smaller if "start 3" in each)
+
+
+def test_a_history_suggests_the_operations_on_the_subject_before_its_entry_went_wrong() -> None:
+    case = lenient("restart 2", "kill 3", "restart 1", "start 3", "restart 4")
+    symptom = Symptom("moot-1", "moot-3", Truth.RUNNING, Claim.LEAVING)
+    failure = Failure(symptom.name, "", (Evidence(200.0, "", symptom=symptom),), since=45.0)
+    first, second, third = guesses(case, failure, formed_at=0.0)
+    assert operations_of(first) == ["kill 3", "start 3"]
+    assert [step.after for step in first.steps] == [10.0, 20.0]
+    assert operations_of(second) == ["kill 3", "restart 1", "start 3"]
+    assert operations_of(third) == operations_of(case)[:-1]

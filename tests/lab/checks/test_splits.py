@@ -1,0 +1,26 @@
+"""`excuse-splits` excuses a split that operations have made final, and no other."""
+
+import pytest
+
+from moot.gossip.serf.membership import Membership
+from moot.lab.checks.verdicts import Outcome
+from moot.lab.model.scenario import Expect, Step
+from moot.lab.runs.simulated import run
+from tests.support.simulated import do, scenario_of
+
+
+def outcomes(*steps: Step) -> list[Outcome]:
+    """Without and with the excuse."""
+    expects = tuple(Expect(check="convergence", bounds={"excuse-splits": excuses}) for excuses in (False, True))
+    result = run(scenario_of(*steps, do("heal", after=40.0), size=4, settle=70.0, expects=expects), 1)
+    return [verdict.outcome for _, verdict in result.verdicts]
+
+
+def test_sides_that_know_only_old_addresses_of_each_other_may_stay_apart() -> None:
+    moves = [do(f"move {member} via {peer}", after=20.0) for member, peer in [(1, 2), (2, 1), (3, 4), (4, 3)]]
+    assert outcomes(do("partition 1,2"), *moves) == [Outcome.VIOLATED, Outcome.HOLDS]
+
+
+def test_sides_that_do_not_try_to_reconnect_are_not_excused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Membership, "choose_failed", lambda self: None)
+    assert outcomes(do("partition 1,2"), do("event x", after=60.0)) == [Outcome.VIOLATED, Outcome.VIOLATED]

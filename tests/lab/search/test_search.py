@@ -1,0 +1,112 @@
+"""How a search spends its runs, on a program whose failures are scripted."""
+
+from collections.abc import Callable
+from concurrent.futures import Future
+from math import inf
+
+import pytest
+
+from moot.gossip.errors import GossipError
+from moot.lab.checks.verdicts import Evidence, holds, violated
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Overload
+from moot.lab.model.outlook import Outlook
+from moot.lab.model.roster import Roster
+from moot.lab.model.scenario import Scenario, Step
+from moot.lab.model.symptoms import Claim, Symptom, Truth
+from moot.lab.runs.results import Result, Trial
+from moot.lab.runs.scenario_file import dump, load
+from moot.lab.search.cases import SEARCHED_KINDS, Target, generate
+from moot.lab.search.categories import Category
+from moot.lab.search.runners import Runner
+from moot.lab.search.search import Search
+from moot.lab.search.shrink import Size
+
+SYMPTOM = Symptom("moot-1", "moot-2", Truth.RUNNING, Claim.LEAVING)
+
+
+def verbs(scenario: Scenario) -> list[str]:
+    return [operation.verb for step in scenario.steps if isinstance(step, Step) for operation in step.do]
+
+
+def result_of(trial: Trial, *, fails: bool) -> Result:
+    verdict = violated("wrong", [Evidence(500.0, "wrong", symptom=SYMPTOM)]) if fails else holds("right")
+    return Result(
+        trial.scenario, History(seed=trial.seed, source="processes"), ((trial.scenario.expects[0], verdict),)
+    )
+
+
+def searched(run: Callable[[Trial], Result], *cases: Scenario) -> Search:
+    def submit(trial: Trial) -> Future[Result]:
+        future: Future[Result] = Future()
+        future.set_result(run(trial))
+        return future
+
+    trials = (Trial(case, 0) for case in cases)
+    search = Search(Runner(submit, slots=4), lambda findings: next(trials, None), shrinks=lambda name: True)
+    list(search.run(inf))
+    return search
+
+
+def long_case() -> Scenario:
+    cases = (generate(Target(), seed) for seed in range(100))
+    return next(case for case in cases if len(case.steps) >= 6 and verbs(case).count("move") == 1)
+
+
+@pytest.mark.parametrize("every", [1, 3])
+def test_a_failure_is_shrunk_even_if_it_shows_only_sometimes(every: int) -> None:
+    def run(trial: Trial) -> Result:
+        return result_of(
+            trial, fails="move" in verbs(trial.scenario) and (not trial.seed or trial.seed % every == every - 1)
+        )
+
+    (finding,) = searched(run, long_case()).findings
+    assert verbs(finding.smallest.scenario) == ["move"]
+    assert (finding.smallest.failed_repeats, finding.smallest.repeats) == (6 // every, 6)
+
+
+def test_a_rare_failure_is_measured_but_not_shrunk_blindly() -> None:
+    case = long_case()
+    search = searched(lambda trial: result_of(trial, fails=trial == (case, 0)), case)
+    (finding,) = search.findings
+    assert (finding.smallest.scenario, finding.smallest.failed_repeats, finding.smallest.repeats) == (case, 0, 6)
+    assert search.shrinking_runs <= 6 + 3
+
+
+def test_failures_with_one_symptom_are_one_finding_with_the_smallest_case() -> None:
+    cases = [generate(Target(), seed) for seed in range(5)]
+    search = searched(lambda trial: result_of(trial, fails=trial.scenario in cases), *cases)
+    (finding,) = search.findings
+    assert (finding.name, len(finding.triggers)) == ("running-as-leaving", 5)
+    assert finding.smallest.scenario == min(cases, key=Size.of)
+
+
+def test_an_overloaded_lab_gets_fewer_runs_at_a_time() -> None:
+    def run(trial: Trial) -> Result:
+        result = result_of(trial, fails=False)
+        result.history.add(Overload(9.0, 5.0, "machine"))
+        return result
+
+    search = searched(run, *[long_case()] * 5)
+    assert (search.slots, search.categories[Category.HELD]) == (3, 5)
+
+
+def test_a_search_ends_if_no_cluster_starts() -> None:
+    with pytest.raises(GossipError, match=r"the first 10 runs were invalid.*no ports"):
+        searched(lambda trial: Result(trial.scenario, History(), error="no ports"), *[long_case()] * 20)
+
+
+def test_cases_are_valid_files_that_end_by_undoing_their_faults() -> None:
+    drawn = set()
+    for seed in range(100):
+        case = generate(Target(), seed, avoided=["prune"])
+        assert load(dump(case)) == case == generate(Target(), seed, avoided=["prune"])
+        roster, outlook = Roster(case.cluster), Outlook(case.cluster.names)
+        for step in case.steps:
+            assert isinstance(step, Step)
+            operation = step.do[0] if "~" in str(step.do) else roster.resolve(step.do[0])
+            assert outlook.allows(operation)
+            outlook.apply(operation)
+        assert not outlook.ending()
+        drawn.update(verbs(case))
+    assert set(SEARCHED_KINDS) - drawn == {"prune", "fresh"}  # `fresh` is a form of `restart`
