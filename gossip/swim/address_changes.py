@@ -9,7 +9,9 @@ forged. To tell these cases apart, we ping both addresses over UDP and TCP:
     accepts connections, but stalls   answers       the member is paused or slow, and keeps its name
     silent or closed                  answers       the name moves once the member is recorded as dead
 
-A member that has left needs no answer from its new address. Its name moves unless the old address refutes the leave.
+A member that returns after a leave needs no answer from its new address. Its name moves unless the old address
+refutes the leave. Only a message that arrives after the leave, and has a higher incarnation, shows such a return. Any
+other one may be from a process that has exited since.
 
 Deviation: memberlist reports a conflict without any check, and refuses the new address until it has forgotten the
 dead member, at least 30 s later. But it lets a member that left move at once, so an attacker can remove a live member
@@ -68,6 +70,8 @@ class AddressChange:
     """A pending change. `claim` is the latest record that was announced with another address."""
 
     claim: Member
+    follows_leave: bool
+    """Whether the claim is newer than a leave of the member, and so needs no answer."""
     check: Check | None = None
     """The running check, if any."""
     attempts_left: int = ATTEMPTS
@@ -98,25 +102,31 @@ class AddressChanges:
 
     def on_claim(self, now: float, claim: Member) -> None:
         """Handle a record that has a known name, possibly our own, and another address."""
+        known = self._state.members[claim.name]
+        follows_leave = known.status is Status.LEFT and claim.incarnation > known.incarnation
         change = self._changes.get(claim.name)
         if change is None:
             if len(self._changes) < CHANGES_MAX and not self._state.leaving:
-                change = self._changes[claim.name] = AddressChange(claim)
+                change = self._changes[claim.name] = AddressChange(claim, follows_leave)
                 self._begin(change, now)
         elif claim.address != change.claim.address:
             change.claim = claim
+            change.follows_leave = follows_leave
             change.attempts_left = ATTEMPTS
             change.is_due = False
             if change.check is None:
                 self._begin(change, now)
         elif claim.incarnation > change.claim.incarnation:
             change.claim = claim
+            change.follows_leave = follows_leave
 
     def on_gone(self, now: float, name: str) -> None:
         """Check a pending change again, because its member has just died or left."""
         change = self._changes.get(name)
-        if change is not None and change.check is None:
-            self._begin(change, now)
+        if change is not None:
+            change.follows_leave = False
+            if change.check is None:
+                self._begin(change, now)
 
     def on_ack(self, ack: Ack) -> bool:
         """Handle an ack if it answers one of the running checks. Returns whether it does."""
@@ -190,7 +200,7 @@ class AddressChanges:
         self._checks.pop(check.new_seq, None)
         change.check = None
         known = self._state.members.get(change.claim.name)
-        is_confirmed = check.new is Response.ACK or (check.known.status is Status.LEFT and check.old is Response.NONE)
+        is_confirmed = check.new is Response.ACK or (change.follows_leave and check.old is Response.NONE)
         if not is_confirmed or check.new_address != change.claim.address:
             self._retry(change, now)
             return

@@ -161,9 +161,27 @@ def test_an_outdated_message_does_not_revive_a_dead_member(node: Pool) -> None:
 
 
 def test_a_member_that_left_moves_without_an_answer(node: Pool) -> None:
-    node.receive(Dead(5, "b", "b"), alive("b", at=NEW))
+    node.receive(Dead(5, "b", "b"), alive("b", at=NEW), alive("b", 6, at=NEW))
     node.wait(SOON, {OLD: "stalls"})
-    assert node.member("b") == member("b", at=NEW)
+    assert node.member("b") == member("b", 6, at=NEW)
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+@pytest.mark.parametrize(
+    "messages",
+    [
+        [alive("b", 9, at=NEW), Dead(5, "b", "b")],
+        [Dead(5, "b", "b"), alive("b", 5, at=NEW)],
+        [Dead(5, "b", "b"), alive("b", 9, at=NEW), alive("b", 6, at=OLD), Dead(6, "b", "b")],
+    ],
+    ids=["before the leave", "overtaken by the leave", "between two leaves"],
+)
+def test_a_claim_that_may_be_older_than_a_leave_needs_an_answer(
+    node: Pool, messages: list[Alive | Dead], is_running: bool
+) -> None:
+    node.receive(*messages)
+    node.wait(30.0, {NEW: "udp"} if is_running else {})
+    assert (node.status("b"), node.address()) == ((Status.ALIVE, NEW) if is_running else (Status.LEFT, OLD))
 
 
 @pytest.mark.parametrize("source", ["b", "c"], ids=["left", "dead"])
