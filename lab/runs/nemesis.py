@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.model import Clock
+from moot.gossip.faults.model import Clock, MessageKind
 from moot.lab.model import operations as op
 from moot.lab.model.operations import Links, Operation
 from moot.lab.model.outlook import Outlook
@@ -20,6 +20,8 @@ from moot.lab.model.selectors import ALL, Selector, select
 
 ATTEMPTS: Final = 50
 """How many operations are drawn until one makes sense."""
+DROPPED: Final = tuple(kind for kind in MessageKind if not kind.is_intent)
+"""The messages that every program has if it speaks memberlist."""
 OVERLAP_MAX: Final = 3
 """In a `random` step, a fault lasts for up to this many intervals."""
 
@@ -52,6 +54,7 @@ KINDS: Final[Mapping[str, Callable[[Cast], Operation]]] = {
     "leave": lambda cast: op.Leave(cast.target),
     "partition": lambda cast: op.Partition((cast.side,)),
     "cut": lambda cast: op.Cut(links=cast.links()),
+    "drop": lambda cast: op.Drop(cast.rng.choice(DROPPED), links=cast.links()),
     "reject": lambda cast: op.Reject(links=Links(ALL, cast.target)),
     "mtu": lambda cast: op.Mtu(cast.rng.randint(200, 1200)),
     "loss": lambda cast: op.Loss(cast.share()),

@@ -25,7 +25,7 @@ from moot.lab.runs.nemesis import KINDS, Cast, Nemesis
 from moot.lab.search.variations import renumber
 
 SEARCHED_KINDS: Final = (
-    *("kill", "pause", "restart", "leave", "partition", "cut"),
+    *("kill", "pause", "restart", "leave", "partition", "cut", "drop"),
     *("join", "force-leave", "prune", "move", "fresh", "clone"),
 )
 """The kinds of operations that change what members know about each other."""

@@ -63,6 +63,7 @@ def story_of(example: Example) -> list[Line]:
     subject = failure.symptom.subject if failure.symptom else ""
     commands = sorted(run.history.of(Command), key=lambda command: command.began)
     zero = commands[0].began if commands else run.formed_at
+    members = example.result.scenario.cluster.names
     lines = []
     for command, (began, ended) in zip(commands, pairwise([*(each.began for each in commands), inf]), strict=True):
         effects = list(_changes(run, subject, Span(began, ended), zero))
@@ -70,7 +71,7 @@ def story_of(example: Example) -> list[Line]:
             effects[1:-1] = ["..."]
         if command.error:
             effects.insert(0, f"failed: {command.error.splitlines()[0]}")
-        lines.append(Line(began - zero, _text_of(command, run.history.names), "; ".join(effects)))
+        lines.append(Line(began - zero, _text_of(command, members), "; ".join(effects)))
     lines += [Line(piece.at - zero, "", piece.text) for piece in failure.evidence[:1]]
     return sorted(lines, key=lambda line: line.at)
 
