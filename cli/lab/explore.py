@@ -152,7 +152,8 @@ def explore(
     shuffles their members and shifts their steps. Without --program, moot's own agents run in the simulator.
 
     Failures are grouped by symptom, and each finding is shrunk. Ctrl-C keeps the findings so far. The exit code is 1
-    if a finding is not known, and otherwise 2 if a simulated run, or half of the real ones, had no verdict.
+    if a finding is not known. Otherwise it is 2 if half of the runs, or any simulated run of a scenario that you
+    have named, had no verdict.
     """
     scenarios = _adapted(scenarios_of(names, everything), program) if names or everything else []
     setting = _Setting(_real_programs(scenarios, program), speed, jobs, dask)
@@ -186,8 +187,9 @@ def explore(
     if any(is_new(finding.name) for finding in search.findings):
         return 1
     doubtful = search.categories[Category.UNDECIDED] + search.categories[Category.INVALID]
-    is_enough = 2 * doubtful < search.categories.total() and (bool(setting.programs) or not doubtful)
-    return 0 if is_enough else 2
+    # some generated cases leave a checker nothing to judge, and some real runs are disturbed
+    is_strict = bool(scenarios) and not setting.programs
+    return 2 if 2 * doubtful >= search.categories.total() or (is_strict and doubtful) else 0
 
 
 def _examine(program: str, dask: str | None) -> cases.Target:

@@ -40,10 +40,12 @@ def follow(search: Search, seconds: float, file_of: Callable[[Finding], Path | N
             for finding in search.findings:
                 file = file_of(finding)
                 if file is not None and saved.get(finding.name) is not finding.example:
-                    verb = "shrunk" if finding.name in saved else "found"
-                    saved[finding.name] = finding.example
                     _write(file, dump(_renamed(finding).scenario))
-                    progress.announce(f"{verb} {finding.name}: {describe_size(Size.of(finding.smallest.scenario))}")
+                    if finding.name not in saved:
+                        progress.announce(
+                            f"found {finding.name}: {describe_size(Size.of(finding.smallest.scenario))}"
+                        )
+                    saved[finding.name] = finding.example
             if search.slots < slots:
                 slots = search.slots
                 progress.announce(f"the machine is overloaded; going on with {text.count(slots, 'run')} at a time")

@@ -20,10 +20,12 @@ def sides_of(run: Timeline, pool: Sequence[str], since: float, until: float) -> 
     removed = _removed_members(run, until)
     sides = Pools(())
     for observer in lives:
-        is_joining = not _has_joined(run, observer, until)  # it was started with addresses to join
+        is_alone = not _has_joined(run, observer, until)
         for subject in lives:
             is_dismissed = subject.member in removed and _lists_as_left(run, observer, subject, until)
-            if is_joining or (_has_learned(run, observer, subject, until) and not is_dismissed):
+            # a new process has addresses to join, but those in a snapshot can be out of date
+            should_join = is_alone and subject.address == run.lives[subject.agent][0].address
+            if should_join or (_has_learned(run, observer, subject, until) and not is_dismissed):
                 sides.merge(observer.agent, subject.agent)
     return sides.split(pool)
 

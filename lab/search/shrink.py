@@ -13,7 +13,7 @@ from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Scenario, Step
 from moot.lab.model.selectors import CLONE, original_of
 from moot.lab.runs import scenario_file
-from moot.lab.search.cases import SIZE_MIN
+from moot.lab.search.cases import GOSSIP_WAIT, SIZE_MIN
 from moot.lab.search.failures import Failure
 from moot.lab.search.variations import renumber
 
@@ -179,11 +179,17 @@ def shorter(scenario: Scenario) -> Iterator[Scenario]:
     for less in _shorter_times(scenario.settle):
         yield replace(scenario, settle=less)
     for index, step in enumerate(scenario.steps):
+        follows_start = index > 0 and _starts_member(scenario.steps[index - 1])
         for less in _shorter_times(step.delay):
-            yield _with_step(scenario, index, step.with_delay(less))
+            if not follows_start or less >= GOSSIP_WAIT[0]:  # a new process needs time to join
+                yield _with_step(scenario, index, step.with_delay(less))
         if isinstance(step, Step) and step.lasts:
             for less in _shorter_times(step.lasts):
                 yield _with_step(scenario, index, replace(step, lasts=less))
+
+
+def _starts_member(step: AnyStep) -> bool:
+    return isinstance(step, Step) and any(isinstance(operation, op.StartOperation) for operation in step.do)
 
 
 def _chunks(count: int) -> Iterator[tuple[int, int]]:
