@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Generator, Sequence
 from contextlib import closing
 from functools import partial
-from math import isfinite
+from math import ceil, isfinite
 from pathlib import Path
 from typing import Any
 
@@ -108,7 +108,7 @@ def lab() -> None:
     "--jobs",
     type=click.IntRange(1, 256),
     metavar="N",
-    help="Parallel runs.  [default: 8 per core; 4 with recipes, and 1 with --sim]",
+    help="Parallel runs.  [default: 8 per core, or 4 with recipes, divided by --speed; 1 with --sim]",
 )
 @dask_option
 @report_option
@@ -186,7 +186,7 @@ def _run_real(
         return run_on_workers(trials, dask, options)
     # agents mostly wait, but other programs can need much more memory and CPU time
     per_core = 4 if any(library.recipes_of(trial.scenario) for trial in trials) else 8
-    return run_on_agents(trials, jobs or per_core * CORES, partial(echo, err=True), options)
+    return run_on_agents(trials, jobs or ceil(per_core * CORES / options.speed), partial(echo, err=True), options)
 
 
 def _follow(

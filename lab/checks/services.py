@@ -26,7 +26,7 @@ from moot.lab.model.history.records import (
     Value,
     Waited,
 )
-from moot.lab.model.operations import ForceLeave, Prune, StartOperation
+from moot.lab.model.operations import Add, ForceLeave, Prune, StartOperation
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import original_of
 from moot.lab.model.symptoms import Claim, Symptom, Truth
@@ -226,7 +226,9 @@ class Commands(Checker):
             if len(failures) > self.failed and command in failures:
                 symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.FAILED)
                 evidence.append(Evidence(command.at, f"{text}: {command.error}", command, symptom))
-            if exceeds(command.seconds, self.within):
+            # a process starts no sooner on a faster clock, so its start counts in the machine's seconds
+            speed = run.history.speed if isinstance(command.operation, StartOperation | Add) else 1.0
+            if exceeds(command.seconds / speed, self.within):
                 symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.LATE)
                 evidence.append(Evidence(command.at, f"{text} took {took(command.seconds)}", command, symptom))
         slowest = max((command.seconds for command in commands), default=0.0)

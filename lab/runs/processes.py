@@ -102,14 +102,13 @@ def check_speed(scenario: Scenario, speed: float) -> None:
     roster = Roster(scenario.cluster, lambda agent: agent.name)
     operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
     added = [roster.group_for(operation) for operation in operations if isinstance(operation, Add)]
-    groups = {(group.program, group.role): group for group in (*scenario.cluster.member_groups, *added)}
-    if scenario.cluster.moot_clients:
-        raise ConfigError("moot's clients cannot run on a faster clock")
+    initial = [agent.group for agent in scenario.cluster.agents()]
+    groups = {(group.program, group.role): group for group in (*initial, *added)}
     for group in groups.values():
         try:
             loader.check(executable_for(group))
         except ConfigError as error:
-            raise ConfigError(f"{program_name(group.program)} cannot run on a faster clock: {error}") from None
+            raise ConfigError(f"a faster clock is not possible for {program_name(group.program)}: {error}") from None
 
 
 class RunOptions(Struct, frozen=True, kw_only=True):

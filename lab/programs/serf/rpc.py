@@ -92,6 +92,7 @@ def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Repo
                     report(Seen(now, agent.name, name, Status.NONE))
                 if now >= sample_at:
                     sample_at = now + SAMPLE_INTERVAL
+                    overdue_at = now + POLL_TIMEOUT / speed
                     stats = client.stats()["serf"]
                     report(
                         Sample(now, agent.name, health=int(stats["health_score"]), ltime=int(stats["member_time"]))

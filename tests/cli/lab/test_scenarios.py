@@ -226,6 +226,7 @@ def test_a_saved_history_is_judged_again() -> None:
         ("run nowhere.toml", "nowhere.toml: No such file"),
         ("run tcp-cut --keep --repeat 2", "only with a single run"),
         ("run tcp-cut --sim --serf 2", "need real agents; leave out --sim"),
+        ("run tcp-cut --sim --speed 5", "--speed needs real agents"),
         ("run sund", "there is no scenario sund; did you mean sound?"),
         ("run partition-heals --size 4", "partition-heals: cannot resize to 4 members: step 1: `4-6` names"),
         ("run tcp-cut --all", "a scenario's name or file, or --all"),

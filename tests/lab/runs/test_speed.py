@@ -1,0 +1,122 @@
+"""Runs with a faster clock."""
+
+import platform
+import shutil
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from moot.gossip.errors import ConfigError
+from moot.lab.checks.services import Commands
+from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.verdicts import Outcome
+from moot.lab.cluster.clock import ClusterClock
+from moot.lab.cluster.fast_clock import Loader
+from moot.lab.model.history.records import Command, Life, Overload
+from moot.lab.model.operations import Leave, Operation, Restart
+from moot.lab.model.scenario import Scenario
+from moot.lab.page.report import write_report
+from moot.lab.runs import library
+from moot.lab.runs.headlines import headline_of
+from moot.lab.runs.processes import RunOptions, check_speed, run_on_agents
+from moot.lab.runs.results import Conclusion, Trial
+from moot.lab.runs.scenario_file import load
+from tests.support.runs import history
+
+pytestmark = pytest.mark.usefixtures("own_state_folder")
+needs_loader = pytest.mark.skipif(
+    platform.machine() != "x86_64" or not shutil.which("cc"), reason="the loader needs x86-64 and a C compiler"
+)
+
+
+def scenario_of(program: str | Path, rest: str = "") -> Scenario:
+    return load(f'name = "fast"\n[cluster]\nsize = 3\nprogram = "{program}"\n{rest}')
+
+
+def test_a_stall_is_longer_on_a_faster_clock() -> None:
+    stall = Overload(103.0, 0.5, "machine")
+    assert ClusterClock(speed=10, began=100.0).convert(stall) == Overload(30.0, 5.0, "machine")
+
+
+@pytest.mark.parametrize(
+    ("operation", "outcome"), [(Restart(("a",)), Outcome.HOLDS), (Leave(("a",)), Outcome.VIOLATED)]
+)
+def test_only_a_start_counts_in_the_machines_seconds(operation: Operation, outcome: Outcome) -> None:
+    run = replace(history(Command(40.0, operation, seconds=20.0)), speed=10)
+    assert Commands(within=5).verdict(Timeline(run)).outcome is outcome
+
+
+def test_only_a_faster_clock_needs_a_certain_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(platform, "machine", lambda: "aarch64")
+    check_speed(scenario_of("moot"), 1)
+    with pytest.raises(ConfigError, match="needs Linux on x86-64, and this is Linux on aarch64"):
+        check_speed(scenario_of("serf"), 5)
+
+
+@needs_loader
+def test_the_loader_needs_a_compiler_only_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setenv("PATH", "")
+        with pytest.raises(ConfigError, match="needs a C compiler"):
+            Loader()
+    with ThreadPoolExecutor(4) as threads:
+        (path,) = set(threads.map(lambda _: Loader().path, range(4)))
+    monkeypatch.setenv("PATH", "")
+    assert Loader().path == path
+
+
+@needs_loader
+@pytest.mark.usefixtures("serf_binary")
+def test_all_members_must_be_go_programs(tmp_path: Path) -> None:
+    (tmp_path / "wrapper").write_text('#!/bin/sh\nexec serf "$@"\n')
+    (tmp_path / "wrapper").chmod(0o755)
+    (tmp_path / "script.toml").write_text('command = "./wrapper"')
+    (tmp_path / "other.toml").write_text('command = "sleep 60"')
+    check_speed(scenario_of("serf"), 5)
+    for scenario, reason in [
+        (scenario_of("moot"), "written in Python"),
+        (scenario_of("serf", '[[step]]\ndo = "add 1 program=moot"'), "written in Python"),
+        (scenario_of(tmp_path / "script.toml"), "wrapper: it is a script"),
+        (scenario_of(tmp_path / "other.toml"), "sleep: it is not a Go program"),
+    ]:
+        with pytest.raises(ConfigError, match=reason):
+            check_speed(scenario, 5)
+
+
+CRASH = """
+profile = "wan"
+
+[[step]]
+do = ["delay 1s all", "kill 3"]
+
+[[step]]
+until = "3 failed"
+within = "300s"
+
+[[expect]]
+check = "accuracy"
+"""
+
+
+@needs_loader
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces", "serf_binary")
+def test_serf_detects_a_crash_on_its_own_clock(tmp_path: Path) -> None:
+    """With the profile `wan`, a suspicion lasts 30 s. Links whose delays stayed as long would fail healthy members."""
+    began = time.monotonic()
+    (result,) = run_on_agents([Trial(scenario_of("serf", CRASH), 1)], 1, print, RunOptions(speed=10))
+    elapsed = time.monotonic() - began
+    assert result.conclusion is Conclusion.PASSED, headline_of(result)
+    *_, killed = result.history.of(Life)
+    detected = result.history.records[-1].at - killed.at
+    assert 30 < detected < 150
+    assert elapsed < detected
+    assert result.history.of(Life)[0].coverage.interval == 2.0
+
+    write_report([result], tmp_path)
+    assert "speed 10" in (tmp_path / "junit.xml").read_text()
+    assert str(library.judge_file(tmp_path / "fast-processes-1.jsonl")) == "fast (seed 1, speed 10)"
