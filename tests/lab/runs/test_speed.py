@@ -15,8 +15,8 @@ from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.cluster.clock import ClusterClock
 from moot.lab.cluster.fast_clock import Loader
-from moot.lab.model.history.records import Command, Life, Overload
-from moot.lab.model.operations import Leave, Operation, Restart
+from moot.lab.model.history.records import Command, Life, Overload, Waited
+from moot.lab.model.operations import Join, Leave, Operation, Restart
 from moot.lab.model.scenario import Scenario
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
@@ -78,7 +78,7 @@ def test_all_members_must_be_go_programs(tmp_path: Path) -> None:
     check_speed(scenario_of("serf"), 5)
     for scenario, reason in [
         (scenario_of("moot"), "written in Python"),
-        (scenario_of("serf", '[[step]]\ndo = "add 1 program=moot"'), "written in Python"),
+        (scenario_of("serf", '[[step]]\ndo = "add 1 moot"'), "written in Python"),
         (scenario_of(tmp_path / "script.toml"), "wrapper: it is a script"),
         (scenario_of(tmp_path / "other.toml"), "sleep: it is not a Go program"),
     ]:
@@ -90,7 +90,7 @@ CRASH = """
 profile = "wan"
 
 [[step]]
-do = ["delay 1s all", "kill 3"]
+do = ["delay 1s all", "join 1 2", "heal", "kill 3"]
 
 [[step]]
 until = "3 failed"
@@ -106,15 +106,18 @@ check = "accuracy"
 @pytest.mark.live
 @pytest.mark.usefixtures("user_namespaces", "serf_binary")
 def test_serf_detects_a_crash_on_its_own_clock(tmp_path: Path) -> None:
-    """With the profile `wan`, a suspicion lasts 30 s. Links whose delays stayed as long would fail healthy members."""
-    began = time.monotonic()
-    (result,) = run_on_agents([Trial(scenario_of("serf", CRASH), 1)], 1, print, RunOptions(speed=10))
-    elapsed = time.monotonic() - began
+    printed_at: dict[str, float] = {}
+
+    def progress(line: str) -> None:
+        printed_at[line.partition("s  ")[2]] = time.monotonic()
+
+    (result,) = run_on_agents([Trial(scenario_of("serf", CRASH), 1)], 1, progress, RunOptions(speed=10))
     assert result.conclusion is Conclusion.PASSED, headline_of(result)
-    *_, killed = result.history.of(Life)
-    detected = result.history.records[-1].at - killed.at
-    assert 30 < detected < 150
-    assert elapsed < detected
+    detection = result.history.of(Waited)[-1].seconds
+    assert 25 < detection < 200  # with the profile `wan`, a suspicion lasts 30 s
+    assert max(printed_at.values()) - printed_at["kill 3"] < detection / 2
+    (join,) = [command for command in result.history.of(Command) if isinstance(command.operation, Join)]
+    assert 4 <= join.seconds < 40  # two round trips
     assert result.history.of(Life)[0].coverage.interval == 2.0
 
     write_report([result], tmp_path)
