@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 import msgspec
+from click.shell_completion import CompletionItem
 from msgspec.structs import replace
 
 from moot.cli.console import DURATION, echo, exit_on_signal, json_option, parsed_by, print_json, usage_errors
@@ -19,7 +20,7 @@ from moot.gossip.system import open_descriptors, path_of
 from moot.lab.cluster.client import Cluster, find
 from moot.lab.model import operations as op
 from moot.lab.model.operations.result import OperationResult
-from moot.lab.model.operations.syntax import VERBS, parse_operation
+from moot.lab.model.operations.syntax import MESSAGE_KINDS, VERBS, parse_operation
 from moot.lab.model.selectors import Selector, parse_selector
 from moot.lab.model.spec_file import locate_recipe
 
@@ -54,9 +55,11 @@ def _add_verb(verb: str) -> None:
     if verb == "clock":
         settings["help_option_names"] = ["--help"]  # no -h, which would clash with `clock 3 -1h`
 
+    complete = _complete_drop if verb == "drop" else complete_agent
+
     @chaos.command(verb, help=help_text, short_help=help_text, context_settings=settings)
     @click.argument(
-        "arguments", nargs=-1, metavar=VERBS[verb].arguments, type=click.UNPROCESSED, shell_complete=complete_agent
+        "arguments", nargs=-1, metavar=VERBS[verb].arguments, type=click.UNPROCESSED, shell_complete=complete
     )
     @name_option
     @json_option
@@ -77,6 +80,12 @@ def _add_verb(verb: str) -> None:
             _print_outcome(operation, outcome, name)
         if outcome.problem:
             raise click.ClickException(outcome.problem)
+
+
+def _complete_drop(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+    if ctx.params.get("arguments"):
+        return complete_agent(ctx, param, incomplete)
+    return [CompletionItem(kind.value) for kind in MESSAGE_KINDS if kind.startswith(incomplete)]
 
 
 def _print_outcome(operation: op.Operation, outcome: OperationResult, name: str | None) -> None:

@@ -4,6 +4,7 @@ The simulated network and the sockets of real agents call `Faults.packet` and `F
 whether and when a message arrives.
 """
 
+import enum
 from collections.abc import Collection, Iterable
 from random import Random
 from typing import Annotated, TypeAlias
@@ -33,6 +34,20 @@ def datagram_size(payload: int, to: Address) -> int:
     return ip_header + 8 + payload
 
 
+class MessageKind(enum.StrEnum):
+    """The gossip messages that a fault can remove. The intents are Serf's, and the others are memberlist's."""
+
+    ALIVE = "alive"
+    SUSPECT = "suspect"
+    DEAD = "dead"
+    JOIN_INTENT = "join-intent"
+    LEAVE_INTENT = "leave-intent"
+
+    @property
+    def is_intent(self) -> bool:
+        return self in (MessageKind.JOIN_INTENT, MessageKind.LEAVE_INTENT)
+
+
 class LinkFault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     """A fault on the links from the members in `source` to those in `to`. In both fields, None means all members.
 
@@ -43,6 +58,7 @@ class LinkFault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_un
 
     If `rejects` is true, the sender of a lost message gets the error "port unreachable". Packets that are larger
     than `mtu` bytes, including their IP header, are dropped silently. `port` limits the fault to one port, by name.
+    The messages of the kind `drops` are removed from each packet, before any other fault applies to the rest.
     """
 
     source: frozenset[str] | None = None
@@ -53,6 +69,7 @@ class LinkFault(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_un
     loss: Share = 0.0
     rejects: bool = False
     mtu: int | None = None
+    drops: MessageKind | None = None
     duplicate: Share = 0.0
     delay: float = 0.0
     jitter: float = 0.0
@@ -184,6 +201,10 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
     def has_mtu(self) -> bool:
         """Whether the size of a packet can matter."""
         return any(fault.mtu is not None for fault in self.links.values())
+
+    def dropped_kinds(self, source: str, to: str) -> set[MessageKind]:
+        """The kinds of messages to remove from the packets on a link."""
+        return {fault.drops for fault in self.links.values() if fault.drops and fault.affects(source, to, "packet")}
 
     def packet(
         self,

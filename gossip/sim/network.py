@@ -8,9 +8,10 @@ from typing import Final, Literal, NamedTuple, Protocol
 
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError
-from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, Faults, datagram_size
+from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, Faults, MessageKind, datagram_size
 from moot.gossip.join_failure import FailureKind, JoinFailure
-from moot.gossip.messages.swim import Message, PacketMessage, StreamMessage, StreamResult
+from moot.gossip.messages.serf import JoinIntent, LeaveIntent
+from moot.gossip.messages.swim import Alive, Dead, Message, PacketMessage, StreamMessage, StreamResult, Suspect, User
 from moot.gossip.record import Address, Ticket, Transport
 from moot.gossip.serf.core import Serf
 from moot.gossip.sim.event_queue import EventQueue
@@ -26,6 +27,13 @@ LATENCY: Final = (0.0002, 0.001)
 """The range of one-way delays in seconds, as in a LAN."""
 WIRE: Final = WireConfig(compress=True)
 DROPPED: Final = JoinFailure(FailureKind.DROPPED, "EOF")
+KINDS: Final[dict[type, MessageKind]] = {
+    Alive: MessageKind.ALIVE,
+    Suspect: MessageKind.SUSPECT,
+    Dead: MessageKind.DEAD,
+    JoinIntent: MessageKind.JOIN_INTENT,
+    LeaveIntent: MessageKind.LEAVE_INTENT,
+}
 
 
 @dataclass(slots=True)
@@ -94,16 +102,18 @@ class Network:
     # packets
 
     def send_packet(self, source: Endpoint, to: Address, messages: Sequence[PacketMessage], crc: bool) -> None:
-        compound_header = 2 + 2 * len(messages) if len(messages) > 1 else 0
-        overhead = source.packet_overhead + compound_header
-        self._count(source, messages, overhead)
+        self._count(source, messages, _overhead(source, messages))
         size = 0
         if self.faults.links:
+            messages = self._drop_messages(source, to, messages)
+            if not messages:
+                return
             if self.faults.is_rejected(source.name, self._name_at(to), "packet"):
                 self._reject_packet(source, to, messages)
                 return
             if self.faults.has_mtu:  # measuring takes as long as encoding
-                size = datagram_size(sum(map(size_of, messages)) + overhead + (CRC_SIZE if crc else 0), to)
+                overhead = _overhead(source, messages) + (CRC_SIZE if crc else 0)
+                size = datagram_size(sum(map(size_of, messages)) + overhead, to)
         target = self.hosts.get(to)
         if target is None or not target.alive:
             self._report(source, to, "udp", messages, (), self._unreachable_reason(source, to, "packet"))
@@ -125,6 +135,17 @@ class Network:
         for delay in delays:
             self.queue.after(delay, self._deliver_packet, source, to, messages)
         self._report(source, to, "udp", messages, delays, "lost")
+
+    def _drop_messages(
+        self, source: Endpoint, to: Address, messages: Sequence[PacketMessage]
+    ) -> Sequence[PacketMessage]:
+        """Report the messages that a fault removes from a packet, and return the others."""
+        kinds = self.faults.dropped_kinds(source.name, self._name_at(to))
+        if not kinds:
+            return messages
+        if dropped := [message for message in messages if _kind_of(message) in kinds]:
+            self._report(source, to, "udp", dropped, (), "dropped")
+        return [message for message in messages if _kind_of(message) not in kinds]
 
     def _deliver_packet(self, source: Endpoint, to: Address, messages: Sequence[PacketMessage]) -> None:
         target = self.hosts[to]
@@ -304,6 +325,16 @@ class Network:
         if self.trace is not None:
             failure = "" if delays else failure
             self.trace(Sent(self.queue.now, source.name, self._name_at(to), protocol, messages, delays, failure))
+
+
+def _overhead(source: Endpoint, messages: Sequence[PacketMessage]) -> int:
+    """The bytes that a packet has besides its messages and its checksum."""
+    compound_header = 2 + 2 * len(messages) if len(messages) > 1 else 0
+    return source.packet_overhead + compound_header
+
+
+def _kind_of(message: PacketMessage) -> MessageKind | None:
+    return KINDS.get(type(message.body if isinstance(message, User) else message))
 
 
 def _read_failure(stream: RequestStream, source: Endpoint, to: Endpoint) -> JoinFailure | None:

@@ -19,7 +19,8 @@ class Sent(Struct, frozen=True):
 
     `to` is the name of the receiver, or its address if no member ever used that address. `delays` contains one
     travel time for each copy, since a fault can duplicate a packet. If the message does not arrive, `failure` is
-    `lost`, `rejected`, `refused`, `unreadable` or `host down`.
+    `lost`, `rejected`, `refused`, `unreadable` or `host down`. The messages that a fault has removed from a packet
+    are reported by themselves, as `dropped`.
     """
 
     at: float

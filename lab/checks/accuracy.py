@@ -43,7 +43,8 @@ class Accuracy(Checker):
     observer, or if the observer was paused. A force-leave, prune or clone excuses its removal. Unless `direct-only`
     is set, a third member is an excuse too, if a pause or cut has misled it and it has had a path to the observer
     since. A pause or cut must last `shortest` seconds, by default 1 s times the program's pace. If `healthy-only` is
-    set, members that are slow or have a clock fault may be accused too.
+    set, members that are slow or have a clock fault may be accused too. A drop that blocks a suspicion or its
+    refutation excuses a failure, but not the suspicion.
     """
 
     most: Count = 0

@@ -10,13 +10,16 @@ from itertools import combinations, groupby
 from math import inf
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
+from moot.gossip.faults.model import MessageKind
 from moot.lab.checks.heartbeats import Servers
 from moot.lab.checks.timeline import Cause, Lifetime, Period, Span, Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, too_early, unknown, violated
 from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.coverage import Observable
-from moot.lab.model.history.records import Command, Seen
-from moot.lab.model.operations import ForceLeave, Pause, Prune, SetClock, Slow
+from moot.lab.model.history.records import RESOLUTION, Command, Seen
+from moot.lab.model.operations import Cut, Drop, ForceLeave, Pause, Prune, SetClock, Slow
 from moot.lab.model.selectors import original_of
 from moot.lab.model.views import Status
 
@@ -61,6 +64,25 @@ def cuts_between(run: Timeline, one: str, other: str) -> list[Cause]:
     return [Cause(span, run.name_of(run.links_at(span.began).cause(one, other))) for span in spans]
 
 
+def drops_between(run: Timeline, kind: MessageKind, source: str, to: str, near: float) -> Iterator[Cause]:
+    """Yield the drops that left a kind of message no path from one agent to another, not even through a third.
+
+    Each drop is judged at its moment that is closest to the time `near`. A drop is not a cut: probes and push/pulls
+    pass. It can therefore excuse only what a later push/pull cannot prevent or repair.
+    """
+    for span, drop in run.faults:
+        if isinstance(drop, Drop) and drop.kind is kind and run.is_lasting(span):
+            at = max(span.began, min(near, span.ended - RESOLUTION))
+            faults = [
+                Cut(links=replace(fault.links, protocol=None))
+                if isinstance(fault, Drop) and fault.kind is kind
+                else fault
+                for fault in run.faults_at(at)
+            ]
+            if to not in run.links(faults).reached_from([source], (run.awake(at) - run.heartbeat_clients) | {to}):
+                yield Cause(span, run.name_of(drop))
+
+
 class Excuses:
     """Finds what can have made a correct program accuse a running member during the last `grace` seconds.
 
@@ -101,12 +123,22 @@ class Excuses:
         if self._can_be_removal(seen):
             yield from self._removals(seen.subject)
             yield from self._clones(seen.subject)
+        yield from self._lost_refutations(seen, seen.observer)
         if self._unhealthy:
             yield from self._ailments(seen.subject)
         if seen.subject in run.heartbeat_clients:
             yield from self._lost_heartbeats(seen.subject)
             yield from self._absences(seen.observer)  # a server that restarts replays the client's earlier statuses
         yield from overloads_of(run)
+
+    def _lost_refutations(self, seen: Seen, accuser: str) -> Iterator[Cause]:
+        """Yield the drops that can have turned an accuser's suspicion into the failure that a view shows."""
+        run = self._run
+        missing = run.coverage[seen.observer].missing
+        if seen.status in (Status.FAILED, missing):
+            for life in run.lives_by_member.get(seen.subject, ()):
+                yield from drops_between(run, MessageKind.SUSPECT, accuser, life.agent, seen.at)
+                yield from drops_between(run, MessageKind.ALIVE, life.agent, accuser, seen.at)
 
     def _lost_heartbeats(self, client: str) -> Iterator[Cause]:
         servers = Servers(self._run, client)
@@ -180,6 +212,11 @@ class Excuses:
             if reveals_accusations and seen.accuser in run.lives:
                 return Excuse(cause)
             uncertain = uncertain or Excuse(cause, is_certain=False)
+        is_known = seen.accuser in run.lives
+        for accuser in [seen.accuser] if is_known else sorted(run.lives):
+            for cause in self._lost_refutations(seen, accuser):
+                if cause.span.overlaps(seen.at - self._grace, seen.at):
+                    return Excuse(cause, is_certain=is_known)
         return uncertain
 
     def _has_accused(self, agent: str, member: str, since: float, until: float) -> bool:

@@ -6,9 +6,10 @@ from itertools import pairwise, takewhile
 from math import inf
 from typing import NamedTuple
 
+from moot.gossip.faults.model import MessageKind
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.excuses import Deadlines, Excuses, by_cause, cuts_between, overloads_of, pauses_of
+from moot.lab.checks.excuses import Deadlines, Excuses, by_cause, cuts_between, drops_between, overloads_of, pauses_of
 from moot.lab.checks.gaps import list_gaps
 from moot.lab.checks.timeline import Lifetime, Span, Timeline
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated, wrong_view
@@ -54,7 +55,9 @@ class Zombie(Checker):
                 unlisted = run.coverage[observer].unlisted
                 removed_at = run.first_seen(observer, member, unlisted, at, until)
                 back_at = run.first_seen(observer, member, set(Status) - unlisted, removed_at, until)
-                deadline = deadlines.judge(observer, at, removed_at, until=until, source=prune.by[0])
+                source = prune.by[0]
+                drops = drops_between(run, MessageKind.LEAVE_INTENT, source, observer, at)  # no push/pull has a prune
+                deadline = deadlines.judge(observer, at, removed_at, until=until, source=source, hindrances=drops)
                 if back_at < inf:
                     seen = run.view(observer, member, back_at)
                     deadlines.evidence.append(wrong_view(back_at, seen, Truth.PRUNED, "again after it was pruned"))
@@ -218,8 +221,8 @@ class LeftStaysLeft(Checker):
     """A member that leaves, or is forced to while it is down, is left or unlisted everywhere `within` seconds later.
 
     It must stay that way until it restarts, because agents keep trying to reconnect to members that they see as
-    failed. But `failed` is accepted from a program that has no status `left`, and from an observer that a pause or
-    cut kept from hearing of the leave.
+    failed. But `failed` is accepted from a program that has no status `left`, and from an observer that a pause,
+    cut or drop kept from hearing of the leave.
     """
 
     within: Seconds = 30.0
@@ -277,7 +280,9 @@ def _missed_leave(run: Timeline, observer: str, gone: Lifetime, course: list[See
     began = min(gone.leaving_at, gone.ended)
     if run.status(observer, gone.member, began) is Status.FAILED:
         return "a failure before the leave"
-    for span, text in (*pauses_of(run, observer), *cuts_between(run, observer, gone.agent), *overloads_of(run)):
+    cuts = cuts_between(run, observer, gone.agent)
+    drops = drops_between(run, MessageKind.LEAVE_INTENT, gone.agent, observer, began)
+    for span, text in (*pauses_of(run, observer), *cuts, *drops, *overloads_of(run)):
         if span.overlaps(began, gone.ended + run.shortest):
             return text
     return None

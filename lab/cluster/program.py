@@ -55,6 +55,10 @@ class Program(Protocol):
     def speaks_memberlist(self) -> bool:
         """Whether the program uses memberlist's protocol, and thus both UDP and TCP."""
 
+    @property
+    def speaks_serf(self) -> bool:
+        """Whether the program uses Serf's protocol on top of memberlist's, and thus has join and leave intents."""
+
     def member_name(self, agent: AgentSpec) -> str:
         """The name under which the pool lists an agent."""
 

@@ -38,6 +38,10 @@ class Network(Protocol):
         """Why the capture has ended early, if there is one and it has."""
 
     @property
+    def drop_problem(self) -> str | None:
+        """Why a `drop` has let messages pass, if one has."""
+
+    @property
     def notes(self) -> list[str]:
         """How the network has adapted to the machine, as sentences for the user."""
 
@@ -55,6 +59,9 @@ class Network(Protocol):
 
     def check(self, fault: Fault, members: Sequence[ClusterAgent]) -> None:
         """Raise Unsupported, with the reason, if a resolved fault cannot take effect on these members."""
+
+    async def check_gossip(self) -> None:
+        """Raise Unsupported if a `drop` could not decode the gossip that the members have sent lately."""
 
     async def attach(self, name: str, ports: Mapping[str, int], needs: HostNeeds) -> Endpoint:
         """Give an agent an address that no agent has had before. Raises GossipError.
@@ -74,10 +81,11 @@ class Network(Protocol):
     def host_of(self, agent: ClusterAgent) -> HostLocation | None:
         """None if the agent runs on the machine itself."""
 
-    async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent]) -> None:
+    async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent], keys: Sequence[bytes]) -> None:
         """Replace the whole state, and wait until it applies to every running member. Raises GossipError.
 
-        The supervisor calls this whenever the faults change, and whenever a process starts or resumes.
+        `keys` are the gossip keys that the members may use. The supervisor calls this whenever the faults or the keys
+        change, and whenever a process starts or resumes.
         """
 
     # for programs

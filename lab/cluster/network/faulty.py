@@ -11,7 +11,7 @@ import heapq
 import itertools
 import os
 import socket
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from math import inf
 from pathlib import Path
@@ -20,6 +20,7 @@ from random import Random
 import trio
 
 from moot.gossip.counters import Counters
+from moot.gossip.errors import WireError
 from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, TRUE_CLOCK, Faults, SkewedClock, datagram_size
 from moot.gossip.net.disk.files import Disk
 from moot.gossip.net.machine import Machine
@@ -27,6 +28,7 @@ from moot.gossip.net.timers import Timers
 from moot.gossip.net.transport import NO_CONTEXT, ByteStream, PacketHandler, Transport
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
+from moot.lab.cluster.network.rewriting import GossipDatagram
 
 DELAYED_MAX = 10_000
 """Maximum number of delayed packets. Further ones are dropped and counted."""
@@ -42,6 +44,8 @@ class FaultInjector:
         self.me = me
         self.faults = Faults()
         self.rng = Random(seed)
+        self.get_keys: Callable[[], Sequence[bytes]] = tuple
+        """Returns the member's current gossip keys."""
         self._clock = SkewedClock()
         self._names: dict[Address, str] = {}
         self._timers: list[Timers] = []
@@ -90,6 +94,14 @@ class FaultInjector:
 
     def is_member(self, address: Address) -> bool:
         return address in self._names
+
+    def drop_messages(self, source: str, to: str, data: bytes) -> bytes | None:
+        """A datagram without the messages that the faults remove on a link, or None if it has no others."""
+        kinds = self.faults.dropped_kinds(source, to)
+        try:
+            return GossipDatagram(data, self.get_keys()).without(kinds) if kinds else data
+        except WireError:  # it is from an outsider, and the node will discard it too
+            return data
 
     @property
     def slowness(self) -> float:
@@ -172,9 +184,13 @@ class FaultyTransport(Transport):
         """Send a datagram, unless a fault drops or rejects it. Faults can also delay or duplicate it."""
         injector = self.injector
         target = injector.name_of(to)
+        remaining = injector.drop_messages(injector.me, target, data)
+        if remaining is None:
+            return
         if not injector.faults.is_rejected(injector.me, target, "packet"):
-            for delay in injector.faults.packet(injector.me, target, injector.rng, size=datagram_size(len(data), to)):
-                self._call_after(delay, functools.partial(super().send_packet, data, to))
+            size = datagram_size(len(remaining), to)
+            for delay in injector.faults.packet(injector.me, target, injector.rng, size=size):
+                self._call_after(delay, functools.partial(super().send_packet, remaining, to))
         elif self._on_rejected is not None:
             for delay in injector.faults.rejection(injector.me, target, injector.rng):
                 # Even without a delay, the error must wait until the engine has returned from sending.
@@ -207,6 +223,10 @@ class FaultyTransport(Transport):
         if injector.is_member(source):
             delays = [0.0]  # the sender has applied the faults
         else:
+            remaining = injector.drop_messages(str(source), injector.me, data)
+            if remaining is None:
+                return
+            data = remaining
             delays = injector.faults.packet(
                 str(source), injector.me, injector.rng, size=datagram_size(len(data), source)
             )

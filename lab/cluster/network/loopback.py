@@ -34,6 +34,7 @@ class Loopback:
 
     counts_traffic = False
     capture_problem = None
+    drop_problem = None
 
     def __init__(self, addresses: AddressAllocator | PortAllocator, scheduler: Scheduler) -> None:
         self.notes: list[str] = []
@@ -62,6 +63,9 @@ class Loopback:
                     f"network, only moot agents can apply this fault; {USE_NAMESPACES}"
                 )
 
+    async def check_gossip(self) -> None:
+        """Each agent rewrites its own packets, with its own keys."""
+
     async def attach(self, name: str, ports: Mapping[str, int], needs: HostNeeds) -> Endpoint:
         return self._addresses.next(name, ports)
 
@@ -77,7 +81,7 @@ class Loopback:
     def host_of(self, agent: ClusterAgent) -> None:
         return None
 
-    async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent]) -> None:
+    async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent], keys: Sequence[bytes]) -> None:
         names = flooded(faults)
         self._victims = [agent for agent in members if agent.name in names]
         if self._victims and not self._is_flooding:

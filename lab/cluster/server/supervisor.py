@@ -48,7 +48,7 @@ from moot.lab.model.history.records import Command, Overload, Record, Sample, So
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults, fault_texts
-from moot.lab.model.operations.keys import key_name
+from moot.lab.model.operations.keys import key_name, key_of
 from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.selectors import CLONE
 from moot.lab.model.spec import USE_NAMESPACES, AgentSpec, Group
@@ -89,6 +89,8 @@ class Supervisor:
         self._network = network
         self._scheduler = scheduler
         self._token = token
+        self._keys = [key_of(word) for word in spec.keys]
+        """The cluster's gossip keys, and all that an operation has installed."""
         self._saved = request.saved
         self._not_started = [] if request.saved is None else request.saved.exited
         """These agents get an address, but stay down until an operation starts them."""
@@ -148,6 +150,7 @@ class Supervisor:
     def status(self) -> ClusterStatus:
         interpreter = self.interpreter
         views = {name: dict(view) for name, view in interpreter.views().items()}
+        problems = (self.store.problem, self._network.capture_problem, self._network.drop_problem)
         return replace(
             self._outline(),
             views=views,
@@ -156,7 +159,7 @@ class Supervisor:
             unobservable=self.launcher.unobservable(),
             age=self._scheduler.now,
             busy=interpreter.is_busy,
-            warnings=[problem for problem in (self.store.problem, self._network.capture_problem) if problem],
+            warnings=[problem for problem in problems if problem],
             notes=self._network.notes,
         )
 
@@ -188,10 +191,15 @@ class Supervisor:
         return Checkpoint(cluster, RunSummary(self._outline(), self.recent.began_at))
 
     async def flush_history(self) -> HistoryLocation:
-        """Write all records so far to the history file. Raises ClusterError if that is not possible."""
+        """Write all records so far to the history file. Raises ClusterError if that is not possible.
+
+        An experiment also gets that error if a fault has not taken effect, because its verdicts would be wrong.
+        """
         with suppress(ClusterError):  # `run` reports a broken network
             await self._note_overloads()
         await self.store.save()
+        if self._network.drop_problem and self._folder.purpose is Purpose.EXPERIMENT:
+            raise ClusterError(self._network.drop_problem)
         return HistoryLocation(self.store.history.size, self.interpreter.roster.members, self.recent.began_at)
 
     async def _note_overloads(self) -> None:
@@ -242,6 +250,8 @@ class Supervisor:
 
     async def do(self, operation: Operation, *, lenient: bool = False, background: bool = False) -> OperationResult:
         """Run an operation as `Interpreter.run` does, and wait until it is on the disk. Raises GossipError."""
+        if isinstance(operation, op.Drop):
+            await self._network.check_gossip()
         try:
             result = await self.interpreter.run(operation, lenient=lenient, background=background)
             return replace(result, warnings=self._warnings(operation))
@@ -436,13 +446,20 @@ class Supervisor:
             await self.set_faults(self.interpreter.faults)  # they may have changed during the pause
 
     async def set_faults(self, faults: ActiveFaults) -> None:
-        await self._network.apply(faults, self.members)
+        await self._network.apply(faults, self.members, self._keys)
 
     async def call(self, name: str, request: Request) -> Reply:
         agent = self.agents[name]
         if isinstance(request, op.Join):
             addresses = (self.agents[name].gossip if name in self.agents else name for name in request.targets)
             request = replace(request, targets=tuple(addresses))
+        if (
+            isinstance(request, op.KeyRequest)
+            and request.action == "install"
+            and key_of(request.key) not in self._keys
+        ):
+            self._keys.append(key_of(request.key))
+            await self.set_faults(self.interpreter.faults)
         with trio.move_on_after(REQUEST_TIMEOUT):
             try:
                 return await self._program_of(agent.name).call(agent, request)

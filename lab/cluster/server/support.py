@@ -8,6 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
+from moot.gossip.faults.model import GOSSIP_PORT
 from moot.gossip.record import Transport
 from moot.lab.cluster.model import ClusterAgent, Endpoint
 from moot.lab.cluster.network import Network
@@ -24,7 +25,7 @@ from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import Need
-from moot.lab.model.selectors import value_names
+from moot.lab.model.selectors import ALL, value_names
 from moot.lab.model.spec import PROCESSES_MAX, AgentSpec, ClusterSpec, Group, program_name
 from moot.lab.model.values import no_values
 
@@ -99,6 +100,8 @@ class Support:
         """Raises Unsupported if a resolved operation cannot take effect, or ConfigError for a missing program."""
         if isinstance(operation, op.Flood) and operation.on:
             self._check_flood(operation, roster)
+        if isinstance(operation, op.Drop):
+            self._check_drop(operation, roster)
         if isinstance(operation, op.Fault):
             self._network.check(operation, self._members(roster))
         if isinstance(operation, op.StartOperation):
@@ -131,6 +134,14 @@ class Support:
                     f"a flood is in memberlist's protocol, and the recipe of {program.coverage.program} "
                     "does not set `speaks_memberlist`"
                 )
+
+    def _check_drop(self, drop: op.Drop, roster: Roster) -> None:
+        """Each end of the links needs a member that has such messages. It may also have others, such as clients."""
+        for end in (drop.links.source, drop.links.to):
+            names = roster.members if end == ALL else end
+            lacks = [_lack_for(drop, self._programs(roster.agents[name].group)) for name in names]
+            if all(lacks):
+                raise Unsupported(f"{names[0]} has no `{drop.kind}` messages to drop, because {lacks[0]}")
 
     def _check_add(self, operation: op.Add, roster: Roster, active: ActiveFaults) -> None:
         if len(roster.members) + operation.count > PROCESSES_MAX:
@@ -188,6 +199,18 @@ class Support:
             return  # the run records this as a failed command
         if isinstance(resolved, op.Add | op.Clone):
             roster.add(roster.new_agents(resolved))
+
+
+def _lack_for(drop: op.Drop, program: Program) -> str | None:
+    """What a program lacks for a drop to affect it, if anything."""
+    recipe = f"the recipe of {program.coverage.program}"
+    if not program.speaks_memberlist:
+        return f"{recipe} does not set `speaks_memberlist`"
+    if drop.kind.is_intent and not program.speaks_serf:
+        return f"{recipe} does not set `speaks_serf`"
+    if GOSSIP_PORT not in program.ports:
+        return f"{recipe} has no port named {GOSSIP_PORT}"
+    return None
 
 
 def _check_servers(pool: Sequence[Group]) -> None:

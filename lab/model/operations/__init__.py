@@ -12,7 +12,7 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.model import Clock, LinkFault, Share
+from moot.gossip.faults.model import Clock, LinkFault, MessageKind, Share
 from moot.lab.model.errors import Unsupported
 from moot.lab.model.selectors import ALL, Name, Selector
 
@@ -128,6 +128,22 @@ class Mtu(LinkOperation, frozen=True, tag="mtu"):
         return LinkFault(mtu=self.size)
 
 
+class Drop(LinkOperation, frozen=True, tag="drop"):
+    """Remove one kind of gossip message from UDP packets. It replaces only a drop of the same kind."""
+
+    kind: MessageKind
+
+    def __post_init__(self) -> None:
+        if self.links.protocol == "tcp":
+            raise ConfigError("`drop` leaves push/pulls and all other TCP traffic alone; `cut` can block them")
+        if self.links.port is not None:
+            raise ConfigError("`drop` affects only the port named gossip; omit `port`")
+
+    @property
+    def effect(self) -> LinkFault:
+        return LinkFault(drops=self.kind)
+
+
 class Partition(_Operation, frozen=True, tag="partition"):
     """Block all messages between groups. The remaining members form one more group."""
 
@@ -170,13 +186,14 @@ class Heal(_Operation, frozen=True, tag="heal"):
     """End the partition and all faults on links, or only those whose verb is `kind`.
 
     If `links` is given, only the fault on exactly these links ends. Otherwise `protocol` and `port` can limit
-    the choice.
+    the choice. `dropped` limits it to the drops of one kind of message.
     """
 
     kind: str | None = None
     links: Links | None = None
     protocol: Protocol | None = None
     port: str | None = None
+    dropped: MessageKind | None = None
 
 
 class Clear(_Operation, frozen=True, tag="clear"):
@@ -287,7 +304,7 @@ class Custom(PoolRequest, frozen=True, tag="call"):
 
 
 MemberFault: TypeAlias = Slow | SetClock | FillDisk | Flood
-Fault: TypeAlias = Loss | Delay | Duplicate | Reorder | Cut | Reject | Mtu | Partition | MemberFault
+Fault: TypeAlias = Loss | Delay | Duplicate | Reorder | Cut | Reject | Mtu | Drop | Partition | MemberFault
 """The operations whose effect lasts until it is repaired."""
 ProcessOperation: TypeAlias = Kill | Pause | Resume | Start | Restart | Move | Clone
 Request: TypeAlias = Leave | Join | ForceLeave | Prune | SendEvent | SendQuery | KeyRequest | Custom
@@ -337,6 +354,8 @@ def combine_replies(replies: Sequence[Reply]) -> Reply:
 def inverse(operation: Operation) -> Operation | None:
     """The operation that undoes a lasting change, or None if there is nothing to undo."""
     match operation:
+        case Drop(kind):
+            return Heal(operation.verb, operation.links, dropped=kind)
         case LinkOperation():
             return Heal(operation.verb, operation.links)
         case Partition():

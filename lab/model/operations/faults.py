@@ -115,7 +115,7 @@ def place_of(fault: Change) -> Hashable:
     """A key that two changes share if the later one replaces the earlier one."""
     match fault:
         case op.LinkOperation(links=links):
-            return fault.verb, _directions(links), links.protocol, links.port
+            return fault.verb, _directions(links), links.protocol, links.port, fault.effect.drops
         case op.Partition():
             return fault.verb
         case op.MemberOperation(members):
@@ -137,6 +137,8 @@ def _heals(heal: op.Heal, fault: Fault) -> bool:
         return False
     is_total_loss = isinstance(fault, op.Loss) and fault.share == 1.0  # which `heal cut` also ends
     if heal.kind not in (None, fault.verb) and not (heal.kind == "cut" and is_total_loss):
+        return False
+    if heal.dropped not in (None, fault.effect.drops):
         return False
     if heal.links is None:
         return heal.protocol in (None, fault.links.protocol) and heal.port in (None, fault.links.port)

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials
 from moot.gossip.durations import format_duration
 from moot.gossip.errors import ConfigError
-from moot.gossip.faults.model import Clock
+from moot.gossip.faults.model import Clock, MessageKind
 from moot.lab.model import operations as op
 from moot.lab.model.amounts import format_share, parse_seconds, parse_share
 from moot.lab.model.operations import Links, Operation, Protocol
@@ -25,6 +25,7 @@ from moot.lab.model.selectors import ALL, Selector, check_name, format_selector,
 Word = TypeVar("Word", bound=str)
 S = TypeVar("S", bound=op.StartOperation)
 PROTOCOLS: Final[tuple[Protocol, ...]] = ("udp", "tcp")
+MESSAGE_KINDS: Final = tuple(MessageKind)
 _LINKS: Final = "[WAY] [udp|tcp] [port NAME]"
 _NEEDED_LINKS: Final = "WAY [udp|tcp] [port NAME]"
 _ADD_WORDS: Final = ("clients", "region", "dc", "config", "tag", "alone")
@@ -107,6 +108,15 @@ def _read_mtu(args: _Arguments) -> op.Mtu:
     return op.Mtu(int(size), links=args.links())
 
 
+def _read_drop(args: _Arguments) -> op.Drop:
+    kind = args.one_of(MESSAGE_KINDS)
+    if kind is None:
+        raise ConfigError(
+            f"name the kind of message, as in drop alive 'all>2'; choose from {', '.join(MESSAGE_KINDS)}"
+        )
+    return op.Drop(kind, links=args.links())
+
+
 def _read_partition(args: _Arguments) -> op.Partition:
     groups = [args.members()]
     while args.rest:
@@ -143,9 +153,10 @@ def _read_heal(args: _Arguments) -> op.Heal:
     kind = args.one_of([str(fault.__struct_config__.tag) for fault in op.LinkOperation.__subclasses__()])
     if kind is None:
         raise _WrongForm
+    dropped = args.one_of(MESSAGE_KINDS) if kind == "drop" else None
     if args.has_way:
-        return op.Heal(kind, args.links())
-    return op.Heal(kind, protocol=args.one_of(PROTOCOLS), port=args.port())
+        return op.Heal(kind, args.links(), dropped=dropped)
+    return op.Heal(kind, protocol=args.one_of(PROTOCOLS), port=args.port(), dropped=dropped)
 
 
 def _read_start(kind: type[S], args: _Arguments) -> S:
@@ -265,6 +276,11 @@ VERBS: Final[dict[str, Verb]] = {
         "Silently drop packets larger than BYTES, such as 1280. Outside network namespaces, only UDP is affected.",
         _read_mtu,
     ),
+    "drop": Verb(
+        f"{'|'.join(MESSAGE_KINDS)} [WAY]",
+        "Remove one kind of gossip message from UDP packets. Push/pulls, which use TCP, are left alone.",
+        _read_drop,
+    ),
     "loss": Verb(
         f"PERCENT {_LINKS}",
         "Drop a fraction of packets, such as 10%. TCP retransmits lost packets, so it only gets slower.",
@@ -324,7 +340,9 @@ VERBS: Final[dict[str, Verb]] = {
         "Run an operation that the program's recipe defines.",
         lambda args: _read_named(op.Custom, args),
     ),
-    "heal": Verb(f"[KIND {_LINKS}]", "Remove all network faults, or only one kind, such as loss.", _read_heal),
+    "heal": Verb(
+        f"[KIND {_LINKS}]", "Remove all network faults, or only one kind, such as `loss` or `drop alive`.", _read_heal
+    ),
     "clear": Verb("", "End all faults, and resume paused agents. Killed agents stay dead.", lambda _: op.Clear()),
 }
 
@@ -363,6 +381,8 @@ def _arguments_of(operation: Operation) -> list[str]:
             return [_way(operation.links), operation.links.protocol or "", _port(operation.links.port)]
         case op.Mtu(size):
             return [str(size), *_links(operation.links)]
+        case op.Drop(message_kind):
+            return [message_kind.value, *_links(operation.links)]
         case op.Partition(groups):
             return [format_selector(group) for group in groups]
         case op.Slow(members, delay):
@@ -371,10 +391,10 @@ def _arguments_of(operation: Operation) -> list[str]:
             return [format_selector(members), *_clock(clock)]
         case op.FillDisk(members, on) | op.Flood(members, on):
             return [format_selector(members), "" if on else "off"]
-        case op.Heal(kind, links, protocol, port):
+        case op.Heal(kind, links, protocol, port, dropped):
             if links is None:
-                return [kind or "", protocol or "", _port(port)]
-            return [kind or "", _way(links), links.protocol or "", _port(links.port)]
+                return [kind or "", dropped or "", protocol or "", _port(port)]
+            return [kind or "", dropped or "", _way(links), links.protocol or "", _port(links.port)]
         case op.Clear():
             return []
         case op.Kill(members) | op.Pause(members) | op.Resume(members) | op.Leave(members):

@@ -55,6 +55,7 @@ class MootProgram:
     applies_faults = True
     joins_peers = True
     speaks_memberlist = True
+    speaks_serf = True
     traits = Traits(address_variable="NOMAD_ADDR")
 
     def __init__(

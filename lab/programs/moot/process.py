@@ -68,6 +68,7 @@ def run_agent(argument: str, descriptors: Sequence[int]) -> int:
         logs = Logs(level=config.log_level.general, levels=config.log_level.modules, as_json=config.log_json)
         protocol = protocol_of(arguments.spec, config)
         agent = Agent(config, logs, reread=lambda: config, machine=FaultyMachine(injector), protocol=protocol)
+        injector.get_keys = lambda: agent.node.keys
         return trio.run(_run, agent, arguments, injector, faults, report)
 
     try:

@@ -164,6 +164,8 @@ class Recipe(Struct, frozen=True, kw_only=True):
     """Programs that must not run in the same cluster."""
     speaks_memberlist: bool = False
     """Whether the program uses memberlist's protocol, which is that of a `flood`."""
+    speaks_serf: bool = False
+    """Whether it also uses Serf's protocol, whose intents a `drop` can remove."""
     problems: dict[str, KnownProblem] = {}
     address_variable: str = ""
     """The environment variable from which the program's own commands take an agent's URL."""

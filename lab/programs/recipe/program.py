@@ -159,6 +159,7 @@ class RecipeProgram:
         self.ports: Mapping[str, int] = recipe.ports
         self.host_needs = HostNeeds(recipe.root, paths_of(recipe))
         self.speaks_memberlist = recipe.speaks_memberlist
+        self.speaks_serf = recipe.speaks_serf
         used = used_variables(recipe)
         self.joins_peers = any(name in used and items.of == "peers" for name, items in recipe.all_lists.items())
 

@@ -39,6 +39,12 @@ PROBLEMS: Final = (
         symptom="running-as-unlisted",
         link="https://github.com/hashicorp/serf/issues/333",
     ),
+    KnownProblem(
+        scenario="missed-return",
+        check="convergence",
+        symptom="running-as-leaving",
+        link="https://github.com/hashicorp/serf/issues/662",
+    ),
 )
 
 
@@ -50,6 +56,7 @@ class SerfProgram:
     applies_faults = False
     joins_peers = True
     speaks_memberlist = True
+    speaks_serf = True
     traits = Traits()
 
     def __init__(

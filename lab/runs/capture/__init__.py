@@ -13,14 +13,16 @@ from msgspec import Struct
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.record import Address
+from moot.lab.cluster.network.namespaces.packets import Pieces
 from moot.lab.cluster.network.namespaces.pcap import read_packets
+from moot.lab.cluster.network.rewriting import looks_encrypted
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, Life
 from moot.lab.model.operations import KeyRequest
 from moot.lab.model.operations.keys import key_of
 from moot.lab.runs import library
 from moot.lab.runs.capture import ip
-from moot.lab.runs.capture.decoding import Decoder, looks_encrypted
+from moot.lab.runs.capture.decoding import Decoder
 
 KEYS_MAX: Final = 32
 """Each key may have to be tried on each message."""
@@ -142,11 +144,11 @@ class _Stream:
     For the server's direction, `request` is the data that the client has sent.
     """
 
-    def __init__(self, start: int, request: ip.Pieces | None) -> None:
+    def __init__(self, start: int, request: Pieces | None) -> None:
         self.start = start
-        self.sent = ip.Pieces()
+        self.sent = Pieces()
         self._request = request
-        self._arrived = ip.Pieces()
+        self._arrived = Pieces()
         self._had_losses = False
 
     def add(self, segment: ip.Segment) -> None:

@@ -9,10 +9,10 @@ from moot.gossip.errors import CryptoError, WireError
 from moot.gossip.messages.swim import IndirectPing, Ping
 from moot.gossip.sim.trace import describe
 from moot.gossip.text import count
-from moot.gossip.wire.codec import HAS_LABEL
-from moot.gossip.wire.keyring import NONCE_SIZE, OVERHEAD, Keyring
+from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
 from moot.gossip.wire.packet import DecodedPacket, PacketCodec
 from moot.gossip.wire.stream import StreamReader
+from moot.lab.cluster.network.rewriting import looks_encrypted, split_label
 
 ANY_LABEL: Final = WireConfig(verify_label=False)
 PARSE_STEPS_MAX: Final = 25
@@ -52,7 +52,7 @@ class Decoder:
 
     def stream(self, data: bytes, reply_to: bytes | None = None) -> str:
         """Describe a request, or the reply to the request `reply_to`, whose label is needed to decrypt it."""
-        label, _ = _split_label(reply_to or b"")
+        label, _ = split_label(reply_to or b"")
         config = WireConfig(label=label, verify_label=False, verify_incoming=False)
         reader = StreamReader(config, self._keyring, expect_label=reply_to is None)
         reader.add(data)
@@ -67,19 +67,6 @@ class Decoder:
         except WireError:
             return _undecoded(data, "not memberlist's protocol")
         return _undecoded(data, "too large to decode")
-
-
-def looks_encrypted(datagram: bytes) -> bool:
-    """Whether a datagram begins with a version of memberlist's encryption, and is long enough for it."""
-    _, content = _split_label(datagram)
-    return bool(content) and content[0] in OVERHEAD and len(content) >= OVERHEAD[content[0]]
-
-
-def _split_label(data: bytes) -> tuple[bytes, bytes]:
-    if len(data) < 2 or data[0] != HAS_LABEL:
-        return b"", data
-    end = 2 + data[1]
-    return data[2:end], data[end:]
 
 
 def _undecoded(data: bytes, reason: str) -> str:

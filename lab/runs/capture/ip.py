@@ -6,10 +6,18 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, TypeAlias
 
 from moot.gossip.record import Address
-from moot.lab.cluster.network.namespaces.packets import FRAGMENT_OFFSET, HEADER, MORE_FRAGMENTS, PORTS
+from moot.lab.cluster.network.namespaces.packets import (
+    FRAGMENT_OFFSET,
+    FRAGMENTS_MAX,
+    HEADER,
+    MORE_FRAGMENTS,
+    PORTS,
+    UDP_HEADER_SIZE,
+    Pieces,
+    payload_of,
+)
 from moot.lab.cluster.network.namespaces.pcap import CapturedPacket
 
-UDP_HEADER_SIZE: Final = 8
 ICMP_HEADER_SIZE: Final = 8
 PORT_UNREACHABLE: Final = bytes((3, 3))
 """The type and code of the ICMP error."""
@@ -20,8 +28,6 @@ RST: Final = 0x04
 ACK: Final = 0x10
 UNFINISHED_MAX: Final = 1024
 """How many fragmented packets to reassemble at a time."""
-FRAGMENTS_MAX: Final = 64
-"""On Ethernet, the largest packet has 45 fragments."""
 
 
 class Datagram(NamedTuple):
@@ -63,29 +69,6 @@ Packet: TypeAlias = Datagram | Segment | PortUnreachable | Unknown
 NOWHERE: Final = Address(b"", 0)
 
 
-class Pieces:
-    """Parts of a byte string, which may arrive in any order, overlap, or be sent again."""
-
-    def __init__(self) -> None:
-        self._by_offset: dict[int, bytes] = {}
-
-    def __len__(self) -> int:
-        return len(self._by_offset)
-
-    def add(self, offset: int, data: bytes) -> None:
-        if len(data) > len(self._by_offset.get(offset, b"")):
-            self._by_offset[offset] = data
-
-    def joined(self) -> bytes:
-        """The bytes up to the first gap."""
-        joined = bytearray()
-        for offset, data in sorted(self._by_offset.items()):
-            if offset > len(joined):
-                break
-            joined += data[len(joined) - offset :]
-        return bytes(joined)
-
-
 class _Fragments:
     """The fragments of one packet. `size` is known once the last fragment has been seen."""
 
@@ -104,15 +87,15 @@ def reassemble(captured: Iterable[CapturedPacket]) -> Iterator[Packet]:
             continue
         _, _, identification, fragment, protocol, source, to = HEADER.unpack_from(data)
         if not fragment & (MORE_FRAGMENTS | FRAGMENT_OFFSET):
-            yield _parse(at, source, to, protocol, _payload(data), is_lost)
+            yield _parse(at, source, to, protocol, payload_of(data), is_lost)
             continue
         key = (source, to, protocol, identification)
         fragments = unfinished.setdefault(key, _Fragments())
         offset = 8 * (fragment & FRAGMENT_OFFSET)
-        fragments.pieces.add(offset, _payload(data))
+        fragments.pieces.add(offset, payload_of(data))
         fragments.is_lost |= is_lost
         if not fragment & MORE_FRAGMENTS:
-            fragments.size = offset + len(_payload(data))
+            fragments.size = offset + len(payload_of(data))
         payload = fragments.pieces.joined()
         if len(payload) == fragments.size:
             del unfinished[key]
@@ -122,11 +105,6 @@ def reassemble(captured: Iterable[CapturedPacket]) -> Iterator[Packet]:
             yield Unknown(at, Address(source, 0), Address(to, 0))
         elif len(unfinished) > UNFINISHED_MAX:
             del unfinished[next(iter(unfinished))]
-
-
-def _payload(packet: bytes) -> bytes:
-    header_size = 4 * (packet[0] & 0xF)
-    return packet[header_size:]
 
 
 def _parse(at: float, source: bytes, to: bytes, protocol: int, payload: bytes, is_lost: bool) -> Packet:
@@ -139,7 +117,7 @@ def _parse(at: float, source: bytes, to: bytes, protocol: int, payload: bytes, i
         return Segment(at, Address(source, source_port), Address(to, to_port), is_lost, data, sequence, flags)
     if protocol == socket.IPPROTO_ICMP and payload.startswith(PORT_UNREACHABLE):
         refused = payload[ICMP_HEADER_SIZE:]
-        if refused and len(_payload(refused)) >= PORTS.size:
-            sender_port, closed_port = PORTS.unpack_from(_payload(refused))
+        if refused and len(payload_of(refused)) >= PORTS.size:
+            sender_port, closed_port = PORTS.unpack_from(payload_of(refused))
             return PortUnreachable(at, Address(source, closed_port), Address(to, sender_port), is_lost)
     return Unknown(at, Address(source, 0), Address(to, 0))

@@ -66,6 +66,13 @@ def lasting(began: float, operation: str) -> Record:
         ([lasting(20, "cut d<>c"), lasting(20, "cut d<>a")], "1 excused, accuser unknown"),
         ([lasting(20, "cut d<>c"), lasting(20, "cut d<>a"), crash(30, "d")], "1 excused, accuser unknown"),
         ([lasting(20, "cut all>d")], "1 excused, accuser unknown"),
+        # a refutation had no path
+        ([lasting(20, "drop alive all>a")], "1 excused by drop alive all>a"),
+        ([lasting(20, "drop suspect all>c")], "1 excused by drop suspect all>c"),
+        ([lasting(20, "drop alive all>d")], "1 excused, accuser unknown"),
+        ([lasting(20, "drop alive c>a")], None),
+        ([lasting(20, "drop dead"), lasting(20, "drop leave-intent")], None),
+        (fault(5, 10, "drop alive"), None),
         # d was not misled, or cannot reach a
         ([lasting(20, "cut d")], None),
         ([*fault(20, 40, "cut d"), crash(20.01, "d")], None),
@@ -94,6 +101,12 @@ def test_a_third_member_is_an_excuse_only_if_it_can_be_the_accuser() -> None:
     assert verdict(history(deaf, accused, names="abcd"), "accuracy").summary.endswith("1 excused by cut all>d")
     assert outcome(history(deaf, accused, names="abcd"), "accuracy", direct_only=True) == "violated"
     assert outcome(history(deaf, saw(44, "a", "c", "failed", accuser="b"), names="abcd"), "accuracy") == "violated"
+
+
+@pytest.mark.parametrize("status", ["suspect", "leaving"])
+def test_a_drop_is_not_a_cut(status: str) -> None:
+    run = history(lasting(20, "drop alive"), saw(44, "a", "c", status))
+    assert outcome(run, "accuracy", suspicions=0) == "violated"
 
 
 def test_the_shortest_excuse_follows_the_pace_unless_it_is_set() -> None:
@@ -274,6 +287,8 @@ def test_an_observer_that_missed_a_leave_may_see_a_failure_but_not_a_running_mem
     leave: list[Record] = [life(10, "c", "leaving"), life(12, "c", "left"), saw(12, "b", "c", "left")]
     failed = saw(15, "a", "c", "failed")
     assert verdict(history(leave, fault(9, 14, "cut a"), failed), "left-stays-left").summary.endswith("by cut a")
+    assert outcome(history(leave, fault(9, 14, "drop leave-intent all>a"), failed), "left-stays-left") == "holds"
+    assert outcome(history(leave, fault(9, 14, "drop alive all>a"), failed), "left-stays-left") == "violated"
     assert outcome(history(leave, fault(9, 14, "cut a")), "left-stays-left") == "violated"
     assert outcome(history(leave, fault(20, 30, "cut a"), failed), "left-stays-left") == "violated"
 
@@ -281,6 +296,7 @@ def test_an_observer_that_missed_a_leave_may_see_a_failure_but_not_a_running_mem
 def test_a_prune_is_due_once_its_news_can_arrive() -> None:
     pruned = [crash(5, "d"), prune(20, "d"), saw(21, "a", "d", "none")]
     assert outcome(history(pruned, lasting(10, "partition a"), names="abcd"), "zombie") == "holds"
+    assert outcome(history(pruned, lasting(10, "drop leave-intent a>all"), names="abcd"), "zombie") == "holds"
     assert outcome(history(pruned, fault(10, 30, "partition a"), names="abcd"), "zombie") == "violated"
 
 

@@ -134,6 +134,8 @@ def test_the_switch_counts_traffic_and_slows_down_a_program_without_capabilities
         assert int(field_of(other.pid, "CapEff"), 16) == 0
         with pytest.raises(Refused, match="speaks_memberlist"):
             do(cluster, "flood 2")
+        with pytest.raises(Refused, match=r"no `alive` messages.*speaks_memberlist"):
+            do(cluster, "drop alive all>2")
         do(cluster, "slow 2 1m")
         sender = one.udp()
         sender.connect((other.host, 9))

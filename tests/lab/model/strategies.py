@@ -4,7 +4,7 @@ from typing import Any
 
 from hypothesis import strategies as st
 
-from moot.gossip.faults.model import Clock
+from moot.gossip.faults.model import Clock, MessageKind
 from moot.lab.model import operations as op
 from moot.lab.model.goals import Agreed, Goal, Groups, HasLeader, HasStatus, HasValue
 from moot.lab.model.history import records as rec
@@ -23,7 +23,8 @@ ports = st.sampled_from([None, "gossip", "rpc"])
 one_way = st.builds(Links, selectors, selectors, st.just(False), protocols, ports)
 both_ways = st.builds(Links, some, selectors, st.just(True), protocols, ports)  # `all<>a` is written as `a`
 links = one_way | both_ways
-link_kinds = st.sampled_from(["loss", "delay", "duplicate", "reorder", "cut", "reject", "mtu"])
+gossip_links = links.map(lambda each: Links(each.source, each.to, each.both_ways))
+link_kinds = st.sampled_from(["loss", "delay", "duplicate", "reorder", "cut", "reject", "mtu", "drop"])
 offsets = seconds | seconds.map(lambda offset: -offset)
 drifts = st.integers(-9999, 10_000).map(lambda parts: parts / 10_000)
 
@@ -44,6 +45,7 @@ FAULTS: dict[str, st.SearchStrategy[Operation]] = {
     "cut": st.builds(op.Cut, links=links),
     "reject": st.builds(op.Reject, links=links),
     "mtu": st.builds(op.Mtu, st.integers(op.MTU_MIN, op.MTU_MAX), links=links),
+    "drop": st.builds(op.Drop, st.sampled_from(MessageKind), links=gossip_links),
     "partition": st.builds(op.Partition, st.lists(selectors, min_size=1, max_size=3).map(tuple)),
     "slow": st.builds(op.Slow, selectors, seconds),
     "clock": st.builds(op.SetClock, selectors, st.builds(Clock, offsets, drifts)),
@@ -54,6 +56,7 @@ OPERATIONS: dict[str, st.SearchStrategy[Operation]] = FAULTS | {
     "heal": st.one_of(
         st.builds(op.Heal, st.sampled_from([None, "partition"])),
         st.builds(op.Heal, link_kinds, links),
+        st.builds(op.Heal, st.just("drop"), st.none() | gossip_links, dropped=st.sampled_from(MessageKind)),
         st.builds(op.Heal, link_kinds, protocol=protocols, port=ports),
     ),
     "clear": st.just(op.Clear()),

@@ -23,7 +23,14 @@ from moot.lab.cluster.network.namespaces.hosts import Host, Hosts
 from moot.lab.cluster.network.namespaces.http_gate import MemberPorts
 from moot.lab.cluster.network.namespaces.owner import OwnerCheck
 from moot.lab.cluster.network.namespaces.permission import enter_user_namespace
-from moot.lab.cluster.network.namespaces.switch import GetTraffic, Plug, ResetTraffic, SetFaults, TakeOverloads
+from moot.lab.cluster.network.namespaces.switch import (
+    CheckGossip,
+    GetTraffic,
+    Plug,
+    ResetTraffic,
+    SetFaults,
+    TakeOverloads,
+)
 from moot.lab.cluster.network.namespaces.switch_process import SwitchProcess
 from moot.lab.cluster.network.namespaces.wire import LINK_MTU
 from moot.lab.cluster.processes.fork_server import Execute
@@ -66,6 +73,7 @@ class Namespaces:
         self, access: NamespaceAccess, addresses: AddressAllocator, folder: Path, scheduler: Scheduler
     ) -> None:
         self.capture_problem: str | None = None
+        self.drop_problem: str | None = None
         self._switch = access.switch
         self._owner = access.owner
         self._scheduler = scheduler
@@ -103,6 +111,8 @@ class Namespaces:
     async def take_overloads(self) -> list[Overload]:
         answer = await self._switch.ask(TakeOverloads())
         self.capture_problem = answer.capture_problem
+        if answer.unreadable is not None:
+            self.drop_problem = f"`drop` has let messages pass, because {answer.unreadable}"
         return answer.overloads
 
     async def stop(self) -> None:
@@ -117,6 +127,11 @@ class Namespaces:
                 raise Unsupported(f"no packet is larger than {LINK_MTU} bytes in namespaces; choose a smaller MTU")
             if link.port is not None:
                 _check_port(link, members)
+
+    async def check_gossip(self) -> None:
+        answer = await self._switch.ask(CheckGossip())
+        if answer.unreadable is not None:
+            raise Unsupported(f"`drop` cannot take effect, because {answer.unreadable}")
 
     async def attach(self, name: str, ports: Mapping[str, int], needs: HostNeeds) -> Endpoint:
         endpoint = Endpoint(self._addresses.next_host(name), dict(ports))
@@ -153,13 +168,13 @@ class Namespaces:
     def host_of(self, agent: ClusterAgent) -> HostLocation:
         return self._host_of[agent.name].location
 
-    async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent]) -> None:
+    async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent], keys: Sequence[bytes]) -> None:
         everything = effects(faults)
         passive = {agent.name for agent in members if not agent.applies_faults}
         slow_in_switch = {name: delay for name, delay in everything.slow.items() if name in passive}
         slow_in_agents = {name: delay for name, delay in everything.slow.items() if name not in passive}
         in_switch = Faults(links=everything.links, sides=everything.sides, slow=slow_in_switch)
-        await self._switch.ask(SetFaults(in_switch, frozenset(agent.name for agent in members)))
+        await self._switch.ask(SetFaults(in_switch, frozenset(agent.name for agent in members), list(keys)))
         await self._feed.publish(replace(everything, links={}, sides={}, slow=slow_in_agents), members)
         await self._set_victims(flooded(faults), members)
 

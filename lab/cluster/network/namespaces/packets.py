@@ -1,4 +1,4 @@
-"""Reads IPv4 headers for the switch, and writes its ICMP errors."""
+"""Reads IPv4 headers for the switch, and writes its ICMP errors and rewritten datagrams."""
 
 import socket
 import struct
@@ -10,6 +10,7 @@ Ports: TypeAlias = tuple[int | None, int | None]
 HEADER: Final = struct.Struct("!BxHHHxBxx4s4s")
 """Version and header length, total length, identification, flags and fragment offset, protocol, and the addresses."""
 PORTS: Final = struct.Struct("!HH")
+UDP_HEADER_SIZE: Final = 8
 TCP_DATA_OFFSET: Final = 12
 """The position of the byte in a TCP header whose upper half has the header's length."""
 TRANSPORTS: Final[dict[int, Transport]] = {socket.IPPROTO_UDP: "packet", socket.IPPROTO_TCP: "stream"}
@@ -17,6 +18,8 @@ FIRST_MULTICAST: Final = 224
 """The first octet of the lowest multicast address."""
 MORE_FRAGMENTS: Final = 0x2000
 FRAGMENT_OFFSET: Final = 0x1FFF
+FRAGMENTS_MAX: Final = 64
+"""On Ethernet, the largest packet has 45 fragments."""
 FRAGMENTED_MAX: Final = 1024
 """How many fragmented datagrams to remember the ports of."""
 PORT_UNREACHABLE: Final = struct.pack("!BB6x", 3, 3)
@@ -76,6 +79,35 @@ class HeaderReader:
         return Header(source, to, transport, *ports, is_later_fragment)
 
 
+class Pieces:
+    """Parts of a byte string, which may arrive in any order, overlap, or be sent again."""
+
+    def __init__(self) -> None:
+        self._by_offset: dict[int, bytes] = {}
+
+    def __len__(self) -> int:
+        return len(self._by_offset)
+
+    def add(self, offset: int, data: bytes) -> None:
+        if len(data) > len(self._by_offset.get(offset, b"")):
+            self._by_offset[offset] = data
+
+    def joined(self) -> bytes:
+        """The bytes up to the first gap."""
+        joined = bytearray()
+        for offset, data in sorted(self._by_offset.items()):
+            if offset > len(joined):
+                break
+            joined += data[len(joined) - offset :]
+        return bytes(joined)
+
+
+def payload_of(packet: bytes) -> bytes:
+    """The bytes after the IP header."""
+    header_size = 4 * (packet[0] & 0xF)
+    return packet[header_size:]
+
+
 def size_of_tcp_headers(packet: bytes) -> int:
     """The bytes before the data of a TCP segment, including the IP header."""
     ip_header = 4 * (packet[0] & 0xF)
@@ -85,10 +117,31 @@ def size_of_tcp_headers(packet: bytes) -> int:
 def port_unreachable(packet: bytes, header: Header) -> bytes:
     """The ICMP error that answers a packet. Linux treats it as a refused connection for TCP as well."""
     icmp = _with_checksum(PORT_UNREACHABLE + packet[:QUOTED_MAX], offset=2)
+    return _ip_packet(header.to, header.source, socket.IPPROTO_ICMP, icmp)
+
+
+def udp_packets(original: bytes, ports: tuple[int, int], data: bytes, mtu: int) -> list[bytes]:
+    """The packets that carry `data` in place of the packet `original`. They are fragments if it exceeds the MTU."""
+    _, _, identification, _, _, source, to = HEADER.unpack_from(original)
+    udp = struct.pack("!HHH2x", *ports, UDP_HEADER_SIZE + len(data)) + data  # IPv4 allows UDP without a checksum
+    step = (mtu - HEADER.size) // 8 * 8
+    packets = []
+    for offset in range(0, len(udp), step):
+        fragment = offset // 8 | (MORE_FRAGMENTS if offset + step < len(udp) else 0)
+        packets.append(
+            _ip_packet(source, to, socket.IPPROTO_UDP, udp[offset : offset + step], identification, fragment)
+        )
+    return packets
+
+
+def _ip_packet(
+    source: bytes, to: bytes, protocol: int, payload: bytes, identification: int = 0, fragment: int = 0
+) -> bytes:
     version_and_length = 0x45
     time_to_live = 64
-    start = struct.pack("!BxH4xBB2x", version_and_length, HEADER.size + len(icmp), time_to_live, socket.IPPROTO_ICMP)
-    return _with_checksum(start + header.to + header.source, offset=10) + icmp
+    size = HEADER.size + len(payload)
+    start = struct.pack("!BxHHHBB2x", version_and_length, size, identification, fragment, time_to_live, protocol)
+    return _with_checksum(start + source + to, offset=10) + payload
 
 
 def _with_checksum(data: bytes, offset: int) -> bytes:

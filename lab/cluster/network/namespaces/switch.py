@@ -21,9 +21,11 @@ from typing import Final, TypeAlias, assert_never
 from msgspec import Struct
 from msgspec.structs import replace
 
-from moot.gossip.faults.model import Faults
+from moot.gossip.errors import WireError
+from moot.gossip.faults.model import GOSSIP_PORT, Faults
 from moot.lab.cluster.directory import IP_PREFIXES
 from moot.lab.cluster.lines import decode_line, encode_line
+from moot.lab.cluster.network.namespaces.drops import Reassembler, Unreadable
 from moot.lab.cluster.network.namespaces.overloads import Overloads
 from moot.lab.cluster.network.namespaces.packets import Header, HeaderReader, port_unreachable
 from moot.lab.cluster.network.namespaces.pcap import CaptureWriter
@@ -46,10 +48,18 @@ class Plug(Struct, tag=True):
 
 
 class SetFaults(Struct, tag=True):
-    """A partition separates only `members`, and not clients or the attacker. `slow` delays incoming packets."""
+    """A partition separates only `members`, and not clients or the attacker. `slow` delays incoming packets.
+
+    `keys` are the gossip keys that the members may use.
+    """
 
     faults: Faults
     members: frozenset[str]
+    keys: list[bytes]
+
+
+class CheckGossip(Struct, tag=True):
+    """The answer says whether the latest gossip of any member is unreadable."""
 
 
 class ResetTraffic(Struct, tag=True):
@@ -61,10 +71,13 @@ class GetTraffic(Struct, tag=True):
 
 
 class TakeOverloads(Struct, tag=True):
-    """The answer has the switch's own failures since the previous such request, and that of the capture."""
+    """The answer has the switch's own failures since the previous such request, and that of the capture.
+
+    It also has the first gossip that a drop has let pass because it was unreadable.
+    """
 
 
-Request: TypeAlias = Plug | SetFaults | ResetTraffic | GetTraffic | TakeOverloads
+Request: TypeAlias = Plug | SetFaults | CheckGossip | ResetTraffic | GetTraffic | TakeOverloads
 
 
 class Envelope(Struct):
@@ -83,6 +96,7 @@ class Answer(Struct):
     traffic: dict[str, Traffic] = {}
     overloads: list[Overload] = []
     capture_problem: str | None = None
+    unreadable: Unreadable | None = None
 
 
 @dataclass(eq=False)
@@ -94,6 +108,10 @@ class _Link:
     ports: dict[str, int]
     wire: Wire
     sent: Traffic = field(default_factory=Traffic)
+    last_gossip: Packet | None = None
+
+    def __post_init__(self) -> None:
+        self.gossip_port = self.ports.get(GOSSIP_PORT, 0)
 
     def names_of(self, port: int | None) -> list[str]:
         return [name for name, number in self.ports.items() if number == port]
@@ -117,6 +135,10 @@ class Switch:
         self._faults = Faults()
         self._faults_of_outsiders = Faults()
         self._members: frozenset[str] = frozenset()
+        self._keys: list[bytes] = []
+        self._has_drops = False
+        self._reassembler = Reassembler()
+        self._unreadable: Unreadable | None = None
         self._headers = HeaderReader()
         self._delayed: list[tuple[float, int, _Link, Packet]] = []
         self._order = itertools.count()
@@ -155,11 +177,15 @@ class Switch:
             case Plug(name, address, ports):
                 wire = Wire([socket.socket(fileno=self._new_queues.popleft()) for _ in range(2)])
                 self._plug(_Link(name, socket.inet_aton(address), ports, wire))
-            case SetFaults(faults, members):
+            case SetFaults(faults, members, keys):
                 self._faults = faults
                 self._faults_of_outsiders = replace(faults, sides={})
                 self._members = members
+                self._keys = keys
+                self._has_drops = any(fault.drops for fault in faults.links.values())
                 self._set_offload(self._by_name.values())
+            case CheckGossip():
+                return Answer(unreadable=self._find_unreadable())
             case ResetTraffic(name):
                 self._by_name[name].sent = Traffic()
             case GetTraffic():
@@ -167,10 +193,20 @@ class Switch:
             case TakeOverloads():
                 self._overloads.dropped += sum(link.wire.take_drops() for link in self._by_name.values())
                 capture_problem = None if self._capture is None else self._capture.problem
-                return Answer(overloads=self._overloads.take(time.monotonic()), capture_problem=capture_problem)
+                overloads = self._overloads.take(time.monotonic())
+                return Answer(overloads=overloads, capture_problem=capture_problem, unreadable=self._unreadable)
             case _:
                 assert_never(request)
         return Answer()
+
+    def _find_unreadable(self) -> Unreadable | None:
+        for link in self._by_name.values():
+            if link.name in self._members and link.last_gossip and (datagram := Reassembler().add(link.last_gossip)):
+                try:
+                    datagram.split((), self._keys)
+                except WireError as error:
+                    return Unreadable.of(link.name, error)
+        return None
 
     def _plug(self, link: _Link) -> None:
         if (old := self._by_name.get(link.name)) is not None:
@@ -215,6 +251,8 @@ class Switch:
             source.sent.packets += packets
             if header.transport == "packet":
                 source.sent.datagrams += 1
+                if header.source_port == source.gossip_port:
+                    source.last_gossip = packet
             source.sent.bytes += size
             self._forward(packet, header, source)
 
@@ -235,7 +273,38 @@ class Switch:
         if not (self._faults.links or self._faults.sides or self._faults.slow):  # a shortcut for large transfers
             self._write(packet, to)
             self._record(packet, is_lost=False)
-            return
+        elif self._has_drops and header.transport == "packet":
+            for remaining in self._drop_messages(to, packet, source):
+                self._apply_faults(to, remaining, self._headers.read(remaining.data), source)
+        else:
+            self._apply_faults(to, packet, header, source)
+
+    def _drop_messages(self, to: _Link, packet: Packet, source: _Link) -> list[Packet]:
+        """The packets that take the place of a UDP packet. Fragments wait until their datagram is complete."""
+        kinds = self._faults.dropped_kinds(source.name, to.name)
+        if not kinds:
+            return [packet]
+        datagram = self._reassembler.add(packet)
+        if datagram is None:
+            return []
+        if datagram.to_port != to.gossip_port:
+            return datagram.packets
+        try:
+            remaining, removed = datagram.split(kinds, self._keys)
+        except WireError as error:
+            # Anything can arrive at the port, but only a member's own gossip must be readable.
+            if (
+                self._unreadable is None
+                and source.name in self._members
+                and datagram.source_port == source.gossip_port
+            ):
+                self._unreadable = Unreadable.of(source.name, error)
+            return datagram.packets
+        for lost in removed:
+            self._record(lost, is_lost=True)
+        return remaining
+
+    def _apply_faults(self, to: _Link, packet: Packet, header: Header, source: _Link) -> None:
         are_members = source.name in self._members and to.name in self._members
         faults = self._faults if are_members else self._faults_of_outsiders
         ports = source.names_of(header.source_port) + to.names_of(header.to_port) if faults.links else []

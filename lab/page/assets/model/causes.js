@@ -37,7 +37,9 @@ export class CauseFinder {
 
   // A member is suspected, or has failed.
   ofAccusation({ at, observer, subject, accuser, sender }, previous) {
-    const active = this.triggers.faults.filter(({ start, end }) => start.at <= at && at < end.at);
+    // A drop lets every probe pass, so it starts no accusation.
+    const faults = this.triggers.faults.filter(({ fault }) => fault.operation.verb !== "drop");
+    const active = faults.filter(({ start, end }) => start.at <= at && at < end.at);
     // An outage or a partition is enough by itself, so a second one changes nothing.
     const partitions = active.filter((fault) => fault.isPartition && fault.isBetween(observer, subject));
     const life = this.lifeAt(subject, at);
@@ -48,7 +50,7 @@ export class CauseFinder {
     const passedOn = [previous, heard].find((last) => last?.cause && [SUSPECT, FAILED].includes(last.code));
     if (passedOn) return passedOn.cause;
 
-    const recent = this.triggers.faults.filter(({ end }) => end.at <= at && at < end.at + AFTERMATH);
+    const recent = faults.filter(({ end }) => end.at <= at && at < end.at + AFTERMATH);
     const starts = (faults, test) => faults.filter(test).map(({ start }) => start);
     const isOnLink = (fault) => fault.isBetween(accuser ?? observer, subject);
     const pause = this.pastOutage(accuser ?? observer, at);
