@@ -102,10 +102,11 @@ findings: env
 bench: env
 	$(BIN)/python -m bench --write $(BENCH_ARGS)
 
-# for nightly runs: every scenario with many seeds, a long Hypothesis search, and the fuzzers
+# for nightly runs: every scenario with many seeds, generated cases, a long Hypothesis search, and the fuzzers
 explore: env
 	@status=0; \
-	$(BIN)/moot lab explore --all --seeds $(EXPLORE_SEEDS) --keep-going --out explored || status=1; \
+	$(BIN)/moot lab explore --all --seeds $(EXPLORE_SEEDS) --out explored || status=1; \
+	$(BIN)/moot lab explore --seeds 3000 --out explored || status=1; \
 	MOOT_EXAMPLES=$(EXPLORE_EXAMPLES) $(BIN)/python -m pytest -q --timeout 0 tests/lab/runs/test_pool_machine.py || status=1; \
 	$(BIN)/python -m tests.fuzz --seconds $(FUZZ_SECONDS) || status=1; \
 	exit $$status
