@@ -280,11 +280,8 @@ def _missed_leave(run: Timeline, observer: str, gone: Lifetime, course: list[See
     began = min(gone.leaving_at, gone.ended)
     if run.status(observer, gone.member, began) is Status.FAILED:
         return "a failure before the leave"
-<<<<<<< HEAD
     if run.is_old_address(observer, run.view(gone.agent, observer, began).address, began):
         return f"a recent move of {observer}"
-=======
->>>>>>> drop
     cuts = cuts_between(run, observer, gone.agent)
     drops = drops_between(run, MessageKind.LEAVE_INTENT, gone.agent, observer, began)
     for span, text in (*pauses_of(run, observer), *cuts, *drops, *overloads_of(run)):

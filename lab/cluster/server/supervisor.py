@@ -205,11 +205,7 @@ class Supervisor:
         await self.store.save()
         if self._network.drop_problem and self._folder.purpose is Purpose.EXPERIMENT:
             raise ClusterError(self._network.drop_problem)
-<<<<<<< HEAD
         return HistoryLocation(self.store.history.size, self.interpreter.roster.members, self._clock)
-=======
-        return HistoryLocation(self.store.history.size, self.interpreter.roster.members, self.recent.began_at)
->>>>>>> drop
 
     async def _note_overloads(self) -> None:
         self._stalls.check()

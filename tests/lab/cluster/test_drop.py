@@ -29,33 +29,21 @@ def leave_unannounced(cluster: BlockingCluster | SimulatedCluster) -> None:
 
 
 def test_a_drop_in_the_simulator() -> None:
-<<<<<<< HEAD
-    with SimulatedCluster(3, keys=["first"]) as cluster:
-=======
     with SimulatedCluster(3, encrypt=True) as cluster:
->>>>>>> drop
         leave_unannounced(cluster)
 
 
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder")
 def test_a_drop_on_the_loopback_network() -> None:
-<<<<<<< HEAD
-    with BlockingCluster(3, keys=["first"]) as cluster:
-=======
     with BlockingCluster(3, encrypt=True) as cluster:
->>>>>>> drop
         leave_unannounced(cluster)
 
 
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder", "user_namespaces")
 def test_a_drop_in_namespaces() -> None:
-<<<<<<< HEAD
-    with BlockingCluster(3, keys=["first"], network="namespaces") as cluster:
-=======
     with BlockingCluster(3, encrypt=True, network="namespaces") as cluster:
->>>>>>> drop
         leave_unannounced(cluster)
 
 

@@ -47,13 +47,9 @@ def test_the_receiver_gets_all_other_messages(
     sent = wire.encode(messages, crc)
     datagram = GossipDatagram(sent, [OLD_KEY, KEY])
     remaining, removed = datagram.without([kind]), datagram.with_only([kind])
-<<<<<<< HEAD
-    assert remaining is not None and removed is not None and len(remaining) < len(sent)
-=======
     assert remaining is not None
     assert removed is not None
     assert len(remaining) < len(sent)
->>>>>>> drop
     others = [message for message in messages if message != GOSSIP[kind]]
     assert list(map(codec.encode, wire.decode(remaining).messages)) == list(map(codec.encode, others))
     assert list(map(codec.encode, wire.decode(removed).messages)) == [codec.encode(GOSSIP[kind])] * 3
@@ -94,12 +90,8 @@ def test_fragments_are_joined_in_any_order_and_split_again() -> None:
     def receive(packets: list[Packet]) -> Datagram:
         reassembler = Reassembler()
         *waiting, datagram = map(reassembler.add, reversed(packets))
-<<<<<<< HEAD
-        assert waiting == [None, None] and datagram is not None
-=======
         assert waiting == [None, None]
         assert datagram is not None
->>>>>>> drop
         return datagram
 
     large = b"\x63" + bytes(3500)

@@ -177,12 +177,8 @@ class Namespaces:
         slow_in_switch = {name: delay for name, delay in everything.slow.items() if name in passive}
         slow_in_agents = {name: delay for name, delay in everything.slow.items() if name not in passive}
         in_switch = Faults(links=everything.links, sides=everything.sides, slow=slow_in_switch)
-<<<<<<< HEAD
         names = frozenset(agent.name for agent in members)
         await self._switch.ask(SetFaults(in_switch, names, list(keys), self._speed))
-=======
-        await self._switch.ask(SetFaults(in_switch, frozenset(agent.name for agent in members), list(keys)))
->>>>>>> drop
         await self._feed.publish(replace(everything, links={}, sides={}, slow=slow_in_agents), members)
         await self._set_victims(flooded(faults), members)
 

@@ -56,11 +56,8 @@ class SetFaults(Struct, tag=True):
     faults: Faults
     members: frozenset[str]
     keys: list[bytes]
-<<<<<<< HEAD
     speed: float
     """The speed of the cluster's clock, on which the delays are."""
-=======
->>>>>>> drop
 
 
 class CheckGossip(Struct, tag=True):
@@ -183,12 +180,8 @@ class Switch:
             case Plug(name, address, ports):
                 wire = Wire([socket.socket(fileno=self._new_queues.popleft()) for _ in range(2)])
                 self._plug(_Link(name, socket.inet_aton(address), ports, wire))
-<<<<<<< HEAD
             case SetFaults(faults, members, keys, speed):
                 self._speed = speed
-=======
-            case SetFaults(faults, members, keys):
->>>>>>> drop
                 self._faults = faults
                 self._faults_of_outsiders = replace(faults, sides={})
                 self._members = members
