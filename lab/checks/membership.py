@@ -222,7 +222,7 @@ class LeftStaysLeft(Checker):
 
     It must stay that way until it restarts, because agents keep trying to reconnect to members that they see as
     failed. But `failed` is accepted from a program that has no status `left`, and from an observer that a pause,
-    cut or drop kept from hearing of the leave.
+    a cut, a drop or a new address kept from hearing of the leave.
     """
 
     within: Seconds = 30.0
