@@ -201,7 +201,10 @@ class AddressChanges:
         change.check = None
         known = self._state.members.get(change.claim.name)
         is_confirmed = check.new is Response.ACK or (change.follows_leave and check.old is Response.NONE)
-        if not is_confirmed or check.new_address != change.claim.address:
+        # A member that is leaving still answers pings. One that has returned also refutes the leave.
+        left = known if known is not None and known.status is Status.LEFT else None
+        is_outdated = left is not None and change.claim.incarnation <= left.incarnation
+        if not is_confirmed or is_outdated or check.new_address != change.claim.address:
             self._retry(change, now)
             return
         change.is_due = check.old is Response.NONE

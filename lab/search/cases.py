@@ -136,7 +136,8 @@ def _timed(rng: Random, operations: Sequence[Operation], pace: float) -> Iterato
 
 def _expectations(target: Target, operations: Sequence[Operation], down: Sequence[str]) -> Iterator[Expect]:
     """`down` are the members that have exited at the end."""
-    within = {"within": PATIENCE * REPAIR_INTERVAL * target.pace}
+    # an attempt to reconnect goes to a random failed member, so those that are down waste most attempts
+    within = {"within": PATIENCE * max(1, len(down)) * REPAIR_INTERVAL * target.pace}
     if target.has_members:
         yield Expect(check="convergence", bounds={**within, "excuse-splits": True})
         departures = {type(operation) for name in down for operation in _since_last_run(name, operations)}

@@ -171,10 +171,9 @@ def test_a_member_that_left_moves_without_an_answer(node: Pool) -> None:
     "messages",
     [
         [alive("b", 9, at=NEW), Dead(5, "b", "b")],
-        [Dead(5, "b", "b"), alive("b", 5, at=NEW)],
         [Dead(5, "b", "b"), alive("b", 9, at=NEW), alive("b", 6, at=OLD), Dead(6, "b", "b")],
     ],
-    ids=["before the leave", "overtaken by the leave", "between two leaves"],
+    ids=["before the leave", "between two leaves"],
 )
 def test_a_claim_that_may_be_older_than_a_leave_needs_an_answer(
     node: Pool, messages: list[Alive | Dead], is_running: bool
@@ -182,6 +181,15 @@ def test_a_claim_that_may_be_older_than_a_leave_needs_an_answer(
     node.receive(*messages)
     node.wait(30.0, {NEW: "udp"} if is_running else {})
     assert (node.status("b"), node.address()) == ((Status.ALIVE, NEW) if is_running else (Status.LEFT, OLD))
+
+
+def test_a_member_that_leaves_from_a_new_address_returns_only_by_a_refutation(node: Pool) -> None:
+    node.receive(Dead(5, "b", "b"), alive("b", 5, at=NEW))
+    node.wait(30.0, {NEW: "udp"})
+    assert node.status("b") is Status.LEFT
+    node.receive(alive("b", 6, at=NEW))
+    node.wait(SOON, {NEW: "udp"})
+    assert (node.status("b"), node.address()) == (Status.ALIVE, NEW)
 
 
 @pytest.mark.parametrize("source", ["b", "c"], ids=["left", "dead"])
