@@ -1,5 +1,7 @@
 """A drop removes its messages from a datagram, and keeps everything else as the sender made it."""
 
+from random import Random
+
 import pytest
 
 from moot.gossip.config import WireConfig
@@ -98,3 +100,9 @@ def test_fragments_are_joined_in_any_order_and_split_again() -> None:
     fragments = udp_packets(bytes(HEADER.size), (1, 2), compound(large, ALIVE), LINK_MTU)
     remaining, _ = receive(list(map(Packet, fragments))).split([MessageKind.ALIVE], [])
     assert receive(remaining)[1:] == (1, 2, compound(large))
+
+
+def test_a_datagram_that_would_outgrow_udp_is_an_error() -> None:
+    sent = compound(b"\x63" + Random(1).randbytes(50_000), compressed(b"\x63" + bytes(16_000)), ALIVE)
+    with pytest.raises(WireError):
+        Datagram([Packet(bytes(HEADER.size))], 1, 2, sent).split([MessageKind.ALIVE], [])

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct
 
-from moot.gossip.errors import CryptoError, WireError
+from moot.gossip.errors import CryptoError, LimitExceeded, WireError
 from moot.gossip.faults.model import MessageKind
 from moot.lab.cluster.network.namespaces.packets import (
     FRAGMENT_OFFSET,
@@ -24,6 +24,8 @@ from moot.lab.cluster.network.rewriting import GossipDatagram
 
 UNFINISHED_MAX: Final = 256
 """How many fragmented datagrams to reassemble at a time."""
+DATA_MAX: Final = 0xFFFF - HEADER.size - UDP_HEADER_SIZE
+"""The most bytes that a UDP datagram can carry."""
 
 
 class Unreadable(Struct):
@@ -63,6 +65,8 @@ class Datagram(NamedTuple):
             return []
         if data == self.data:
             return self.packets
+        if len(data) > DATA_MAX:  # a compressed part has grown
+            raise LimitExceeded("size", f"a datagram of {len(data)} bytes")
         ports = self.source_port, self.to_port
         return [Packet(packet) for packet in udp_packets(self.packets[0].data, ports, data, LINK_MTU)]
 
@@ -107,7 +111,7 @@ class Reassembler:
 
 def _datagram(packets: list[Packet], payload: bytes) -> Datagram | None:
     """None if the payload is too short or too long for UDP."""
-    if not UDP_HEADER_SIZE <= len(payload) <= 0xFFFF - HEADER.size:
+    if not UDP_HEADER_SIZE <= len(payload) <= UDP_HEADER_SIZE + DATA_MAX:
         return None
     source_port, to_port = PORTS.unpack_from(payload)
     return Datagram(packets, source_port, to_port, payload[UDP_HEADER_SIZE:])
