@@ -65,7 +65,7 @@ def _play(scenario: Scenario, seed: int, session: ProcessSession, speed: float) 
         if obstacles := session.start(scenario.start_within).obstacles:
             reasons = "; ".join(map(str, obstacles))
             raise ClusterError(f"the agents of {scenario.name} did not find each other: {reasons}")
-        cluster.check_scenario(expanded)  # the members' transports are known now
+        cluster.check_scenario(expanded)  # the members' transports and gossip are known now
         has_formed = True
         player.play()
         _check_observed(cluster)

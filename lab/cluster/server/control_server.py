@@ -77,7 +77,7 @@ class ControlServer:
             case control.Do(operation, lenient, background):
                 return await supervisor.do(operation, lenient=lenient, background=background)
             case control.CheckScenario():
-                supervisor.check_scenario(request)
+                await supervisor.check_scenario(request)
             case control.WaitFor(goal, within, starting):
                 return await supervisor.wait(goal, within, starting=starting)
             case control.GetObstacles(goal):

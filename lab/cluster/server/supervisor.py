@@ -234,11 +234,13 @@ class Supervisor:
             )
         return host
 
-    def check_scenario(self, request: CheckScenario) -> None:
+    async def check_scenario(self, request: CheckScenario) -> None:
         """Raises Unsupported if a scenario does not apply, and ConfigError if one of its programs cannot run."""
         support = Support(request.spec, self._programs, self._network)
         support.check_needs(request.needs, self.members)
         support.check_steps(request.operations, request.goals)
+        if any(isinstance(operation, op.Drop) for operation in request.operations):
+            await self._network.check_gossip()
 
     async def start_cluster(self, within: float) -> None:
         """Start all agents, and wait up to `within` seconds until they are listening. Raises GossipError."""

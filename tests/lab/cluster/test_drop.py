@@ -6,11 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab.model.errors import ClusterError, Refused
+from moot.lab.model.errors import ClusterError, Refused, Unsupported
 from moot.lab.model.history.records import Seen
 from moot.lab.model.views import Status
 from moot.testing import BlockingCluster, SimulatedCluster
 from tests.support.processes import TIMEOUT, until
+from tests.support.simulated import do, scenario_of
 
 KEY = b64encode(bytes(range(32))).decode()
 
@@ -61,3 +62,5 @@ def test_a_key_that_the_lab_does_not_know_is_an_error(tmp_path: Path) -> None:
             cluster.history()
         with pytest.raises(Refused, match="a key that the lab does not know"):
             cluster.do("drop alive")
+        with pytest.raises(Unsupported, match="a key that the lab does not know"):  # a lenient step would hide it
+            cluster.cluster.check_scenario(scenario_of(do("drop alive")))
