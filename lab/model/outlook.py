@@ -92,4 +92,6 @@ class Outlook:
 
     def ending(self) -> list[Operation]:
         """The operations after which the members should agree. Those that are down stay down."""
-        return [operation for operation in (op.Kill((self._clone,)), op.Clear()) if self.allows(operation)]
+        kills = [op.Kill((self._clone,))] if self._clone else []
+        candidates: list[Operation] = [*kills, op.Clear()]
+        return [operation for operation in candidates if self.allows(operation)]

@@ -17,6 +17,8 @@ from moot.lab.model.scenario import Expect, Scenario, Wait
 
 _WORST_FIRST: Final = (Outcome.VIOLATED, Outcome.ERROR, Outcome.UNKNOWN, Outcome.HOLDS, Outcome.NOT_APPLICABLE)
 INCONCLUSIVE: Final = frozenset({Outcome.UNKNOWN, Outcome.ERROR})
+IMPLICIT_CHECKS: Final = ("reached", "commands", "exits")
+"""The checkers that `judge` adds if a scenario does not state them."""
 
 
 class Trial(NamedTuple):

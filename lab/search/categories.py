@@ -4,6 +4,7 @@ import enum
 from collections import Counter
 from collections.abc import Iterable
 
+from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.runs.results import Conclusion, Result
 
@@ -15,7 +16,7 @@ class Category(enum.StrEnum):
     UNDECIDED = "undecided"
     """A verdict is `unknown`, or the scenario expects nothing that applies."""
     INVALID = "invalid"
-    """The run did not finish, or a checker raised an exception."""
+    """The run did not finish, a checker raised an exception, or an overloaded lab left the run undecided."""
 
 
 def category_of(result: Result) -> Category:
@@ -24,7 +25,12 @@ def category_of(result: Result) -> Category:
     if result.conclusion is Conclusion.FAILED:
         return Category.VIOLATED
     has_error = any(verdict.outcome is Outcome.ERROR for _, verdict in result.verdicts)
-    return Category.INVALID if result.error or has_error else Category.UNDECIDED
+    return Category.INVALID if result.error or has_error or was_overloaded(result) else Category.UNDECIDED
+
+
+def was_overloaded(result: Result) -> bool:
+    """Whether the lab stalled or dropped packets in a run on real agents."""
+    return result.history.source == "processes" and bool(Timeline(result.history).serious_overloads())
 
 
 def count_categories(categories: Iterable[Category]) -> dict[Category, int]:

@@ -65,7 +65,8 @@ def failures_of(result: Result) -> list[Failure]:
 
 def _by_symptom(run: Timeline, expect: Expect, verdict: Verdict) -> Iterator[Failure]:
     if verdict.outcome is Outcome.HOLDS:
-        yield Failure(f"{expect.name}-holds", f"{expect.name} holds, but the scenario expects a violation")
+        summary = f"{expect.name} holds, but the scenario expects a violation"
+        yield Failure(f"{expect.name}-holds", summary, expect=expect)
         return
     by_name: dict[str, list[Evidence]] = {}
     for piece in verdict.evidence or [Evidence(run.end, verdict.summary)]:
@@ -112,7 +113,7 @@ def _active_faults(run: Timeline, at: float) -> frozenset[str]:
 
 
 def _cause(history: History, failed: Waited, faults: frozenset[str]) -> tuple[str, ...]:
-    """Compute `Finding.cause` from the operations on the goal's members, or from joins if the goal names none."""
+    """Compute `Failure.cause` from the operations on the goal's members, or from joins if the goal names none."""
     if failed.is_startup:
         return ()
     operations = [command.operation for command in history.of(Command) if command.at <= failed.at]

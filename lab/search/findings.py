@@ -16,9 +16,10 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from moot.lab.checks.run import ready_at
-from moot.lab.model.scenario import Scenario
-from moot.lab.runs.results import Result, Trial
+from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.runs.results import IMPLICIT_CHECKS, Result, Trial
 from moot.lab.runs.scenario_file import dump
+from moot.lab.search.categories import Category, category_of
 from moot.lab.search.failures import Failure, failures_of
 from moot.lab.search.shrink import Size, guesses, reductions
 
@@ -134,12 +135,13 @@ class Finding:
 
     def record(self, case: Case, result: Result) -> None:
         case.running -= 1
-        same = next(filter(self.example.failure.is_like, failures_of(result)), None)
+        failures = [failure for failure in failures_of(result) if failure.name == self.name]
         if case.example is None:
+            same = next(filter(self.example.failure.is_like, failures), None)
             case.example = None if same is None else Example(result, same)
-        elif same is not None or not result.error:
+        elif failures or not (result.skip_reason or category_of(result) is Category.INVALID):
             case.repeats += 1
-            case.failed_repeats += same is not None
+            case.failed_repeats += bool(failures)
 
     def _case(self, scenario: Scenario, seed: int) -> Case:
         return self._cases.setdefault(dump(scenario), Case(scenario, seed))
@@ -147,7 +149,10 @@ class Finding:
     def _plan_for(self, smallest: Case, example: Example) -> Iterator[Case | None]:
         """Yield a case for each run to make, or None while the plan waits for results."""
         expect = example.failure.expect
-        scenario = replace(smallest.scenario, expects=(expect,)) if expect else smallest.scenario
+        if expect is not None and expect.verdict == "violated":
+            yield from self._measure(smallest)  # a missing violation would shrink to a scenario without steps
+            return
+        scenario = _focused(smallest.scenario, expect) if expect else smallest.scenario
         formed_at = ready_at(example.result.history)
         yield from self._attempts(guesses(scenario, example.failure, formed_at), example.seed, 1)
         if not self.is_simulated and self._rate() is None:
@@ -178,3 +183,9 @@ class Finding:
             return SIMULATED_ATTEMPTS
         rate = self._rate()
         return 0 if rate is None else ceil(log(MISS_CHANCE) / log(1 - rate))
+
+
+def _focused(scenario: Scenario, failed: Expect) -> Scenario:
+    """Keep the expectation that has failed, and those that stand in for a stricter default, such as `exits`."""
+    others = [each for each in scenario.expects if each.check in IMPLICIT_CHECKS and each.bounds and each != failed]
+    return replace(scenario, expects=(failed, *others))

@@ -8,10 +8,9 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from moot.gossip.errors import GossipError
-from moot.lab.checks.timeline import Timeline
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.results import Result, Trial
-from moot.lab.search.categories import Category, category_of
+from moot.lab.search.categories import Category, category_of, was_overloaded
 from moot.lab.search.failures import failures_of
 from moot.lab.search.findings import Example, Finding
 from moot.lab.search.runners import Runner
@@ -91,7 +90,7 @@ class Search:
         self._pending.pop(future)(result)
         if not any(example.result is result for finding in self.findings for example in finding.examples):
             self._runner.discard(result)
-        self._overloaded.append(_was_overloaded(result))
+        self._overloaded.append(was_overloaded(result))
         if 2 * sum(self._overloaded) > LOAD_WINDOW:
             self.slots = max(1, self.slots * 3 // 4)
             self._overloaded.clear()
@@ -104,14 +103,8 @@ class Search:
             else:
                 self.findings.append(Finding(Example(result, failure), shrinks=self._shrinks(name)))
         category = Category.VIOLATED if failures else category_of(result)
-        if category is Category.UNDECIDED and _was_overloaded(result):
-            category = Category.INVALID
         self.categories[category] += 1
         if category in (Category.UNDECIDED, Category.INVALID):
             self.doubts.setdefault(category, f"{result}: {headline_of(result).reason}")
         if self.categories[Category.INVALID] == self.categories.total() == HOPELESS_RUNS:
             raise GossipError(f"the first {HOPELESS_RUNS} runs were invalid; {self.doubts[Category.INVALID]}")
-
-
-def _was_overloaded(result: Result) -> bool:
-    return result.history.source == "processes" and bool(Timeline(result.history).serious_overloads())

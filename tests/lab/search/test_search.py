@@ -5,14 +5,15 @@ from concurrent.futures import Future
 from math import inf
 
 import pytest
+from msgspec.structs import replace
 
 from moot.gossip.errors import GossipError
-from moot.lab.checks.verdicts import Evidence, holds, violated
+from moot.lab.checks.verdicts import Evidence, holds, unknown, violated
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Overload
 from moot.lab.model.outlook import Outlook
 from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import Scenario, Step
+from moot.lab.model.scenario import Expect, Scenario, Step
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.scenario_file import dump, load
@@ -71,6 +72,32 @@ def test_a_rare_failure_is_measured_but_not_shrunk_blindly() -> None:
     (finding,) = search.findings
     assert (finding.smallest.scenario, finding.smallest.failed_repeats, finding.smallest.repeats) == (case, 0, 6)
     assert search.shrinking_runs <= 6 + 3
+
+
+def test_an_invalid_run_is_not_a_repeat() -> None:
+    def run(trial: Trial) -> Result:
+        result = result_of(trial, fails=trial.scenario == case)
+        if trial.seed % 2:
+            result.history.add(Overload(9.0, 5.0, "machine"))
+            return replace(result, verdicts=((case.expects[0], unknown("the lab stalled")),))
+        return result
+
+    case = long_case()
+    (finding,) = searched(run, case).findings
+    assert (finding.smallest.failed_repeats, finding.smallest.repeats) == (6, 6)
+
+
+def test_a_smaller_case_still_allows_the_exit_of_a_clone() -> None:
+    exits = Expect(check="exits", bounds={"most": 1})
+    case = replace(long_case(), expects=(Expect(check="convergence"), Expect(check="zombie"), exits))
+    (finding,) = searched(lambda trial: result_of(trial, fails=True), case).findings
+    assert finding.smallest.scenario.expects == (case.expects[0], exits)
+
+
+def test_a_missing_violation_is_not_shrunk() -> None:
+    case = replace(long_case(), expects=(Expect(check="convergence", verdict="violated"),))
+    (finding,) = searched(lambda trial: result_of(trial, fails=False), case).findings
+    assert (finding.name, finding.smallest.scenario) == ("convergence-holds", case)
 
 
 def test_failures_with_one_symptom_are_one_finding_with_the_smallest_case() -> None:
