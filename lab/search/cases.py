@@ -21,7 +21,7 @@ from moot.lab.model.scenario import Expect, Scenario, Step
 from moot.lab.model.selectors import ALL, LEADER
 from moot.lab.model.spec import SERF_PROGRAMS, ClusterSpec, build_spec, program_name
 from moot.lab.programs.recipe.file import load_recipe
-from moot.lab.runs.nemesis import KINDS, Cast, Nemesis
+from moot.lab.runs.nemesis import KINDS, Cast, Nemesis, kind_of
 from moot.lab.search.variations import renumber
 
 SEARCHED_KINDS: Final = (
@@ -29,6 +29,8 @@ SEARCHED_KINDS: Final = (
     *("join", "force-leave", "prune", "move", "fresh", "clone"),
 )
 """The kinds of operations that change what members know about each other."""
+REPLACING_KINDS: Final = ("move", "fresh", "clone", "prune")
+"""After these, a consensus protocol may no longer have the voters that it began with."""
 SIZE_MIN: Final = 3
 REPAIR_SHARE: Final = 0.35
 """The chance that an operation undoes an earlier one, if there is one to undo."""
@@ -76,6 +78,8 @@ def examine(program: str) -> Target:
     spec = target.cluster(target.size_min)
     with Cluster.start(spec, "lab", Purpose.EXPERIMENT, numbered=True) as cluster:
         kinds = tuple(kind for kind in SEARCHED_KINDS if _supports(cluster, spec, kind))
+    if not target.has_members:  # after these, the leader would not be judged, and so nothing would
+        kinds = tuple(kind for kind in kinds if kind not in REPLACING_KINDS)
     return Target(program, kinds, target.pace, target.size_min, target.has_members, target.has_leader)
 
 
@@ -99,6 +103,10 @@ def generate(target: Target, seed: int, avoided: Collection[str] = ()) -> Scenar
     kinds = rng.sample(choices, min(len(choices), rng.randint(2, 5)))
     outlook = Outlook(cluster.names)
     operations = list(_draw_operations(rng, kinds, outlook))
+    if not target.has_members:  # the leader is judged only if all members run
+        for start in outlook.repairs():
+            outlook.apply(start)
+            operations.append(start)
     scenario = Scenario(
         name=f"case-{seed}",
         settle=(REPAIR_INTERVAL + 5) * target.pace,
@@ -146,7 +154,7 @@ def _expectations(target: Target, operations: Sequence[Operation], down: Sequenc
         if op.Prune in departures:
             yield Expect(check="zombie", bounds=within)
     # A consensus protocol can lose its quorum for good if members stay down, or lose their files or addresses.
-    is_intact = not down and not any(map(_replaces_member, operations))
+    is_intact = not down and not any(kind_of(operation) in REPLACING_KINDS for operation in operations)
     if target.has_leader and is_intact:
         yield Expect(check="same-value", bounds=within)
     # one of two processes with the same name may give up
@@ -161,8 +169,3 @@ def _since_last_run(name: str, operations: Sequence[Operation]) -> Iterator[Oper
             yield operation
             if isinstance(operation, op.Kill | op.Leave):
                 return
-
-
-def _replaces_member(operation: Operation) -> bool:
-    is_fresh = isinstance(operation, op.StartOperation) and operation.fresh
-    return is_fresh or isinstance(operation, op.Move | op.Clone | op.Prune)

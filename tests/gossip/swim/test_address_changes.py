@@ -134,6 +134,8 @@ def test_a_conflict_ends_with_a_move_when_the_old_member_shuts_down(node: Pool) 
     node.receive(alive("b", at=NEW))
     node.wait(2.0, {OLD: "udp", NEW: "udp"})
     node.receive(Dead(5, "b", "b"))
+    assert (NEW, Dead(5, "b", "b")) in node.sent(Dead)
+    node.receive(alive("b", 6, at=NEW))  # its refutation
     node.wait(SOON, {NEW: "udp"})
     assert node.address() == NEW
 
@@ -195,7 +197,7 @@ def test_a_member_that_leaves_from_a_new_address_returns_only_by_a_refutation(no
 @pytest.mark.parametrize("source", ["b", "c"], ids=["left", "dead"])
 @pytest.mark.parametrize("refutes", [True, False])
 def test_an_old_address_that_answers_keeps_the_name_only_by_refuting(node: Pool, source: str, refutes: bool) -> None:
-    node.receive(Dead(5, "b", source), alive("b", at=NEW))
+    node.receive(Dead(5, "b", source), alive("b", 6, at=NEW))
     assert (OLD, Dead(5, "b", "b" if source == "b" else "me")) in node.sent(Dead)
     node.wait(REFUTE_TIME, {OLD: "udp", NEW: "udp"})
     assert node.address() == OLD
