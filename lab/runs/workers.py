@@ -96,7 +96,8 @@ class _InThisProcess(Executor):
 def dask_threads(address: str) -> int:
     """How many calls the workers of a Dask scheduler can run at a time, and at least 1. Raises ConfigError."""
     with _dask_client(address) as client:
-        return max(1, sum(client.nthreads().values()))
+        threads: dict[str, int] = client.nthreads()
+    return max(1, sum(threads.values()))
 
 
 @contextmanager

@@ -39,7 +39,7 @@ def simulator(jobs: int, dask: str | None) -> Iterator[Runner]:
     with workers(jobs, dask) as executor:
         processes = dask_threads(dask) if dask else jobs
         # with a second trial in the queue, a worker need not wait while the search looks at a result
-        yield Runner(partial(executor.submit, run_trial), 1 if processes == 1 else 2 * processes)
+        yield Runner(lambda trial: executor.submit(run_trial, trial), 1 if processes == 1 else 2 * processes)
 
 
 @contextmanager
