@@ -159,6 +159,11 @@ def decide_dead(known: Member | None, received: Dead, me: str, leaving: bool) ->
     return Decision.REFUTE if known.name == me and not leaving else Decision.APPLY
 
 
+def _is_later_leave(known: Member, message: Dead) -> bool:
+    """Whether a member that we know as gone has returned without our noticing, and has left since."""
+    return not known.is_live and message.source == message.node and message.incarnation > known.incarnation
+
+
 class MemberStates:
     """Applies messages to the table, manages suspicions, and refutes messages about ourselves.
 
@@ -260,6 +265,10 @@ class MemberStates:
             self._gossip.broadcast(now, message, message.node, done)
             state.delegate.on_event(now, MemberGone(member, message.source))
             self._on_gone(now, member.name)
+        elif known is not None and _is_later_leave(known, message):
+            # Deviation: memberlist ignores this, but a claim of a new address must not outlive the leave.
+            state.members.put(now, replace(known, status=Status.LEFT, incarnation=message.incarnation))
+            self._on_gone(now, known.name)
 
     def refute(self, now: float, incarnation: int, source: str) -> None:
         """Refute a claim about us by announcing a higher incarnation. Worsens the health score.

@@ -185,11 +185,12 @@ def test_a_claim_that_may_be_older_than_a_leave_needs_an_answer(
     assert (node.status("b"), node.address()) == ((Status.ALIVE, NEW) if is_running else (Status.LEFT, OLD))
 
 
-def test_a_member_that_leaves_from_a_new_address_returns_only_by_a_refutation(node: Pool) -> None:
-    node.receive(Dead(5, "b", "b"), alive("b", 5, at=NEW))
+@pytest.mark.parametrize("before", [[], [Dead(5, "b", "c")]], ids=["listed", "failed"])
+def test_a_member_that_leaves_from_a_new_address_returns_only_by_a_refutation(node: Pool, before: list[Dead]) -> None:
+    node.receive(*before, alive("b", 7, at=NEW), Dead(7, "b", "b"))
     node.wait(30.0, {NEW: "udp"})
     assert node.status("b") is Status.LEFT
-    node.receive(alive("b", 6, at=NEW))
+    node.receive(alive("b", 8, at=NEW))
     node.wait(SOON, {NEW: "udp"})
     assert (node.status("b"), node.address()) == (Status.ALIVE, NEW)
 

@@ -57,7 +57,7 @@ def test_a_key_that_the_lab_does_not_know_is_an_error(tmp_path: Path) -> None:
         cluster.do("drop suspect")
         cluster.do(f"add 2 alone config {config}")
         cluster.do("join 3 4")
-        until(lambda: cluster.cluster.status().warnings, "the switch has seen their gossip")
+        until(lambda: bool(cluster.cluster.status().warnings), "the switch has seen their gossip")
         with pytest.raises(ClusterError, match=r"let messages pass, because moot-[34] encrypts"):
             cluster.history()
         with pytest.raises(Refused, match="a key that the lab does not know"):
