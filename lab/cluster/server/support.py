@@ -202,7 +202,7 @@ class Support:
 
 
 def _lack_for(drop: op.Drop, program: Program) -> str | None:
-    """What a program lacks for a drop to affect it, if anything."""
+    """The reason why a drop cannot affect a program, or None if it can."""
     recipe = f"the recipe of {program.coverage.program}"
     if not program.speaks_memberlist:
         return f"{recipe} does not set `speaks_memberlist`"
