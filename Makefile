@@ -127,7 +127,7 @@ validate:
 	MOOT_ENCRYPT=key MOOT_TOKEN=token docker-compose --file deploy/container/compose.yaml config --quiet
 	uvx --quiet kubernetes-validate@1.37.0 --strict deploy/kubernetes/moot.yaml
 
-# regenerate the tables of configuration keys and metrics, the Python reference, and the output of simulated runs, in docs/
+# regenerate the tables of keys, metrics, operations and checkers, the Python reference, and the output of simulated runs, in docs/
 docs: env
 	$(BIN)/python -m pytest -q tests/test_docs.py tests/deploy/test_deploy.py tests/cli/lab/test_swim_page.py \
 	    tests/gossip/library/test_pages.py -k "table_of_metrics or is_generated or simulated" --rewrite

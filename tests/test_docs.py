@@ -27,11 +27,12 @@ from moot.lab.programs.description import local_spec
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs import scenario_file
 from tests.http.fakes import FakeApiAgent, identity
+from tests.lab.reference import with_generated_parts
 
 ROOT = Path(__file__).parents[1]
 HTTP, CONFIGURATION = (ROOT / "docs" / name for name in ("http-api.md", "configuration.md"))
 LAB = ROOT / "docs" / "lab.md"
-CLUSTER = ROOT / "docs" / "cluster.md"
+CLUSTER = ROOT / "docs" / "cluster-reference.md"
 PAGES = [*sorted(ROOT.glob("*.md")), ROOT / "deploy" / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 CODE = [path for folder in ("agent", "cli", "gossip", "http", "lab") for path in (ROOT / folder).rglob("*.py")]
 
@@ -143,6 +144,15 @@ def test_the_table_of_keys_is_generated_from_their_types(request: pytest.Fixture
         assert (rows[0] + table).splitlines() == rows
 
 
+@pytest.mark.parametrize("name", ["operations.md", "checkers.md", "scenario-reference.md"])
+def test_a_reference_of_the_lab_is_generated_from_the_code(name: str, request: pytest.FixtureRequest) -> None:
+    page = ROOT / "docs" / name
+    text = with_generated_parts(page.read_text())
+    if request.config.getoption("--rewrite"):
+        page.write_text(text)
+    assert page.read_text() == text, "run `make docs`"
+
+
 def test_every_sample_file_loads(tmp_path: Path) -> None:
     samples = list(blocks("hcl", "toml", "json"))
     assert {page for page, _, _ in samples} >= {CONFIGURATION, LAB}
@@ -158,6 +168,8 @@ def test_every_sample_file_loads(tmp_path: Path) -> None:
             assert load_cluster(content, page.name, local_spec).groups
         elif page.name == "your-service.md":
             continue  # tests/test_examples.py runs these
+        elif page.name == "nomad-consul.md":
+            continue  # a job, which only Nomad reads
         else:
             file = tmp_path / f"{page.stem}.{language}"
             file.write_text(re.sub(r'"(/etc/moot/[^"]+|gossip\.key)"', f'"{secret}"', content))

@@ -22,8 +22,8 @@ EXAMPLE_SERVICE = DOCS.parent / "examples" / "leader"
 EXAMPLE = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ |```).*\n)*)", re.MULTILINE)
 FILE = re.compile(r"^```\w+\n# ([\w-]+\.\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 VARIABLE = re.compile(r"\b[0-9a-f]{8}\b|\d[\d.]*|…")
-OMITTED = (". .venv/bin/activate", "moot lab trace", "moot lab sweep")
-"""The environment is already active, and tests/cli/lab/test_swim_page.py checks the output of traces and sweeps."""
+OMITTED = (". .venv/bin/activate", "moot lab explore")
+"""The environment is already active, and a search of a real program takes minutes."""
 TOOL_TEST = "import nomad\ndef test_pool(): assert len(nomad.Nomad().agent.get_members()['Members']) == 3"
 """A test for the README's `moot cluster run 3 -- pytest` to find."""
 

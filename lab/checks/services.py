@@ -204,7 +204,7 @@ class Commands(Checker):
     """Commands succeed in time. `failed` limits the number of failures, and `within` is the time limit in seconds.
 
     `strict-only` ignores the failures of lenient steps, and of requests whose agent exited meanwhile, but not
-    their time.
+    their time. Refusals of lenient steps never count.
     """
 
     failed: Count = 0
@@ -246,7 +246,8 @@ class Commands(Checker):
 class Exits(Checker):
     """At most `most` processes exit although no operation asked them to. With `clones`, any clone may exit.
 
-    A member of a program with a recipe may also exit once it learns that it was removed.
+    `call` does not count as asking. A member of a program with a recipe may also exit within 30 s (times the
+    program's pace) of learning that it was removed.
     """
 
     most: Count = 0

@@ -43,10 +43,12 @@ TIME_DIGITS: Final = 6
 
 
 class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A step's start time: `at` counts from when the members first agreed, and `after` from the previous step."""
+    """A step's start time."""
 
     at: Seconds | None = None
+    """The start time, counted from when the members first agreed."""
     after: Seconds = 0.0
+    """The start time, counted from the previous step, even if its fault is still active."""
 
     def __post_init__(self) -> None:
         if self.at is not None and self.after:
@@ -71,16 +73,16 @@ class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
-    """Run operations, one after the other. If `lasts` is set, undo each after that many seconds.
-
-    An operation that fails or is refused fails the run, unless the step is `lenient`. If the programs or the
-    network do not support an operation, the scenario is skipped, unless the step is `optional`.
-    """
+    """Run operations."""
 
     do: tuple[Operation, ...]
+    """An operation, or a list of operations, each of which waits for the one before it."""
     lasts: Seconds | None = field(default=None, name="for")
+    """Undo each operation after this time. Other faults stay, and one that it replaced returns."""
     lenient: bool = False
+    """If true, an operation that fails or is refused, such as `kill` of a dead member, does not fail the run."""
     optional: bool = False
+    """If true, an operation that the program or the network lacks is omitted. Otherwise the scenario is skipped."""
 
     @property
     def needed_values(self) -> list[str]:
@@ -88,10 +90,12 @@ class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
 
 
 class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
-    """Wait until a goal is reached. If that takes longer than `within`, the `reached` check fails."""
+    """Wait until a goal is reached."""
 
     until: Goal
+    """The goal to wait for."""
     within: Seconds = 60.0
+    """If the wait takes longer, the checker `reached` is violated."""
 
     @property
     def needed_values(self) -> list[str]:
@@ -99,12 +103,16 @@ class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
 
 
 class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
-    """Inject random faults that overlap. One starts every `every` seconds, and all end after `lasts` seconds."""
+    """Inject random faults that overlap."""
 
     faults: tuple[str, ...] = field(name="random")
+    """The kinds of faults to choose from, such as `["kill", "partition"]`."""
     lasts: Seconds = field(name="for")
+    """The time after which all of them have ended."""
     every: Seconds = 5.0
+    """The time between two faults."""
     members: Selector = ALL
+    """The members that they may affect."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -121,16 +129,15 @@ Need: TypeAlias = Literal["udp", "tcp", "events"]
 
 
 class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """An `[[expect]]` table: a checker and its bounds. `on` restricts the check to simulated or real runs.
-
-    `check` is the name of a built-in checker, or `FILE.py:FUNCTION` with an absolute path. `verdict` is the expected
-    outcome.
-    """
+    """An `[[expect]]` table: a checker and its bounds. Once the file is read, the path in `check` is absolute."""
 
     check: str
+    """The name of a built-in checker, or `FILE.py:FUNCTION` for one of your own."""
     bounds: Mapping[str, object] = field(default_factory=dict)
     on: Literal["simulator", "processes"] | None = None
+    """With `simulator` or `processes`, the checker judges only runs of that kind."""
     verdict: Expected = "holds"
+    """With `violated`, the check must fail. The run then exits with 0, and is shown as `violated as expected`."""
 
     @property
     def is_own(self) -> bool:
@@ -148,19 +155,22 @@ EXPECT_KEYS: Final = ("check", "on", "verdict")
 
 
 class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The contents of a scenario file. The run continues for `settle` seconds after the last step and undo.
-
-    The members have `start_within` seconds to start and agree. A real run is aborted after `timeout` seconds. It is
-    skipped if the programs lack one of the `needs`, because the scenario would then test nothing.
-    """
+    """The contents of a scenario file."""
 
     name: str
+    """The name in verdicts and reports."""
     story: str = ""
+    """What happens, in a sentence or two."""
     source: tuple[str, ...] = ()
+    """The incidents or reports behind the scenario."""
     needs: tuple[Need, ...] = ()
+    """Skip the scenario unless the members listen for their peers on `udp` or `tcp`, or reveal user `events`."""
     settle: Seconds = 0.0
+    """How long the run continues after the last step and undo. It continues longer while a checker is undecided."""
     start_within: Seconds = 120.0
+    """The time that the members have to start and agree."""
     timeout: Seconds = 600.0
+    """The time after which a real run is aborted."""
     cluster: ClusterSpec = field(default_factory=build_spec)
     steps: tuple[AnyStep, ...] = field(default=(), name="step")
     expects: tuple[Expect, ...] = field(default=(), name="expect")

@@ -50,21 +50,24 @@ waits up to 15 s for the next push/pull. These settings send more messages, whic
 
 
 class Group(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Members that run the same program, as in a `[[cluster.group]]` table. They are named `NAME-1` and so on.
-
-    `program` is `moot`, `serf`, the name of a built-in recipe, or the absolute path of a recipe. `config` is the
-    absolute path of a configuration file for the program. `tags` are added to the cluster's. Groups with the same
-    name continue each other's numbers. Members with the `role` "client" follow the `[clients]` of their recipe.
-    """
+    """Members that run the same program, as in a `[[cluster.group]]` table. Paths are absolute."""
 
     name: Name
+    """The members are named `NAME-1` and so on. Groups with the same name continue each other's numbers."""
     size: Annotated[int, Meta(ge=1, le=SIZE_MAX)] = 1
+    """The number of members."""
     program: str = "moot"
+    """`moot`, `serf`, the name of a built-in recipe, or the path of a recipe."""
     region: Name | None = None
+    """The members' region, if it is not `global`."""
     datacenter: Name | None = None
+    """The members' datacenter, if it is not `dc1`."""
     config: str | None = None
+    """The path of a configuration file for the program."""
     tags: Mapping[str, str] = field(default_factory=dict)
+    """Tags in addition to the cluster's."""
     role: Role = "server"
+    """With `client`, the members follow the `[clients]` of their recipe."""
 
     def __post_init__(self) -> None:
         if self.role == "client" and self.program in SERF_PROGRAMS:
@@ -119,28 +122,32 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
     groups: tuple[Group, ...] = field(name="group")
     network: NetworkKind | None = None
-    """None selects the loopback network if all members are moot agents, and otherwise namespaces."""
+    """`loopback` or `namespaces`. By default, only a cluster of moot agents uses the loopback network on Linux."""
     profile: Profile = "local"
+    """The protocol's timing: `local`, `lan` or `wan`."""
     pool: PoolKind = "serf"
+    """The kind of pool: `serf` or `nomad`."""
     keys: tuple[str, ...] = ()
-    """Gossip keys, the primary one first; see `key_of`. With keys, real agents also require an access token."""
+    """Gossip keys or names to derive them from, the primary one first. Real agents then also require a token."""
     clients: Annotated[int, Meta(ge=0, le=CLIENTS_MAX)] = 0
     """The number of additional clients of the first group's program. They are named `NAME-client-1` and so on."""
     label: str = ""
+    """The gossip label of all members."""
     tags: Mapping[str, str] = field(default_factory=dict)
+    """Tags for every member, such as `{ rack = "a" }`."""
     join: bool = True
     """If false, each member starts as a pool of its own."""
     start: Start | None = None
     """How the initial pools form. With `joins`, each member joins the first one, and gossip does the rest. With
-    `list`, each member starts with a list of its pool, which is much faster. None decides by the size."""
+    `list`, each member starts with a list of its pool, which is much faster. By default, the size decides."""
     islands: tuple[Selector, ...] = ()
-    """Groups of members that start as separate pools. The remaining members form another pool."""
+    """Members that start as separate pools, such as `["1-3", "4-6"]`. The remaining members form another pool."""
     labels: tuple[str, ...] = ()
     """The label of each island, in place of `label`."""
     snapshots: bool = False
     """Whether a restarted member finds the pool through its snapshot. Otherwise it joins running members."""
     settings: Mapping[str, Setting] = field(default_factory=dict)
-    """Overrides for fields of SwimConfig and SerfConfig."""
+    """Protocol settings, such as `push_pull_interval = "3s"`: the fields of the classes in `gossip/config.py`."""
 
     def __post_init__(self) -> None:
         if not self.groups:

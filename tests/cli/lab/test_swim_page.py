@@ -1,4 +1,4 @@
-"""The pool does what docs/swim.md says, and the traces and sweeps there and in docs/lab.md are up to date."""
+"""The pool does what docs/swim.md says, and the traces and sweeps in the documentation are up to date."""
 
 import json
 import re
@@ -19,7 +19,7 @@ SIMULATED = re.compile(r"^\$ moot (lab (trace|sweep|new) .*)\n((?:(?!```|\$ ).*\
 """Commands whose output is always the same, and their output on the page."""
 
 
-@pytest.mark.parametrize("name", ["swim.md", "lab.md"])
+@pytest.mark.parametrize("name", ["swim.md", "lab-reference.md"])
 def test_simulated_runs_print_what_the_page_shows(
     name: str, request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

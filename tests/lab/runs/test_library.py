@@ -1,20 +1,15 @@
 """The library of scenarios: each passes in the simulator, over several seeds."""
 
 import json
-from pathlib import Path
 
 import pytest
 
 from moot.gossip.errors import ConfigError
-from moot.lab.checks.registry import CHECKERS
-from moot.lab.model.spec import ClusterSpec
 from moot.lab.runs import library
 from moot.lab.runs.results import Conclusion
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulated import run
 from tests.support import digests
-
-ROOT = Path(__file__).resolve().parents[3]
 
 
 @pytest.mark.parametrize("seed", digests.SEEDS)
@@ -36,14 +31,6 @@ def test_every_scenario_has_its_name_a_story_and_a_source_and_can_be_written() -
         assert load(dump(scenario)) == scenario
     with pytest.raises(ConfigError, match="partition-heals"):
         library.text("../secrets")
-
-
-def test_the_page_about_scenarios_names_all_checkers_and_keys() -> None:
-    page = (ROOT / "docs" / "lab.md").read_text()
-    for name, checker in CHECKERS.items():
-        row = next(line for line in page.splitlines() if line.startswith(f"| `{name}` |"))
-        assert all(f"`{bound}` (" in row for bound in checker.bound_types()), name
-    assert all(f"`{key}`" in page for key in ClusterSpec.__struct_encode_fields__)
 
 
 def test_a_recipes_pace_stretches_only_a_built_in_scenario() -> None:

@@ -1,0 +1,93 @@
+"""Generates the tables of operations, checkers and keys in the lab's reference pages from the code."""
+
+import inspect
+import re
+from collections.abc import Collection, Iterable, Sequence
+
+import msgspec
+from msgspec.structs import FieldInfo, fields
+
+from moot.gossip.durations import format_duration
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.registry import CHECKERS
+from moot.lab.model.amounts import Seconds
+from moot.lab.model.operations.syntax import VERBS
+from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait, _AnyStep
+from moot.lab.model.selectors import format_selector
+from moot.lab.model.spec import ClusterSpec, Group
+from tests.gossip.library.reference import attributes, definition
+
+GENERATED = re.compile(r"^<!-- make docs: (\w+) -->\n.*?^<!-- end -->$", re.MULTILINE | re.DOTALL)
+
+
+def with_generated_parts(page: str) -> str:
+    """Renew the text between each `<!-- make docs: NAME -->` and the next `<!-- end -->`."""
+    parts = {
+        "operations": operations(),
+        "checkers": checkers(),
+        "scenario": keys(Scenario, without=("cluster", "step", "expect")),
+        "cluster": keys(ClusterSpec, without=("group",)),
+        "group": keys(Group),
+        "step": keys(_AnyStep),
+        "do": keys(Step),
+        "until": keys(Wait),
+        "random": keys(RandomFaults),
+        "expect": keys(Expect, without=("bounds",)),
+    }
+    return GENERATED.sub(lambda found: f"<!-- make docs: {found[1]} -->\n\n{parts[found[1]]}\n\n<!-- end -->", page)
+
+
+def table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    def line(cells: Sequence[str]) -> str:
+        return "| " + " | ".join(" ".join(cell.split()).replace("|", r"\|") for cell in cells) + " |"
+
+    return "\n".join(map(line, [headings, ["---"] * len(headings), *rows]))
+
+
+def operations() -> str:
+    rows = [(f"`{name} {verb.arguments}".strip() + "`", verb.help) for name, verb in VERBS.items()]
+    return table(["operation", "effect"], rows)
+
+
+def checkers() -> str:
+    rows = [(f"[`{name}`](#{name})", docstring(checker).partition("\n\n")[0]) for name, checker in CHECKERS.items()]
+    parts = [table(["check", "what must hold"], rows)]
+    for name, checker in CHECKERS.items():
+        parts += [f"### {name}", docstring(checker)]
+        if bounds := [f"`{bound.encode_name}` ({default(bound) or 'not set'})" for bound in fields(checker)]:
+            parts.append(f"Bounds and their defaults: {', '.join(bounds)}.")
+    return "\n\n".join(parts)
+
+
+def docstring(checker: type[Checker]) -> str:
+    assert checker.__doc__, f"{checker.__name__} has no docstring"
+    return inspect.cleandoc(checker.__doc__)
+
+
+def keys(struct: type[msgspec.Struct], without: Collection[str] = ()) -> str:
+    """A table of the fields that a struct itself defines. Raises KeyError if one of them has no docstring."""
+    meanings = {field.partition(":")[0]: text for field, text in attributes(definition(struct).body)}
+    own = [field for field in fields(struct) if field.name in inspect.get_annotations(struct)]
+    rows = [
+        (f"`{field.encode_name}`", default(field), meanings[field.name])
+        for field in own
+        if field.encode_name not in without
+    ]
+    return table(["key", "default", "meaning"], rows)
+
+
+def default(field: FieldInfo) -> str:
+    """A field's default as a scenario spells it, or an empty string if the default is empty."""
+    if field.required:
+        return "required"
+    match field.default:
+        case None | "" | () | msgspec.NODEFAULT:
+            return ""
+        case bool(flag):
+            return f"`{str(flag).lower()}`"
+        case float(seconds) if field.type is Seconds:
+            return f"`{format_duration(seconds)}`"
+        case tuple(selector):
+            return f"`{format_selector(selector)}`"
+        case value:
+            return f"`{value}`"
