@@ -122,7 +122,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
     groups: tuple[Group, ...] = field(name="group")
     network: NetworkKind | None = None
-    """`loopback` or `namespaces`. By default, only a cluster of moot agents uses the loopback network on Linux."""
+    """`loopback` or `namespaces`. The default on Linux is `namespaces`, unless all members are moot agents."""
     profile: Profile = "local"
     """The protocol's timing: `local`, `lan` or `wan`."""
     pool: PoolKind = "serf"
