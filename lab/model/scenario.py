@@ -160,7 +160,7 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     name: str
     """The name in verdicts and reports."""
     story: str = ""
-    """What happens, in a sentence or two."""
+    """A description in a sentence or two."""
     source: tuple[str, ...] = ()
     """The incidents or reports behind the scenario."""
     needs: tuple[Need, ...] = ()
