@@ -134,6 +134,8 @@ def test_a_conflict_ends_with_a_move_when_the_old_member_shuts_down(node: Pool) 
     node.receive(alive("b", at=NEW))
     node.wait(2.0, {OLD: "udp", NEW: "udp"})
     node.receive(Dead(5, "b", "b"))
+    assert (NEW, Dead(5, "b", "b")) in node.sent(Dead)
+    node.receive(alive("b", 6, at=NEW))  # its refutation
     node.wait(SOON, {NEW: "udp"})
     assert node.address() == NEW
 
@@ -171,10 +173,9 @@ def test_a_member_that_left_moves_without_an_answer(node: Pool) -> None:
     "messages",
     [
         [alive("b", 9, at=NEW), Dead(5, "b", "b")],
-        [Dead(5, "b", "b"), alive("b", 5, at=NEW)],
         [Dead(5, "b", "b"), alive("b", 9, at=NEW), alive("b", 6, at=OLD), Dead(6, "b", "b")],
     ],
-    ids=["before the leave", "overtaken by the leave", "between two leaves"],
+    ids=["before the leave", "between two leaves"],
 )
 def test_a_claim_that_may_be_older_than_a_leave_needs_an_answer(
     node: Pool, messages: list[Alive | Dead], is_running: bool
@@ -184,10 +185,19 @@ def test_a_claim_that_may_be_older_than_a_leave_needs_an_answer(
     assert (node.status("b"), node.address()) == ((Status.ALIVE, NEW) if is_running else (Status.LEFT, OLD))
 
 
+def test_a_member_that_leaves_from_a_new_address_returns_only_by_a_refutation(node: Pool) -> None:
+    node.receive(Dead(5, "b", "b"), alive("b", 5, at=NEW))
+    node.wait(30.0, {NEW: "udp"})
+    assert node.status("b") is Status.LEFT
+    node.receive(alive("b", 6, at=NEW))
+    node.wait(SOON, {NEW: "udp"})
+    assert (node.status("b"), node.address()) == (Status.ALIVE, NEW)
+
+
 @pytest.mark.parametrize("source", ["b", "c"], ids=["left", "dead"])
 @pytest.mark.parametrize("refutes", [True, False])
 def test_an_old_address_that_answers_keeps_the_name_only_by_refuting(node: Pool, source: str, refutes: bool) -> None:
-    node.receive(Dead(5, "b", source), alive("b", at=NEW))
+    node.receive(Dead(5, "b", source), alive("b", 6, at=NEW))
     assert (OLD, Dead(5, "b", "b" if source == "b" else "me")) in node.sent(Dead)
     node.wait(REFUTE_TIME, {OLD: "udp", NEW: "udp"})
     assert node.address() == OLD
