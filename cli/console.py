@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, TextIO, cast, get_args
 
 import click
 
-from moot.cli.names import find_agent, resolve_address
+from moot.cli.names import Target, clusters_for, find_agent, resolve_address
 from moot.gossip.credentials import redacted
 from moot.gossip.durations import parse_duration
 from moot.gossip.errors import ConfigError, GossipError
@@ -23,7 +23,7 @@ from moot.gossip.text import printable
 from moot.http.client.api import ApiClient, ApiError, Product
 from moot.http.client.environment import TOKEN_VARIABLES
 from moot.http.client.inspection import member_list
-from moot.lab.cluster.access import connect, reachable_clusters
+from moot.lab.cluster.access import connect
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -85,6 +85,7 @@ def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClie
             click.echo(f"agent: {redacted(address)} ({source})", err=True)
     with inspected(address, CHANGE_TIMEOUT) as client:
         if client.product != "moot":
+            _refuse_other_program(client.url, usable=("moot",))
             raise click.ClickException(
                 f"the agent at {client.url} is real {client.product.title()}. moot only looks at it, with"
                 f" `moot members`, `moot why` and `moot ui --address`; use `{client.product}` for the rest"
@@ -103,8 +104,8 @@ def inspected(address: str | None, timeout: float = READ_TIMEOUT) -> Iterator[Ap
     with api_errors("moot"):
         try:
             client = connect(address, timeout)
-        except ApiError as error:
-            _refuse_other_program(address, error)
+        except ApiError:
+            _refuse_other_program(address, usable=get_args(Product))
             raise
         except ConfigError:  # also a ValueError, but not a usage error
             raise
@@ -114,18 +115,18 @@ def inspected(address: str | None, timeout: float = READ_TIMEOUT) -> Iterator[Ap
         yield client
 
 
-def _refuse_other_program(address: str, error: ApiError) -> None:
-    """Raises ClickException if the address belongs to a local cluster's member that has no agent API."""
-    for name in reachable_clusters():
+def _refuse_other_program(address: str, usable: Sequence[str]) -> None:
+    """Raises ClickException if the address belongs to a local cluster's member whose program is not usable."""
+    for name in clusters_for(Target(address)):
         from moot.lab.cluster.client import Cluster  # imported on demand, because it loads msgspec
 
         with contextlib.suppress(GossipError):  # the cluster has just ended
             for agent in Cluster(name).status().members:
                 own = (agent.url, agent.http) if agent.url else (agent.rpc,)
-                if address.rstrip("/") in own and agent.program not in get_args(Product):
-                    problem = f"{agent.name} at {own[0]} runs {agent.program}, which lacks the agent's API"
-                    advice = f"`moot cluster views --name {name}` shows what its members see"
-                    raise click.ClickException(printable(f"{problem}; {advice}")) from error
+                if address.rstrip("/") in own and agent.program not in usable:
+                    problem = f"{agent.name} at {own[0]} runs {agent.program}, which lacks the API for this command"
+                    advice = "`moot members`, `why`, `join`, `leave` and `force-leave` also work with other programs"
+                    raise click.ClickException(printable(f"{problem}; {advice}"))
 
 
 @contextlib.contextmanager

@@ -14,6 +14,7 @@ from typing import NoReturn
 import click
 
 from moot import __version__
+from moot.cli.sections import write_sections
 from moot.gossip.errors import GossipError
 from moot.gossip.text import printable_lines
 
@@ -36,31 +37,46 @@ DESTRUCTIVE = frozenset(
 )
 """The commands and options that end processes or discard state. They are never suggested after a typo."""
 
-COMMANDS: dict[str, tuple[str, str]] = {
-    "agent": ("agent", "Run an agent."),
-    "members": ("pool.members", "List the members of the pool."),
-    "why": ("pool.why", "Diagnose problems with the pool, and suggest fixes."),
-    "view": ("pool.details", "Show what one agent knows about each member."),
-    "events": ("pool.events", "Follow what happens in the pool."),
-    "monitor": ("pool.events", "Follow the log of an agent."),
-    "join": ("pool.membership", "Make an agent join a pool."),
-    "leave": ("pool.membership", "Make an agent leave its pool and exit."),
-    "force-leave": ("pool.membership", "Mark failed members as left."),
-    "info": ("pool.details", "Show the addresses, state and counters of an agent."),
-    "event": ("pool.events", "Send a user event to the pool."),
-    "query": ("pool.events", "Send a query to the pool, and print the responses."),
-    "keys": ("pool.keys", "List and change the encryption keys of the pool."),
-    "keygen": ("pool.keys", "Generate an encryption key."),
-    "rtt": ("pool.details", "Estimate the round-trip time between two members."),
-    "tags": ("pool.details", "Show or change the tags of an agent."),
-    "config": ("agent", "Check and show the configuration of an agent."),
-    "cluster": ("lab.cluster", "Run a cluster of agents on this machine."),
-    "chaos": ("lab.chaos", "Inject faults into a running cluster, and repair them."),
-    "lab": ("lab.scenarios", "Run chaos tests on real or simulated agents."),
-    "ui": ("lab.ui", "Show a running cluster or a recorded run in the browser."),
-    "demo": ("lab.demo", "Watch a pool form, lose a member, and detect the failure."),
+SECTIONS: dict[str, dict[str, tuple[str, str]]] = {
+    "The lab": {
+        "demo": ("lab.demo", "Watch a pool form, lose a member, and detect the failure."),
+        "cluster": ("lab.cluster", "Run a cluster of moot or another program on this machine."),
+        "chaos": ("lab.chaos", "Inject faults into a running cluster, and repair them."),
+        "lab": ("lab.scenarios", "Run chaos tests on real or simulated agents."),
+        "ui": ("lab.ui", "Show a running cluster or a recorded run in the browser."),
+    },
+    "Membership, of moot's agents or any program in a local cluster": {
+        "members": ("pool.members", "List the members of the pool."),
+        "why": ("pool.why", "Diagnose problems with the pool, and suggest fixes."),
+        "join": ("pool.membership", "Make an agent join a pool."),
+        "leave": ("pool.membership", "Make an agent leave its pool and exit."),
+        "force-leave": ("pool.membership", "Mark failed members as left, or prune them."),
+    },
+    "moot's own agent": {
+        "agent": ("agent", "Run an agent."),
+        "config": ("agent", "Check and show the configuration of an agent."),
+        "info": ("pool.details", "Show the addresses, state and counters of an agent."),
+        "view": ("pool.details", "Show what one agent knows about each member."),
+        "rtt": ("pool.details", "Estimate the round-trip time between two members."),
+        "tags": ("pool.details", "Show or change the tags of an agent."),
+        "events": ("pool.events", "Follow what happens in the pool."),
+        "monitor": ("pool.events", "Follow the log of an agent."),
+        "event": ("pool.events", "Send a user event to the pool."),
+        "query": ("pool.events", "Send a query to the pool, and print the responses."),
+        "keys": ("pool.keys", "List and change the encryption keys of the pool."),
+        "keygen": ("pool.keys", "Generate an encryption key."),
+    },
 }
-"""For each command, its module in `moot.cli` and a line of help."""
+"""The commands under each heading of the help. Each has its module in `moot.cli`, and a line of help."""
+COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
+EPILOG = """Commands that call an agent take its HTTP address from --address, MOOT_ADDR, the local cluster in
+MOOT_CLUSTER, NOMAD_ADDR or the only local cluster; the default is http://127.0.0.1:4646. An agent of a local cluster
+can also be given by its number or name, as in --address 3. MOOT_TOKEN is the access token. NOMAD_CACERT and the other
+TLS variables work as in Nomad.
+
+`moot members`, `moot why` and `moot ui --address` also read from Nomad and Consul clusters that moot did not start,
+and never change them. They use NOMAD_TOKEN, CONSUL_HTTP_ADDR, CONSUL_HTTP_TOKEN and the TLS variables of each.
+"""
 
 
 class LazyGroup(click.Group):
@@ -68,6 +84,10 @@ class LazyGroup(click.Group):
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(self.commands)  # unsorted
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        sections = {heading: [self.commands[name] for name in names] for heading, names in SECTIONS.items()}
+        write_sections(formatter, sections)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -91,6 +111,7 @@ def load_command(name: str) -> click.Command:
 @click.group(
     cls=LazyGroup,
     commands=[click.Command(name, short_help=summary) for name, (_, summary) in COMMANDS.items()],
+    epilog=EPILOG,
     context_settings={
         "help_option_names": ["-h", "--help"],
         "max_content_width": 100,
@@ -99,17 +120,11 @@ def load_command(name: str) -> click.Command:
 )
 @click.version_option(__version__, prog_name="moot", message="%(prog)s %(version)s")
 def cli() -> None:
-    """A gossip-pool agent that speaks memberlist and Serf and serves Nomad's agent API.
+    """moot is a lab for gossip pools: groups of processes that agree on which of them are alive, have failed or
+    have left. With it you can run a cluster locally, experiment with join and force-leave, and chaos-test
+    membership: of moot, of Serf, Nomad and Consul, or of your own system.
 
     Start with `moot demo`, or with `moot cluster up --detach` and `moot members`.
-
-    Commands that call an agent take its HTTP address from --address, MOOT_ADDR, the local cluster in MOOT_CLUSTER,
-    NOMAD_ADDR or the only local cluster; the default is http://127.0.0.1:4646. An agent of a local cluster can also
-    be given by its number or name, as in --address 3. MOOT_TOKEN is the access token. NOMAD_CACERT and the other TLS
-    variables work as in Nomad.
-
-    `moot members`, `moot why` and `moot ui --address` also read from real Nomad and Consul, and never change them.
-    They use NOMAD_TOKEN, CONSUL_HTTP_ADDR, CONSUL_HTTP_TOKEN and the TLS variables of each.
     """
 
 

@@ -7,7 +7,7 @@ import os
 import re
 from collections.abc import Collection, Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
@@ -24,25 +24,71 @@ if TYPE_CHECKING:  # the cluster's modules are imported on demand, because they 
     from moot.lab.cluster.model import ClusterAgent, ClusterStatus
 
 
-def find_agent() -> tuple[str, str]:
-    """The default for `--address`, and where it came from. Raises ConfigError."""
-    address = os.environ.get("MOOT_ADDR")
+class Target(NamedTuple):
+    """The agent that a command calls, and where that choice came from. `source` is empty for `--address`.
+
+    If `cluster` is set, the agent is in that local cluster, and `address` may be empty.
+    """
+
+    address: str
+    cluster: str = ""
+    source: str = ""
+
+
+def find_target(address: str | None) -> Target:
+    """What `--address`, or else its default, means. Raises ConfigError."""
+    if address is not None:
+        named = _named_agent(address)
+        return Target(address, named[0] if named else "")
+    address = os.environ.get("MOOT_ADDR", "")
     selected = selected_cluster()
     if address and not (selected and _is_from_cluster_env(address)):
-        return address, "MOOT_ADDR"
+        return find_target(address)._replace(source="MOOT_ADDR")
     if selected:
-        return _agent_of(selected, preferred=address), f"cluster {selected}"
+        return Target(address, selected, f"cluster {selected}")
     if address := os.environ.get("NOMAD_ADDR"):
-        return with_standard_port(address), "NOMAD_ADDR"
+        return Target(with_standard_port(address), source="NOMAD_ADDR")
     if running := reachable_clusters(with_experiments=False):
         if len(running) > 1:
             advice = 'choose one with MOOT_CLUSTER=NAME, or eval "$(moot cluster env --name NAME)"'
             raise ConfigError(f"several clusters are running ({', '.join(running)}); {advice}")
-        with suppress(ConfigError):
-            return _agent_of(running[0]), f"cluster {running[0]}"
+        return Target("", running[0], f"cluster {running[0]}")
     if address := os.environ.get("CONSUL_HTTP_ADDR"):
-        return with_standard_port(address), "CONSUL_HTTP_ADDR"
-    return DEFAULT_URL, ""
+        return Target(with_standard_port(address), source="CONSUL_HTTP_ADDR")
+    return Target(DEFAULT_URL)
+
+
+def find_agent() -> tuple[str, str]:
+    """The default for `--address`, and where it came from. Raises ConfigError."""
+    target = find_target(None)
+    if target.cluster and not _may_name_an_agent(target.address):
+        return _agent_of(target.cluster, preferred=target.address), target.source
+    return target.address, target.source
+
+
+def clusters_for(target: Target) -> list[str]:
+    """The local clusters that may have a target."""
+    if target.cluster:
+        return [target.cluster]
+    return reachable_clusters() if may_be_in_cluster(target.address) else []
+
+
+def agent_at(status: "ClusterStatus", address: str) -> "ClusterAgent | None":
+    """The agent with a number, a name or an API address. Raises ConfigError for a number that is out of range."""
+    if _may_name_an_agent(address):
+        return _agent_in(status, address)
+    with suppress(ValueError):
+        wanted = ApiClient(address).url
+        return next((agent for agent in status.agents if wanted == (agent.url or f"http://{agent.rpc}")), None)
+    return None
+
+
+def check_running(agent: "ClusterAgent") -> "ClusterAgent":
+    """Return an agent unchanged. Raises ConfigError if it has exited or is paused."""
+    if not agent.is_running:
+        state, verb = ("has exited", "start") if agent.has_ended else ("is paused", "resume")
+        raise ConfigError(f"{agent.name} {state}; ask another agent, or run `moot chaos {verb} {agent.name}`")
+    return agent
 
 
 def _is_from_cluster_env(address: str) -> bool:
@@ -51,7 +97,7 @@ def _is_from_cluster_env(address: str) -> bool:
     return may_be_in_cluster(address) and address in exported
 
 
-def _agent_of(cluster: str, preferred: str | None = None) -> str:
+def _agent_of(cluster: str, preferred: str) -> str:
     """The URL of a running agent of a cluster. Raises ConfigError."""
     urls = agent_urls(cluster)
     if preferred in urls:
@@ -95,21 +141,26 @@ def _agent_in(status: "ClusterStatus", name: str) -> "ClusterAgent | None":
     return next((agent for agent in status.agents if name in (agent.name, agent.member)), None)
 
 
-def resolve_address(address: str) -> str:
-    """Replace the number or the name of a local cluster's agent with its address. Raises ConfigError."""
+def _named_agent(address: str) -> "tuple[str, ClusterAgent] | None":
+    """The local cluster and the running agent that a number or a name means. Raises ConfigError."""
     if not _may_name_an_agent(address):
-        return address
+        return None
     statuses = [_status_of(None)] if _is_number(address) else _local_clusters()
     found = [(status.name, agent) for status in statuses if (agent := _agent_in(status, address))]
     if not found:
-        return address  # a host name
+        return None  # a host name
     cluster, agent = found[0]
     if len(found) > 1 and cluster != selected_cluster():
         raise ConfigError(f"several clusters have an agent {address}; choose one with MOOT_CLUSTER")
-    if not agent.is_running:
-        state, verb = ("has exited", "start") if agent.has_ended else ("is paused", "resume")
-        raise ConfigError(f"{agent.name} {state}; ask another agent, or run `moot chaos {verb} {agent.name}`")
-    return agent.url or agent.rpc
+    return cluster, check_running(agent)
+
+
+def resolve_address(address: str) -> str:
+    """Replace the number or the name of a local cluster's agent with its address. Raises ConfigError."""
+    if named := _named_agent(address):
+        _, agent = named
+        return agent.url or agent.rpc
+    return address
 
 
 def cluster_agent(asked: str, name: str) -> "ClusterAgent | None":

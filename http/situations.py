@@ -14,6 +14,8 @@ class Situation(StrEnum):
     UNHEARD = "unheard"
     SPLIT = "split"
     FAILED = "failed"
+    UNNOTICED = "unnoticed"
+    PAUSED = "paused"
     CUT = "cut"
     SILENT = "silent"
     UDP = "udp"
@@ -47,12 +49,12 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
         command="moot join ADDRESS",
     ),
     Situation.LEADERLESS: Description(
-        state="unable to reach a leader, so writes through it fail",
+        state="unable to reach a leader",
         advice="If other agents say the same, start or reconnect servers until more than half reach each other.",
     ),
     Situation.MISSING: Description(
         state="listed as left, so the cluster has fewer servers than it expects",
-        advice="Autopilot marks a crashed server as left. Start the server again, or replace it.",
+        advice="Start the server again, or replace it. Autopilot can mark a crashed server as left.",
     ),
     Situation.UNHEARD: Description(
         state="receiving no answers from the other members",
@@ -60,7 +62,7 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
     ),
     Situation.SPLIT: Description(
         state="listed as left, but still running",
-        advice="Agents do not contact members that left. Make one side join the other.",
+        advice="Make one side join the other.",
         command="moot join {address}",
     ),
     Situation.FAILED: Description(
@@ -68,19 +70,27 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
         advice="Start the agent again, or mark it as left if it is gone for good.",
         command="moot force-leave {names}",
     ),
+    Situation.UNNOTICED: Description(
+        state="not running, but not listed as failed or left",
+        advice="Start the agent again, or ask again to see whether the others have noticed.",
+    ),
+    Situation.PAUSED: Description(
+        state="paused",
+        advice="Resume the agent.",
+    ),
     Situation.CUT: Description(
         state="failed, but still running",
-        advice="Messages are lost, or the key or label differs. Try to join it; the error names the cause.",
+        advice="Try to join it. If that fails, check the network, the key and the label.",
         command="moot join {address}",
     ),
     Situation.SILENT: Description(
         state="alive, but not answering",
-        advice="Packets are lost on the way, or the agent is paused or overloaded.",
+        advice="Check whether packets are lost on the way, and whether the agent is paused or overloaded.",
         command="moot view {names}",
     ),
     Situation.UDP: Description(
         state="answering over TCP, but not over UDP",
-        advice="A firewall probably blocks UDP.",
+        advice="Check whether a firewall blocks UDP.",
         command="moot view {names}",
     ),
     Situation.ADDRESS: Description(
@@ -97,12 +107,12 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
     ),
     Situation.REFUTING: Description(
         state="repeatedly refuting suspicions",
-        advice="It is overloaded, pauses occasionally, or has a lossy link.",
+        advice="Check whether it is overloaded, pauses occasionally, or has a lossy link.",
         command="moot events --since 5m --member {names}",
     ),
     Situation.ACCUSING: Description(
         state="accusing running members",
-        advice="It probably does not receive their answers.",
+        advice="Check whether it receives their answers.",
         command="moot why --address {host}",
     ),
     Situation.KEY: Description(

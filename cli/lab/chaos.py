@@ -13,8 +13,8 @@ from click.shell_completion import CompletionItem
 from msgspec.structs import replace
 
 from moot.cli.console import DURATION, echo, exit_on_signal, json_option, parsed_by, print_json, usage_errors
-from moot.cli.lab.cluster.description import with_config_file
 from moot.cli.lab.options import complete_agent, name_option
+from moot.cli.sections import write_sections
 from moot.gossip.errors import ConfigError
 from moot.gossip.system import open_descriptors, path_of
 from moot.lab.cluster.client import Cluster, find
@@ -23,7 +23,6 @@ from moot.lab.model.backend import ProcessState
 from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.operations.syntax import MESSAGE_KINDS, VERBS, parse_operation
 from moot.lab.model.selectors import Selector, parse_selector
-from moot.lab.model.spec_file import locate_recipe
 
 DONE: dict[type[op.Operation], str] = {
     op.Kill: "killed {}",
@@ -33,13 +32,37 @@ DONE: dict[type[op.Operation], str] = {
     op.Restart: "restarted {}",
     op.Move: "moved {}",
     op.Clone: "started {}",
-    op.Add: "added {}",
-    op.Leave: "{} has left",
 }
 """The message to print after each subcommand that acts on processes."""
+ELSEWHERE = {
+    "add": "moot cluster add [N]",
+    "join": "moot join TARGET --address MEMBER",
+    "leave": "moot leave MEMBERS",
+    "force-leave": "moot force-leave MEMBER",
+    "prune": "moot force-leave --prune MEMBER",
+}
+"""The operations that have a command of their own."""
+SECTIONS = {"Repairs": ("start", "resume", "heal", "clear"), "Workload": ("event", "query", "key", "call")}
+"""The headings in the help for the subcommands that are not faults."""
 
 
-@click.group("chaos")
+class ChaosGroup(click.Group):
+    """Lists the faults first, and knows the commands for the other operations."""
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        faults = dict(self.commands)
+        others = {heading: [faults.pop(name) for name in names] for heading, names in SECTIONS.items()}
+        write_sections(formatter, {"Faults": faults.values(), **others})
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if args[0] in ELSEWHERE and not ctx.resilient_parsing:
+            ctx.fail(f"`{args[0]}` is not a fault; use `{ELSEWHERE[args[0]]}`")
+        return super().resolve_command(ctx, args)
+
+
+@click.group("chaos", cls=ChaosGroup)
 def chaos() -> None:
     """Inject faults into a running cluster, and repair them: `moot cluster up 5`, then `moot chaos kill 3`.
 
@@ -66,12 +89,10 @@ def _add_verb(verb: str) -> None:
     @json_option
     def run(arguments: tuple[str, ...], name: str | None, as_json: bool) -> None:
         with usage_errors():
-            operation = locate_recipe(parse_operation(" ".join([verb, *arguments])))
+            operation = parse_operation(" ".join([verb, *arguments]))
         cluster = find(name)
         if isinstance(operation, op.LinkOperation | op.Heal):
             _refuse_redirection(cluster)
-        if isinstance(operation, op.Add):
-            operation = with_config_file(operation, cluster.status().spec)
         outcome = cluster.do(operation)
         for warning in outcome.warnings:
             echo(f"warning: {warning}", err=True)
@@ -79,8 +100,6 @@ def _add_verb(verb: str) -> None:
             print_json(msgspec.to_builtins(outcome))
         else:
             _print_outcome(operation, outcome, name)
-        if outcome.problem:
-            raise click.ClickException(outcome.problem)
 
 
 def _complete_drop(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
@@ -94,8 +113,6 @@ def _print_outcome(operation: op.Operation, outcome: OperationResult, name: str 
         click.echo(DONE[type(operation)].format(", ".join(outcome.agents)))
     elif isinstance(operation, op.Fault | op.Heal | op.Clear):
         echo(f"faults: {'; '.join(outcome.faults)}" if outcome.faults else "no faults")
-    elif isinstance(operation, op.ForceLeave | op.Prune):
-        echo(outcome.result)
     else:
         echo(f"{outcome.did}: {outcome.result or 'done'}")
     if outcome.undo:
@@ -120,7 +137,8 @@ def _refuse_redirection(cluster: Cluster) -> None:
 
 
 for _name in VERBS:
-    _add_verb(_name)
+    if _name not in ELSEWHERE:
+        _add_verb(_name)
 
 
 @chaos.command("random", context_settings={"show_default": True})

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from shlex import quote
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct, field
 
@@ -12,6 +12,7 @@ from moot.gossip.text import address_of, count
 from moot.http.client.nomad import Member
 from moot.http.schema import Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation
+from moot.lab.model.backend import ProcessState
 
 PORT_ANSWERS: Final = "answers"
 REFUTATION_THRESHOLD: Final = 3
@@ -41,12 +42,21 @@ FOREIGN_COMMANDS: Final[Mapping[str, Mapping[Situation, str]]] = {
 """The other products' own commands for each situation. They take one member at a time."""
 
 
+class Process(NamedTuple):
+    """A member of a local cluster, as the supervisor knows it. `text` describes the state, and names the agent."""
+
+    agent: str
+    state: ProcessState
+    text: str
+
+
 class Facts(Struct, frozen=True, kw_only=True):
     """One agent's knowledge of its pool. Other products report only the members, and whether there is a leader."""
 
     observer: str
     """The member that was asked."""
-    product: Literal["moot", "nomad", "consul", "serf"] = "moot"
+    product: Literal["moot", "nomad", "consul", "serf", "other"] = "moot"
+    """`other` is a local cluster's program whose members come from the supervisor."""
     address: str = ""
     """The observer's API address, if suggested commands need it."""
     members: Mapping[str, Member]
@@ -54,6 +64,8 @@ class Facts(Struct, frozen=True, kw_only=True):
     ports: Mapping[str, str] = field(default_factory=dict)
     """The result of probing gossip ports, such as PORT_ANSWERS: those of failed and left members, and those of the
     servers if they have no leader."""
+    processes: Mapping[str, Process] = field(default_factory=dict)
+    """The members that a local cluster has started, by name. Their ports are not probed."""
     leader_problem: str = ""
     """Evidence that a Nomad or Consul agent cannot reach a leader; empty if it can."""
     view: Mapping[str, MemberView] = field(default_factory=dict)
@@ -70,6 +82,22 @@ class Facts(Struct, frozen=True, kw_only=True):
     def with_status(self, status: str) -> list[str]:
         """The names of the other members with this status."""
         return [name for name, row in self.members.items() if row["Status"] == status and name != self.observer]
+
+    def is_running(self, name: str) -> bool:
+        """Whether a member is known to be running, and not paused."""
+        if name in self.processes:
+            return self.processes[name].state is ProcessState.RUNNING
+        return self.ports.get(name) == PORT_ANSWERS
+
+    def in_state(self, state: ProcessState) -> set[str]:
+        """The members whose processes a local cluster has in this state."""
+        return {name for name, process in self.processes.items() if process.state is state}
+
+    def finding(self, name: str) -> str:
+        """The evidence on whether a member is running, such as `10.0.0.3:4648 refuses connections`."""
+        if name in self.processes:
+            return self.processes[name].text
+        return f"{address_of(self.members[name])} {self.ports.get(name, 'was not probed')}"
 
     def tag(self, name: str, key: str) -> str:
         """The value of a member's tag, or "" if the member or the tag is unknown."""
@@ -99,13 +127,22 @@ class Problem(Struct, frozen=True):
     members: Sequence[str]
     evidence: str
     others: Sequence[str] = ()
+    own_advice: str | None = None
+    own_command: str | None = None
+    """These replace the situation's advice and command, if a local cluster knows better."""
+
+    @property
+    def advice(self) -> str:
+        return self.own_advice or DESCRIPTIONS[self.situation].advice
 
     def command(self, facts: Facts) -> str:
         """Suggest a shell command that fixes or investigates the problem. Empty if there is none."""
+        if self.own_command is not None:
+            return self.own_command
         first = facts.members.get(self.members[0])
         fields = {"host": first["Addr"], "address": address_of(first)} if first else {}
         names = [quote(name) for name in self.members]
-        if facts.product != "moot":
+        if facts.product != "moot" and not facts.processes:  # moot changes only its own agents and clusters
             foreign = FOREIGN_COMMANDS[facts.product].get(self.situation, "")
             commands = (foreign.format(agent=quote(facts.address), name=name, **fields) for name in names)
             return "; ".join(dict.fromkeys(commands))
@@ -124,20 +161,36 @@ def find_problems(facts: Facts) -> list[Problem]:
         return [Problem(Situation.LOST, [facts.observer], evidence, list(facts.members))]
     # a failed join already explains any refused messages
     rejections = list(_failed_joins(facts)) or list(_refused(facts))
-    causes = [*_lost_leader(facts), *rejections, *_wrong_addresses(facts)]
+    causes = [*_stopped(facts), *_lost_leader(facts), *rejections, *_wrong_addresses(facts)]
     explained = {name for problem in causes for name in problem.members}
     effects = [*_silent(facts, explained), *_gone(facts, explained), *_missing_servers(facts)]
     effects = [problem for problem in effects if problem.members]
     return [*causes, *effects, *_duplicates(facts), *_accusations(facts)]
 
 
+def _stopped(facts: Facts) -> Iterator[Problem]:
+    """Find members of a local cluster that are paused, or whose exit the observer has not noticed."""
+    alive = [*facts.with_status("alive"), *facts.with_status("leaving")]
+    groups = {
+        Situation.PAUSED: facts.in_state(ProcessState.PAUSED),
+        Situation.UNNOTICED: facts.in_state(ProcessState.ENDED).intersection(alive),
+    }
+    for situation, members in groups.items():
+        if names := [name for name in facts.members if name in members]:
+            seen = [f"{facts.finding(name)}, and is listed as {facts.members[name]['Status']}" for name in names]
+            yield Problem(situation, names, abridge(seen, "; "))
+
+
 def _lost_leader(facts: Facts) -> Iterator[Problem]:
     """Report a missing leader, and name the servers that do not answer, even if gossip still lists them as alive."""
     if not facts.leader_problem:
         return
-    silent = [name for name in facts.raft_peers if facts.ports.get(name, PORT_ANSWERS) != PORT_ANSWERS]
     evidence = [facts.leader_problem]
-    evidence += [f"{name} ({address_of(facts.members[name])}) {facts.ports[name]}" for name in silent]
+    for name in facts.raft_peers:
+        if name in facts.processes and not facts.is_running(name):
+            evidence.append(facts.finding(name))
+        elif name in facts.ports and not facts.is_running(name):
+            evidence.append(f"{name} ({address_of(facts.members[name])}) {facts.ports[name]}")
     yield Problem(Situation.LEADERLESS, [facts.observer], "; ".join(evidence), facts.raft_peers)
 
 
@@ -180,8 +233,10 @@ def _refused(facts: Facts) -> Iterator[Problem]:
 
 def _silent(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
     """Find members that are listed as alive but do not answer."""
-    alive = facts.with_status("alive")
-    if len(facts.unanswered) > 1 and set(alive) <= set(facts.unanswered):  # `unanswered` may include the observer
+    stopped = facts.in_state(ProcessState.PAUSED) | facts.in_state(ProcessState.ENDED)
+    alive = [name for name in facts.with_status("alive") if name not in stopped]
+    unanswered = set(facts.unanswered) - stopped  # this may include the observer
+    if len(unanswered) > 1 and set(alive) <= unanswered:
         yield Problem(Situation.UNHEARD, [facts.observer], "no other member answered a query", alive)
         return
     groups: dict[Situation, list[str]] = {Situation.UDP: [], Situation.SILENT: []}
@@ -198,7 +253,7 @@ def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
     """Find failed members, and members that are listed as left but are still running."""
     addresses = {name: address_of(member) for name, member in facts.members.items()}
     in_use = {addresses[name] for name in facts.with_status("alive")}
-    running = {name for name, state in facts.ports.items() if state == PORT_ANSWERS and addresses[name] not in in_use}
+    running = {name for name in facts.members if facts.is_running(name) and addresses[name] not in in_use}
     failed = set(facts.with_status("failed")).difference(explained)
     if facts.leader_problem:  # these servers are already reported, and a force-leave would not restore the quorum
         failed -= set(facts.raft_peers) - running
@@ -209,7 +264,7 @@ def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
     }
     for situation, members in groups.items():
         names = [name for name in facts.members if name in members]
-        yield Problem(situation, names, abridge([f"{addresses[name]} {facts.ports.get(name, '')}" for name in names]))
+        yield Problem(situation, names, abridge([facts.finding(name) for name in names]))
 
 
 def _missing_servers(facts: Facts) -> Iterator[Problem]:
@@ -220,7 +275,9 @@ def _missing_servers(facts: Facts) -> Iterator[Problem]:
     expected = facts.tag(peers[0], "expect")
     if expected.isdecimal() and len(peers) < int(expected):
         evidence = f"bootstrap_expect is {expected}, but the cluster has {count(len(peers), 'server')}"
-        yield Problem(Situation.MISSING, facts.servers("left"), evidence)
+        left = facts.servers("left")
+        findings = [facts.finding(name) for name in left if name in facts.processes]
+        yield Problem(Situation.MISSING, left, "; ".join([evidence, *findings]))
 
 
 def _duplicates(facts: Facts) -> Iterator[Problem]:
@@ -251,7 +308,7 @@ def _accusations(facts: Facts) -> Iterator[Problem]:
                 accusers[event.member.name].add(event.accuser)
     refuted = [name for name in alive if EventKind.REFUTED in kinds[name]]
     explained = set()
-    answering = [name for name, state in facts.ports.items() if state == PORT_ANSWERS]
+    answering = [name for name in facts.members if name not in alive and facts.is_running(name)]
     for accuser in [*alive, *answering]:
         accused = [name for name in refuted if accusers[name] == {accuser}]  # accused only by this member
         if len(accused) > 1:
@@ -264,9 +321,9 @@ def _accusations(facts: Facts) -> Iterator[Problem]:
             yield Problem(Situation.REFUTING, [name], f"it refuted {times} suspicions raised by {by}")
 
 
-def abridge(items: Sequence[str]) -> str:
-    """Join the first few items with commas, and say how many were omitted."""
+def abridge(items: Sequence[str], separator: str = ", ") -> str:
+    """Join the first few items, and say how many were omitted."""
     listed = list(items[:LISTED_MAX])
     if len(items) > LISTED_MAX:
         listed.append(f"{len(items) - LISTED_MAX} more")
-    return ", ".join(listed)
+    return separator.join(listed)

@@ -15,10 +15,11 @@ from moot.cli.console import (
     print_json,
     print_table,
 )
-from moot.cli.names import cluster_agent, names_of
+from moot.cli.names import cluster_agent, clusters_for, find_target, names_of
 from moot.gossip.text import address_of, tag_text
-from moot.http.client.inspection import member_list
+from moot.http.client.inspection import MemberList, member_list
 from moot.http.client.nomad import Member
+from moot.lab.cluster.access import programs_in
 
 NOMAD_COLUMNS = {"Build": "build", "Datacenter": "dc", "Region": "region"}
 CONSUL_COLUMNS = {"Role": "role", "Build": "build", "Datacenter": "dc"}
@@ -55,13 +56,12 @@ def members(
     """List the members of the pool, as one agent sees them.
 
     RE is a regular expression that must match the whole value. Names match with or without their region.
-    The agent can also be real Nomad or Consul.
+    The agent can also be real Nomad or Consul, or any program in a local cluster.
     """
-    with inspected(address) as client:
-        listed = member_list(client)
-    if agent := cluster_agent(client.url, name.pattern):
+    listed, asked = _ask(address, needs_tags=bool(tags) or detailed)
+    if agent := cluster_agent(asked, name.pattern):
         name = re.compile(re.escape(agent.member))
-    observer = {"name": listed.node, "region": listed.region, "datacenter": listed.datacenter, "address": client.url}
+    observer = {"name": listed.node, "region": listed.region, "datacenter": listed.datacenter, "address": asked}
     matches = [
         member
         for member in listed.members
@@ -74,7 +74,7 @@ def members(
         return
     statuses = Counter(member["Status"] for member in matches)
     summary = ", ".join(f"{statuses[key]} {key}" for key in sorted(statuses))
-    echo(f"{listed.node} ({client.url}) sees {summary or 'no matching members'}")
+    echo(f"{listed.node} ({asked}) sees {summary or 'no matching members'}")
     columns = {} if detailed else _tag_columns(listed.members)
     rows = []
     for member in matches:
@@ -82,16 +82,33 @@ def members(
             details = [member["Tags"].get(key, "").removesuffix(":") for key in columns.values()]
         else:
             details = [tag_text(member["Tags"])]
-        rows.append([member["Name"], address_of(member), member["Status"], *details])
+        rows.append([member["Name"], address_of(member) if member["Addr"] else "", member["Status"], *details])
     titles = list(columns) if columns else ["Tags"]
     print_table(["Name", "Address", "Status", *titles], rows)
+
+
+def _ask(address: str | None, *, needs_tags: bool) -> tuple[MemberList, str]:
+    """An agent's members, and its address. Raises ClickException or ConfigError."""
+    if any(programs_in(cluster) != ["moot"] for cluster in clusters_for(find_target(address))):
+        from moot.cli.pool.local import local_agent  # imported on demand, because it loads msgspec
+
+        if local := local_agent(address):
+            agent = local.agent
+            if needs_tags and not local.has_agent_api:
+                raise click.ClickException(f"moot does not read the tags of {agent.program}")
+            return local.member_list(), agent.url or (agent.rpc if agent.rpc_port else agent.host)
+    with inspected(address) as client:
+        return member_list(client), client.url
 
 
 def _tag_columns(members: Sequence[Member]) -> Mapping[str, str]:
     """The tags that get their own columns, by title. Empty unless the pool has Nomad's or Consul's servers."""
     all_tags = [member["Tags"] for member in members]
-    if all(tags.get("role") == "nomad" for tags in all_tags):
+    roles = {tags.get("role") for tags in all_tags}
+    if roles <= {"nomad"}:
         return NOMAD_COLUMNS
+    if roles == {"nomad", "client"}:
+        return {"Role": "role", **NOMAD_COLUMNS}
     if any(tags.get("role") == "consul" and "raft_vsn" in tags for tags in all_tags):
         return CONSUL_COLUMNS
     return {}

@@ -1,81 +1,216 @@
-"""Commands that change the membership: `moot join`, `leave` and `force-leave`."""
+"""Commands that change the membership: `moot join`, `leave` and `force-leave`.
+
+On a local cluster they go through the supervisor, which knows each program and records the request. Elsewhere they
+call the agent's API, and only if the agent is moot's.
+"""
 
 from collections.abc import Sequence
 
 import click
 
-from moot.cli.console import (
-    client_options,
-    complete_member,
-    echo,
-    print_json,
-)
+from moot.cli.console import address_option, complete_member, connected, echo, json_option, print_json, usage_errors
 from moot.cli.names import cluster_agent, full_name
+from moot.cli.pool.local import LocalAgent, local_agent
+from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials
 from moot.gossip.text import printable
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import member_list
+from moot.http.schema import ForcedStatus, ForceLeaveReport, ForceLeaveResult, JoinReport, JoinResult
+from moot.lab.model import operations as op
+from moot.lab.model.errors import ClusterError, Unsupported
+from moot.lab.model.selectors import ALL, original_of, parse_selector
+from moot.lab.model.views import Status, alive_in
 
 
 @click.command("join")
 @click.argument("targets", metavar="ADDR...", nargs=-1, required=True)
-@client_options(changes=True)
-def join(targets: Sequence[str], client: ApiClient, as_json: bool) -> None:
+@address_option
+@json_option
+def join(targets: Sequence[str], address: str | None, as_json: bool) -> None:
     """Make an agent join the pool of the agent at ADDR, which is HOST[:PORT], or a local agent such as 3.
 
-    PORT is a gossip port, and defaults to the joining agent's own. The exit code is 1 if every address fails.
+    --address selects the agent that joins: `moot join 1 --address 2` makes agent 2 join agent 1. PORT is a gossip
+    port, and defaults to the joining agent's own. The exit code is 1 if every address fails.
     """
-    agents = [cluster_agent(client.url, target) for target in targets]
-    report = client.join_each(
-        [agent.gossip if agent else target for target, agent in zip(targets, agents, strict=True)]
-    )
+    if local := local_agent(address):
+        _announce(local, address)
+        report = _join_locally(local, targets)
+    else:
+        with connected(address, changes=True) as client:
+            agents = [cluster_agent(client.url, target) for target in targets]
+            report = client.join_each(
+                [agent.gossip if agent else target for target, agent in zip(targets, agents, strict=True)]
+            )
     if as_json:
         print_json(report)
     lines = []
     for result in report.results:
-        reason = f": {result.kind.add_hint(result.error)}" if result.kind else ""
-        lines.append(printable(f"{result.address}: {result.status}{reason}"))
+        reason = result.kind.add_hint(result.error) if result.kind else result.error
+        lines.append(printable(f"{result.address}: {result.status}{reason and f': {reason}'}"))
     if not report.joined:
         raise click.ClickException("\n  ".join(lines))
     if not as_json:
         click.echo("\n".join(lines))
 
 
+def _announce(local: LocalAgent, address: str | None) -> None:
+    """Say which agent a command changes, unless the command line does."""
+    if address is None:
+        echo(f"agent: {local.agent.name} (cluster {local.cluster.name})", err=True)
+
+
+def _join_locally(local: LocalAgent, arguments: Sequence[str]) -> JoinReport:
+    targets = [target for argument in arguments for target in _join_targets(local, argument)]
+    agents = {agent.name: agent for agent in local.status.agents}
+    results = []
+    for target in targets:
+        error = ""
+        try:
+            local.cluster.do(op.Join((local.agent.name,), (target,)))
+        except Unsupported:
+            raise
+        except ClusterError as failure:
+            error = str(failure)
+        agent = agents.get(target)
+        results.append(
+            JoinResult(
+                address=f"{agent.host}:{agent.peer_port}" if agent else target,
+                ip=agent.host if agent else "",
+                status="failed" if error else "joined",
+                error=error,
+                kind=None,
+            )
+        )
+    return JoinReport(sum(result.status == "joined" for result in results), results)
+
+
+def _join_targets(local: LocalAgent, argument: str) -> list[str]:
+    """The names of the cluster's agents that an argument means, or else the address as an operation needs it."""
+    agents = local.select(argument) or [agent for agent in local.status.members if agent.gossip == argument]
+    if agents:
+        return [agent.name for agent in agents]
+    if may_hold_credentials(argument):
+        raise click.UsageError(f"{UNSUPPORTED}; name members or addresses")
+    is_plain_host = "." not in argument and ":" not in argument  # an operation would take it for a member's name
+    return [f"{argument}:{local.agent.peer_port}" if is_plain_host else argument]
+
+
 @click.command("leave")
-@client_options(changes=True)
-def leave(client: ApiClient, as_json: bool) -> None:
-    """Make an agent leave its pool and exit. The other members then list it as left."""
-    name = client.leave().gossip_name
-    if as_json:
-        print_json({"name": name})
+@click.argument("members", required=False, shell_complete=complete_member)
+@address_option
+@json_option
+def leave(members: str | None, address: str | None, as_json: bool) -> None:
+    """Make an agent leave its pool and exit. The other members then list it as left.
+
+    MEMBERS selects agents of a local cluster, such as 3, 1-3 or `leader`. --address selects any other agent.
+    """
+    if members is not None and address is not None:
+        raise click.UsageError("give either MEMBERS or --address")
+    if local := local_agent(address):
+        if members is None:
+            _announce(local, address)
+        with usage_errors():
+            selector = parse_selector(local.agent.name if members is None else members)
+        left = local.cluster.do(op.Leave(selector)).agents
+        names = [agent.member for agent in local.status.agents if agent.name in left]
+    elif members is not None:
+        raise click.UsageError("MEMBERS needs a local cluster; select any other agent with --address")
     else:
-        echo(f"{name} has left")
+        with connected(address, changes=True) as client:
+            names = [client.leave().gossip_name]
+    for name in names:
+        if as_json:
+            print_json({"name": name})
+        else:
+            echo(f"{name} has left")
 
 
 @click.command("force-leave")
 @click.argument("names", metavar="NAME...", nargs=-1, required=True, shell_complete=complete_member)
 @click.option("--prune", is_flag=True, help="Also remove the members from the lists of all agents.")
 @click.option("--force", is_flag=True, help="Prune members even if they are alive.")
-@client_options(changes=True)
-def force_leave(names: Sequence[str], prune: bool, force: bool, client: ApiClient, as_json: bool) -> None:
+@address_option
+@json_option
+def force_leave(names: Sequence[str], prune: bool, force: bool, address: str | None, as_json: bool) -> None:
     """Mark failed members as left, on every agent of the pool.
 
     A live member refutes the force-leave and stays in the pool. Other programs act on a prune before the member can
     refute it, so pruning a live member needs --force. The exit code is 1 if any named member has not left.
     """
-    listed = member_list(client)
-    names = [full_name(client.url, listed.node, listed.members, name, to_remove=True) for name in names]
-    alive = [member["Name"] for member in listed.members if member["Name"] in names and member["Status"] == "alive"]
-    if prune and alive and not force:
-        raise click.ClickException(
-            printable(f"nothing was changed, because {listed.observer} sees {', '.join(alive)} as alive. ")
-            + "Stop a member and wait until it has failed before you prune it, or add --force"
-        )
-    report = client.force_leave_each(names, prune=prune)
+    if local := local_agent(address):
+        report = _force_leave_locally(local, names, prune=prune, force=force)
+    else:
+        with connected(address, changes=True) as client:
+            report = _force_leave_by_api(client, names, prune=prune, force=force)
     if as_json:
         print_json(report)
     else:
         for result in report.results:
-            echo(f"{result.name}: {result.before} -> {result.after}, as {report.observer} sees it")
+            if result.after != "unknown":
+                echo(f"{result.name}: {result.before} -> {result.after}, as {report.observer} sees it")
+            elif result.done:
+                echo(f"{result.name}: {result.note}")
     problems = [printable(f"{result.name}: {result.note}") for result in report.results if not result.done]
     if problems:
         raise click.ClickException("\n  ".join(problems))
+
+
+def _refusal_to_prune(reason: str) -> click.ClickException:
+    return click.ClickException(
+        printable(f"nothing was changed, because {reason}. ")
+        + "Stop a member and wait until it has failed before you prune it, or add --force"
+    )
+
+
+def _force_leave_by_api(client: ApiClient, names: Sequence[str], *, prune: bool, force: bool) -> ForceLeaveReport:
+    listed = member_list(client)
+    names = [full_name(client.url, listed.node, listed.members, name, to_remove=True) for name in names]
+    alive = [member["Name"] for member in listed.members if member["Name"] in names and member["Status"] == "alive"]
+    if prune and alive and not force:
+        raise _refusal_to_prune(f"{listed.observer} sees {', '.join(alive)} as alive")
+    return client.force_leave_each(names, prune=prune)
+
+
+def _force_leave_locally(local: LocalAgent, names: Sequence[str], *, prune: bool, force: bool) -> ForceLeaveReport:
+    subjects = list(dict.fromkeys(subject for name in names for subject in _subjects(local, name)))
+    in_pool = {agent.name: agent.member for agent in local.status.agents}
+    if prune and not force:
+        # A view can be out of date, and some programs have none. It only decides for members of other origin.
+        live = {original_of(agent.name) for agent in local.status.agents if not agent.has_ended}
+        live.update(name for view in local.status.views.values() for name in alive_in(view) if name not in in_pool)
+        if running := [in_pool.get(name, name) for name in subjects if name in live]:
+            raise _refusal_to_prune(f"{', '.join(running)} {'is' if len(running) == 1 else 'are'} still running")
+    removal = op.Prune if prune else op.ForceLeave
+    by = (local.agent.name,) if local.is_chosen else ALL
+    results = []
+    for subject in subjects:
+        result = ForceLeaveResult(
+            name=in_pool.get(subject, subject), before="unknown", after="unknown", done=False, note=""
+        )
+        results.append(result)
+        try:
+            outcome = local.cluster.do(removal((subject,), by=by))
+        except ClusterError as error:
+            result.note = str(error)
+            continue
+        assert isinstance(outcome.operation, op.PoolRequest)
+        by = outcome.operation.by  # the report has one observer
+        result.done = not outcome.problem
+        result.note = outcome.problem.removeprefix(f"{subject}: ")
+        if outcome.statuses is None:
+            result.note = "the request was sent, but no member list shows its effect"
+        elif outcome.statuses[0] is not Status.NONE:
+            result.before, result.after = map(_forced_status, outcome.statuses)
+    return ForceLeaveReport(in_pool.get(by[0], local.agent.member), results)
+
+
+def _subjects(local: LocalAgent, name: str) -> list[str]:
+    """The cluster's agents that a name selects, or else a member of other origin. Raises ClickException."""
+    if agents := local.select(name):
+        return [original_of(agent.name) for agent in agents]
+    listed = local.member_list()
+    return [full_name(local.agent.http, listed.node, listed.members, name, to_remove=True)]
+
+
+def _forced_status(status: Status) -> ForcedStatus:
+    return "gone" if status is Status.NONE else status.value

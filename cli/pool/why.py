@@ -20,14 +20,16 @@ from moot.cli.console import (
     print_wrapped,
 )
 from moot.cli.names import full_name
+from moot.cli.pool.causes import processes_of, with_causes
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, abridge, find_problems
+from moot.cli.pool.local import LocalAgent, local_agent
 from moot.gossip.errors import GossipError
 from moot.gossip.text import count, printable
 from moot.http.client.api import ApiClient, ApiError, EventFollower, Unreachable
 from moot.http.client.inspection import leader_problem, member_list
 from moot.http.client.nomad import Member
 from moot.http.schema import QueryAck
-from moot.http.situations import DESCRIPTIONS, explain
+from moot.http.situations import DESCRIPTIONS
 from moot.lab.cluster.access import cluster_token
 
 SINCE: Final = "5m"
@@ -52,51 +54,67 @@ class AgentUnavailable(click.ClickException):
 def why(member: str | None, address: str | None, as_json: bool) -> int:
     """Diagnose problems with the pool or one member, and suggest commands to fix them.
 
+    On a local cluster, this works for any program, and names the faults that moot has injected.
     --address can also point to real Nomad or Consul, which this command only reads from, or to a serf agent's RPC
     port. The exit code is 1 if a problem is found, and 2 if the agent cannot be queried.
     """
     try:
-        facts, asked = _ask(address)
+        local = local_agent(address)
+        facts, asked = _ask_locally(local, address) if local else _ask(address)
         facts = _with_ports(facts)
         name = full_name(asked, facts.observer, facts.members.values(), member) if member else ""
+        problems = with_causes(find_problems(facts), facts, local) if local else find_problems(facts)
     except (click.ClickException, GossipError) as error:
         raise AgentUnavailable(str(error)) from None
     unchecked = _unchecked(facts)
-    problems = [
-        problem for problem in find_problems(facts) if not name or name in (*problem.members, *problem.others)
-    ]
+    faults = local.status.faults if local else []
+    problems = [problem for problem in problems if not name or name in (*problem.members, *problem.others)]
     if as_json:
         listing = [
             {
                 "situation": problem.situation,
                 "members": problem.members,
-                "text": explain(problem.situation),
+                "text": f"{DESCRIPTIONS[problem.situation].state}. {problem.advice}",
                 "evidence": problem.evidence,
                 "command": problem.command(facts),
             }
             for problem in problems
         ]
-        print_json({"observer": facts.observer, "findings": listing, "unchecked": unchecked})
+        print_json({"observer": facts.observer, "findings": listing, "faults": faults, "unchecked": unchecked})
     else:
         summary = count(len(problems), "problem") if problems else "no problem"
         subject = f" with {name}" if name else ""
         echo(f"{facts.observer} sees {count(len(facts.members), 'member')} and {summary}{subject}")
-        _print(facts, problems, unchecked)
+        _print(facts, problems, faults, unchecked)
     return 1 if problems else 0
 
 
-def _print(facts: Facts, problems: Sequence[Problem], unchecked: Sequence[str]) -> None:
+def _print(facts: Facts, problems: Sequence[Problem], faults: Sequence[str], unchecked: Sequence[str]) -> None:
     for problem in problems:
         description = DESCRIPTIONS[problem.situation]
         click.echo(f"\n{click.style(printable(abridge(problem.members)), bold=True)}: {description.state}")
-        print_wrapped("  ", description.advice)
+        print_wrapped("  ", problem.advice)
         print_wrapped("  Evidence: ", printable(problem.evidence))
         if command := problem.command(facts):
             echo(f"  Run: {command}")
+    if faults:
+        click.echo()
+        print_wrapped("Active faults: ", printable("; ".join(faults)))
     if unchecked:
         click.echo("\nNot checked:")
     for line in unchecked:
         print_wrapped("  ", printable(line))
+
+
+def _ask_locally(local: LocalAgent, address: str | None) -> tuple[Facts, str]:
+    """Like `_ask`, with what the supervisor knows. Raises ClickException or ClusterError."""
+    if local.has_agent_api:
+        facts, _ = _ask(local.agent.url)
+        members = {**facts.members, **_by_name(local.clients_of(facts.observer))}
+    else:
+        members = _by_name(local.member_list().members)
+        facts = Facts(observer=local.agent.member, product="other", members={})
+    return replace(facts, address=address or "", members=members, processes=processes_of(local)), local.agent.http
 
 
 def _ask(address: str | None) -> tuple[Facts, str]:
@@ -190,7 +208,8 @@ def _gone(facts: Facts) -> list[str]:
 def _with_ports(facts: Facts) -> Facts:
     """Probe the gossip ports of failed and left members, and those of the other servers if there is no leader."""
     servers = [name for name in facts.raft_peers if name != facts.observer] if facts.leader_problem else []
-    names = list(dict.fromkeys([*servers, *_gone(facts)]))[:PORTS_MAX]
+    unknown = [name for name in dict.fromkeys([*servers, *_gone(facts)]) if name not in facts.processes]
+    names = [name for name in unknown if facts.members[name]["Addr"]][:PORTS_MAX]
     with ThreadPoolExecutor(PORTS_MAX) as pool:
         return replace(facts, ports=dict(pool.map(_probe_port, [facts.members[name] for name in names])))
 
@@ -202,7 +221,10 @@ def _unchecked(facts: Facts) -> list[str]:
         lines.append("the members, because the agent cannot list them without its servers; ask a server instead")
     if not facts.view:  # only moot's servers have a detailed view
         lines.append("events, lost packets and keys, which only moot agents report")
-    if silent := [name for name in _gone(facts) if facts.ports.get(name, NO_ANSWER) == NO_ANSWER]:
+    if facts.product == "other":
+        lines.append("the leader, if the program has one; `moot cluster status` shows each member's values")
+    probed = [name for name in _gone(facts) if name not in facts.processes]
+    if silent := [name for name in probed if facts.ports.get(name, NO_ANSWER) == NO_ANSWER]:
         lines.append(f"whether these agents are running, because their ports did not answer: {abridge(silent)}")
     return lines
 

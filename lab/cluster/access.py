@@ -44,6 +44,12 @@ def agent_urls(cluster: str) -> list[str]:
     return urls if isinstance(urls, list) else []
 
 
+def programs_in(cluster: str) -> list[str]:
+    """The programs that a cluster's members run. There are none if its supervisor does not respond."""
+    programs = _ask(cluster, call="GetPrograms")
+    return programs if isinstance(programs, list) else []
+
+
 def _ask(cluster: str, **request: str) -> object:
     """Send a request of the module `control`, and return its result, or None after any failure.
 

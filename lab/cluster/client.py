@@ -146,6 +146,10 @@ class Cluster:
         """Run an operation, as `Interpreter.run` describes. Raises Refused if nothing changed, or ClusterError."""
         return self._ask(control.Do(operation, lenient, background), OperationResult)
 
+    def supports(self, operation: Operation) -> bool:
+        """Whether the programs and the network can carry out a resolved operation. Changes nothing."""
+        return self._ask(control.Supports(operation), bool)
+
     def check_scenario(self, scenario: Scenario) -> None:
         """Raises Unsupported if a scenario does not apply to this cluster's programs and network. Changes nothing.
 

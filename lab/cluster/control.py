@@ -56,6 +56,9 @@ class GetStatus(_Request): ...
 class GetUrls(_Request): ...
 
 
+class GetPrograms(_Request): ...
+
+
 class GetToken(_Request):
     address: str
 
@@ -68,6 +71,10 @@ class Do(_Request):
     operation: Operation
     lenient: bool = False
     background: bool = False
+
+
+class Supports(_Request):
+    operation: Operation
 
 
 class CheckScenario(_Request):
@@ -120,9 +127,11 @@ Request: TypeAlias = (
     StartAgents
     | GetStatus
     | GetUrls
+    | GetPrograms
     | GetToken
     | GetHost
     | Do
+    | Supports
     | CheckScenario
     | WaitFor
     | GetObstacles

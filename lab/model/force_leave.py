@@ -55,8 +55,13 @@ class RemovalWatch:
         return self._is_refuted or self._before is Status.NONE or not (self.problem or may_return)
 
     @property
+    def statuses(self) -> tuple[Status, Status]:
+        """The member's status before the request, and now."""
+        return self._before, self._now
+
+    @property
     def summary(self) -> str:
-        before, now = ("gone" if status is Status.NONE else status for status in (self._before, self._now))
+        before, now = ("gone" if status is Status.NONE else status for status in self.statuses)
         return f"{self._subject}: {before} -> {now}, as {self.sender} sees it"
 
     @property
@@ -66,6 +71,8 @@ class RemovalWatch:
             return f"{self.sender} does not list a member {self._subject}"
         if self._now is Status.NONE or (self._now is Status.LEFT and isinstance(self._request, op.ForceLeave)):
             return ""
-        if self._now is Status.ALIVE:
+        if self._is_refuted:
             return f"{self._subject}: {explain(Situation.FORCED)}"
+        if self._now is Status.ALIVE:  # a view that is polled can miss a refutation
+            return f"{self._subject}: it is still listed as alive. If it is running, stop it, or ask it to leave."
         return f"{self._subject}: it is still {self._now}; check again in a moment"

@@ -307,7 +307,7 @@ class Interpreter:
             undo="" if undo is None else format_operation(undo),
         )
         if job.watch is not None:
-            return replace(result, result=job.watch.summary, problem=job.watch.problem)
+            return replace(result, result=job.watch.summary, problem=job.watch.problem, statuses=job.watch.statuses)
         if isinstance(job.operation, Removal):
             return replace(result, result=f"{result.did}: sent, but no member list shows its effect")
         return result

@@ -99,7 +99,7 @@ class BaseCluster(ABC):
         return self._session.views()
 
     def do(self, operation: str) -> OperationResult:
-        """Run a `moot chaos` operation such as `kill 3`, and return once it has taken effect.
+        """Run an operation such as `kill 3`, and return once it has taken effect.
 
         The result's `problem` reports a force-leave or a prune that the member has refuted.
         Raises ConfigError if the text is not an operation, and ClusterError if the operation is refused or fails.

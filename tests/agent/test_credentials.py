@@ -48,7 +48,6 @@ def test_plain_addresses_survive_next_to_a_cloud_lookup() -> None:
     [
         "agent --retry-join provider=aws secret=canary",
         "members --address ftp://user:canary@host",
-        "chaos join 1 secret=canary",
     ],
 )
 def test_usage_errors_show_no_credentials(command: str) -> None:

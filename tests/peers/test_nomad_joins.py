@@ -127,7 +127,7 @@ def test_a_snapshot_does_not_lead_into_the_pool(real: RealNomad, pool: str, tmp_
 def test_a_local_cluster_refuses_to_join(real: RealNomad) -> None:
     with run_cluster(size=3, keys=[real.key] if real.key else []):
         assert "is a real Nomad server" in moot("join", real.gossip).stderr
-        assert "is a real Nomad server" in moot("chaos", "join", "2", real.gossip).stderr
+        assert "is a real Nomad server" in moot("join", real.gossip, "--address", "2").stderr
         real.assert_unharmed()
 
 

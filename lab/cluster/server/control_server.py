@@ -70,12 +70,16 @@ class ControlServer:
             case control.GetUrls():
                 agents = [agent.seen_from_host() if is_inside else agent for agent in supervisor.agents.values()]
                 return [agent.url for agent in agents if agent.url and agent.is_running]
+            case control.GetPrograms():
+                return sorted({agent.program for agent in supervisor.members})
             case control.GetToken(address):
                 return supervisor.token_for(address, is_inside=is_inside)
             case control.GetHost(agent):
                 return supervisor.host_of(agent)
             case control.Do(operation, lenient, background):
                 return await supervisor.do(operation, lenient=lenient, background=background)
+            case control.Supports(operation):
+                return supervisor.supports(operation)
             case control.CheckScenario():
                 await supervisor.check_scenario(request)
             case control.WaitFor(goal, within, starting):

@@ -234,6 +234,14 @@ class Supervisor:
             )
         return host
 
+    def supports(self, operation: Operation) -> bool:
+        """Whether the programs and the network can carry out a resolved operation."""
+        try:
+            self.check(operation)
+        except Refused:
+            return False
+        return True
+
     async def check_scenario(self, request: CheckScenario) -> None:
         """Raises Unsupported if a scenario does not apply, and ConfigError if one of its programs cannot run."""
         support = Support(request.spec, self._programs, self._network)

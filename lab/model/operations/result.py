@@ -3,6 +3,7 @@
 from msgspec import Struct
 
 from moot.lab.model.operations import Operation
+from moot.lab.model.views import Status
 
 
 class OperationResult(Struct, kw_only=True):
@@ -19,6 +20,8 @@ class OperationResult(Struct, kw_only=True):
     result: str = ""
     problem: str = ""
     """Why a request that was carried out has missed its aim, as when a member refutes a force-leave."""
+    statuses: tuple[Status, Status] | None = None
+    """For a force-leave or a prune, the member's status in the sender's view before and after, if it has a view."""
     undo: str = ""
     """The operation that reverts this one, if any."""
     warnings: list[str] = []

@@ -226,10 +226,8 @@ class Verb(NamedTuple):
 
 VERBS: Final[dict[str, Verb]] = {
     "kill": Verb("MEMBERS", "Kill agents (SIGKILL).", lambda args: op.Kill(args.members())),
-    "pause": Verb("MEMBERS", "Pause agents (SIGSTOP). Also called `stop`.", lambda args: op.Pause(args.members())),
-    "resume": Verb(
-        "MEMBERS", "Resume paused agents (SIGCONT). Also called `cont`.", lambda args: op.Resume(args.members())
-    ),
+    "pause": Verb("MEMBERS", "Pause agents (SIGSTOP).", lambda args: op.Pause(args.members())),
+    "resume": Verb("MEMBERS", "Resume paused agents (SIGCONT).", lambda args: op.Resume(args.members())),
     "start": Verb(
         "MEMBERS [via MEMBERS] [fresh]",
         "Start agents that have exited. `via` names members to join; `fresh` discards the saved state.",

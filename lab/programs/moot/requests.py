@@ -37,7 +37,7 @@ def _send(api: ApiClient, request: op.Request) -> op.Reply:
             api.leave(timeout=REQUEST_TIMEOUT)
         case op.Join(targets=addresses):
             results = api.join_each(addresses).results
-            errors = [result.error for result in results if result.error]
+            errors = [result.kind.add_hint(result.error) for result in results if result.kind]
             if len(errors) == len(results):
                 raise ClusterError(errors[0])
             return op.Joined(len(results) - len(errors), len(results))

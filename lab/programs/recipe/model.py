@@ -24,7 +24,7 @@ STANDARD_OPERATIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "prune": MEMBER_VARIABLES,
     "event": ("event", "payload"),
 }
-"""The operations of `moot chaos` that a recipe can define, and the additional variables of each."""
+"""The standard operations that a recipe can define, and the additional variables of each."""
 
 
 class Action(Struct, frozen=True, kw_only=True):

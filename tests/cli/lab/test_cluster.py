@@ -196,7 +196,8 @@ def test_only_its_owner_can_use_an_encrypted_cluster(serf_binary: str) -> None:
             rpc.call("list-keys")
         assert moot("keys", "list", NOMAD_TOKEN="another").returncode == 0
         assert moot("why", "--address", serf.rpc).stdout.startswith("moot-3 sees 3 members")
-        assert "runs serf, which lacks the agent's API" in moot("members", "--address", "3").stderr
+        assert moot("members", "--address", "3").stdout.startswith(f"moot-3 ({serf.rpc}) sees 3 alive")
+        assert "runs serf, which lacks the API" in moot("info", "--address", "3").stderr
         do(cluster, f"key install {KEY} by 3")
         token = cluster_token(second.url)
         assert f" NOMAD_TOKEN={token} MOOT_TOKEN={token} SERF_RPC_AUTH={token}" in moot("cluster", "env").stdout

@@ -16,7 +16,7 @@ from moot.lab.cluster.saved import SavedRun, load_cluster
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history.records import Life
 from tests.cli.commands import moot
-from tests.support.agents import do, reach
+from tests.support.agents import reach
 from tests.support.processes import MOOT, TIMEOUT, until
 
 pytestmark = pytest.mark.live
@@ -84,15 +84,25 @@ def test_the_selected_cluster_wins_over_addresses_that_were_not_meant_for_it(sha
 
 
 def test_a_force_leave_that_has_no_effect_fails(shared: Cluster) -> None:
-    refuted = moot("chaos", "force-leave", "1")
+    refuted = moot("force-leave", "1")
     assert refuted.returncode == 1
-    assert refuted.stdout.startswith("moot-1: alive -> ")
-    assert "as moot-2 sees it" in refuted.stdout
-    for arguments, message in (("prune nobody", "nothing was sent"), ("force-leave 1 by 1", "cannot force itself")):
-        refused = moot("chaos", *arguments.split())
+    assert refuted.stdout.startswith("moot-1.global: alive -> ")
+    assert "as moot-2.global sees it" in refuted.stdout
+    for arguments, message in (
+        ("--prune nobody", "knows no member nobody"),
+        ("--prune 2", "moot-2.global is still running"),
+        ("1 --address 1", "cannot force itself"),
+    ):
+        refused = moot("force-leave", *arguments.split())
         assert (refused.returncode, refused.stdout) == (1, "")
         assert message in refused.stderr
     reach(shared, "agreed")
+
+
+def test_a_join_records_no_credentials(shared: Cluster) -> None:
+    refused = moot("join", "user:canary@host")
+    assert refused.returncode == 2
+    assert "canary" not in refused.stderr + repr(shared.commands())
 
 
 @pytest.mark.parametrize("arguments", ["loss 10% 1>2", "cut moot-1>moot-2", "delay 5ms 1,2>3 udp"])
@@ -121,19 +131,19 @@ def test_a_detached_cluster_outlives_its_reader_and_leaves_its_run() -> None:
         subprocess.run([*MOOT, "cluster", "up", "--detach"], stdout=closed, timeout=TIMEOUT, check=False)
     cluster = find()
     assert len(cluster.status().agents) == 3
-    assert moot("leave", "--address", "3").returncode == 0
+    assert moot("leave", "3").stdout == "moot-3.global has left\n"
     reach(cluster, "3 left")
     until(lambda: cluster.status().agents[2].has_ended, "the exit")
-    do(cluster, "prune 3")
-    again = moot("force-leave", "--prune", "3")
-    assert "it has been pruned" in again.stderr
+    assert moot("force-leave", "--prune", "3").stdout == "moot-3.global: left -> gone, as moot-1.global sees it\n"
+    until(lambda: "moot-3" not in cluster.status().views["moot-2"], "the prune")
+    assert "no running agent lists a member moot-3" in moot("force-leave", "--prune", "3").stderr
 
     assert "can still read this run" in moot("cluster", "down").stdout
     assert "member left: name=moot-3.global" in moot("cluster", "logs", "1").stdout
     run = SavedRun(state_folder() / "moot")
     assert [life.what for life in run.history().of(Life)] == [*["started"] * 3, "leaving", "left"]
     assert [(command.operation.verb, command.is_direct) for command in run.commands()] == [
-        ("leave", True),
+        ("leave", False),
         ("prune", False),
     ]
     assert {path.suffix for path in run.folder.iterdir()} == {".log", ".jsonl", ".json"}

@@ -5,11 +5,12 @@ from typing import Any, Literal
 
 import pytest
 
-from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, find_problems
+from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, Process, find_problems
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.http.client.nomad import Member
 from moot.http.schema import Contact, Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation
+from moot.lab.model.backend import ProcessState
 from tests.cli.responses import TIME, event, member_view
 
 HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}
@@ -32,6 +33,11 @@ def consul_servers(**more: Any) -> Facts:
     for row in known.members.values():
         row["Tags"].update(role="consul", expect="3")
     return known
+
+
+def processes(**states: str) -> dict[str, Process]:
+    """The members of a local cluster. Those that are not named are running."""
+    return {name: Process(name, ProcessState(states.get(name, "running")), "") for name in HOSTS}
 
 
 def refused(host: str, mismatch: Literal["key", "label"]) -> Event:
@@ -76,6 +82,14 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
     "one ended and one is cut off": (
         facts(c="failed", d="failed", ports={"c": PORT_ANSWERS}),
         [("cut", "c", "moot join 10.0.0.3:4648"), ("failed", "d", "moot force-leave d")],
+    ),
+    "the supervisor knows which processes run, and moot can change any program there": (
+        facts(product="consul", c="failed", d="failed", processes=processes(d="ended")),
+        [("cut", "c", "moot join 10.0.0.3:4648"), ("failed", "d", "moot force-leave d")],
+    ),
+    "processes that cannot answer do not put the blame on the observer": (
+        facts(b="failed", unanswered=["c", "d"], processes=processes(b="paused", c="ended", d="ended")),
+        [("paused", "b", ""), ("unnoticed", "c d", "")],
     ),
     "no leader, which a force-leave would not bring back": (
         consul_servers(b="failed", c="failed", leader_problem="the agent knows no leader"),

@@ -113,9 +113,13 @@ def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
         assert "web interface of my: none; this build lacks it" in up.stdout
         assert "MY_ADDR=http://" in moot("cluster", "env").stdout
         assert "only one datacenter" in moot("cluster", "add", "--dc", "dc2", "--no-join").stderr
-        assert "a client that does not gossip" in moot("chaos", "prune", "2").stderr
+        assert "a client that does not gossip" in moot("force-leave", "2").stderr
+        assert "my cannot `force-leave`" in moot("force-leave", "1").stderr
+        assert "add --force" in moot("force-leave", "--prune", "1").stderr
         moot("chaos", "kill", "2")
         assert find(None).wait(parse_goal("2 failed"), 60) is not None
+        assert re.search(r"moot-client-1 +\S+ +failed", moot("members").stdout)
+        assert "was killed by `moot chaos kill`\n  Run: moot chaos start moot-client-1\n" in moot("why").stdout
     finally:
         moot("cluster", "down")
 
@@ -161,7 +165,8 @@ def test_members_without_a_check_start_together_and_show_their_state(tmp_path: P
 def test_commands_know_that_a_service_is_not_an_agent(tmp_path: Path) -> None:
     with cluster_of(tmp_path, SERVICE) as cluster:
         name = cluster.cluster.name
-        assert "`moot cluster views" in moot("members", MOOT_CLUSTER=name).stderr
+        assert "sees 1 alive" in moot("members", MOOT_CLUSTER=name).stdout
+        assert "lacks the API for this command" in moot("info", MOOT_CLUSTER=name).stderr
         exported = moot("cluster", "env", "--name", name).stdout
         assert "MOOT_ADDR" in exported
         assert "NOMAD_ADDR" not in exported

@@ -1,4 +1,4 @@
-// Actions: each button and shortcut key runs an operation of `moot chaos`.
+// Actions: each button and shortcut key runs an operation, as a step of a scenario does.
 import { DOWN, NONE, RUNNING, PAUSED, isAlive } from "moot/model/state.js";
 
 // `size` is the number of agents that the operation needs.

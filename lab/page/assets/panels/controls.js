@@ -9,10 +9,42 @@ export function underlined(label, key) {
   return !key || index < 0 ? label : html`${label.slice(0, index)}<u>${label[index]}</u>${label.slice(index + 1)}`;
 }
 
+// The shell command that runs an operation.
+export function commandFor(operation) {
+  const [verb, members, ...rest] = operation.split(" ");
+  const by = rest[0] === "by" ? ` --address ${rest[1]}` : "";
+  switch (verb) {
+    case "add":
+      return `moot cluster add ${members}`;
+    case "leave":
+      return `moot leave ${members}`;
+    case "join":
+      return numbersOrNames(members ?? "")
+        .map((member) => `moot join ${rest[0]} --address ${member}`)
+        .join("; ");
+    case "force-leave":
+      return `moot force-leave ${members}${by}`;
+    case "prune":
+      return `moot force-leave --prune ${members}${by}`;
+    default:
+      return `moot chaos ${operation}`;
+  }
+}
+
+// The single members in a selector such as `1-3,5`.
+function numbersOrNames(selector) {
+  return selector.split(",").flatMap((item) => {
+    const range = item.match(/^(\d+)-(\d+)$/);
+    if (!range) return [item];
+    const [first, last] = [Number(range[1]), Number(range[2])];
+    return Array.from({ length: last - first + 1 }, (_, index) => first + index);
+  });
+}
+
 // A button that runs an operation. Alt-click copies the operation to the input line instead.
 export function operationButton(page, { label, operation, key = "", enabled = true, main = false, hint }) {
   const unsupported = page.details[page.selected.at(-1)]?.unsupported?.[operation.split(" ")[0]];
-  const title = unsupported ?? (enabled ? undefined : hint) ?? `moot chaos ${operation}${key && `   (${key})`}`;
+  const title = unsupported ?? (enabled ? undefined : hint) ?? `${commandFor(operation)}${key && `   (${key})`}`;
   const click = (event) => (event.altKey ? page.edit(operation) : page.run(operation));
   return html`<button
     class="button ${main ? "main" : ""}"

@@ -1,6 +1,6 @@
 // The panel for the selected member, or suggestions if none is selected.
 import { QUESTIONS } from "moot/input/actions.js";
-import { badge, operationButton } from "moot/panels/controls.js";
+import { badge, commandFor, operationButton } from "moot/panels/controls.js";
 import { explainMember } from "moot/panels/explain.js";
 import { html, nothing } from "moot/lit.js";
 import { DOWN, reveals } from "moot/model/state.js";
@@ -96,7 +96,7 @@ function durations(seconds) {
 function questions(page) {
   const ask = ({ question, operation }) =>
     html`<li>
-      <button class="button" title="moot chaos ${operation}" @click=${() => page.run(operation)}>
+      <button class="button" title=${commandFor(operation)} @click=${() => page.run(operation)}>
         … ${question}? <code>${operation}</code>
       </button>
     </li>`;

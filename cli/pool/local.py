@@ -1,0 +1,100 @@
+"""The agent that a command calls, if moot has started it. The supervisor can then act on any program."""
+
+from typing import NamedTuple, get_args
+
+import click
+
+from moot.cli.console import inspected
+from moot.cli.names import agent_at, check_running, clusters_for, find_target
+from moot.gossip.errors import ConfigError, GossipError
+from moot.gossip.text import natural
+from moot.http.client.api import Product
+from moot.http.client.inspection import MemberList, member_list
+from moot.http.client.nomad import Member
+from moot.lab.cluster.client import Cluster, find
+from moot.lab.cluster.model import ClusterAgent, ClusterStatus
+from moot.lab.model.selectors import parse_selector
+
+
+class LocalAgent(NamedTuple):
+    """A running agent of a local cluster. `is_chosen` is false if the user has named only the cluster, or nothing."""
+
+    cluster: Cluster
+    status: ClusterStatus
+    agent: ClusterAgent
+    is_chosen: bool
+
+    @property
+    def has_agent_api(self) -> bool:
+        """Whether `inspected` can ask it. That reveals more than the supervisor records, such as tags."""
+        return self.agent.program in get_args(Product) or not self.agent.is_member
+
+    def select(self, text: str) -> list[ClusterAgent]:
+        """The cluster's agents that an argument selects. Raises ConfigError for a number that is out of range."""
+        try:
+            return self.status.select(parse_selector(text))
+        except ConfigError:
+            if text.isdecimal():
+                raise
+            return []
+
+    def member_list(self) -> MemberList:
+        """The members that the agent sees, including clients that do not gossip. Raises ClickException."""
+        if self.has_agent_api:
+            with inspected(self.agent.url) as client:
+                listed = member_list(client)
+            return listed._replace(members=[*listed.members, *self.clients_of(listed.observer)])
+        if self.agent.name not in self.status.views:
+            raise click.ClickException(
+                f"{self.agent.name} runs {self.agent.program}, and reports no member list; "
+                "`moot cluster status` shows the processes, their values and the faults"
+            )
+        names = sorted(self.status.views[self.agent.name], key=natural)
+        return MemberList(self.agent.member, "", "", [self._row(self.agent.name, name) for name in names])
+
+    def clients_of(self, server: str) -> list[Member]:
+        """The clients that a server knows from their heartbeats. `server` is its name in the pool."""
+        clients = [agent.name for agent in self.status.members if agent.role == "client" and not agent.gossip_port]
+        observer = next((agent.name for agent in self.status.members if agent.member == server), "")
+        return [self._row(observer, name) for name in clients if name in self.status.views.get(observer, ())]
+
+    def _row(self, observer: str, name: str) -> Member:
+        """The supervisor has no address for a member that the cluster did not start."""
+        status = self.status.views[observer][name].value
+        for agent in self.status.members:
+            if agent.name == name:
+                tags: dict[str, str] = {"role": agent.role} if agent.role else {}
+                return Member(Name=agent.member, Addr=agent.host, Port=agent.peer_port, Status=status, Tags=tags)
+        return Member(Name=name, Addr="", Port=0, Status=status, Tags={})
+
+
+def local_agent(address: str | None) -> LocalAgent | None:
+    """The agent that `--address` or its default means, or None if no local cluster has it.
+
+    Raises ConfigError if that agent or its cluster is not running.
+    """
+    target = find_target(address)
+    if target.cluster:
+        cluster = find(target.cluster)
+        status = cluster.status()
+        chosen = agent_at(status, target.address)
+        if chosen and chosen.is_running:  # the agent from `moot cluster env` may have exited since
+            return LocalAgent(cluster, status, chosen, is_chosen=True)
+        return LocalAgent(cluster, status, _default_agent(status), is_chosen=False)
+    for name in clusters_for(target):
+        try:
+            status = Cluster(name).status()
+        except GossipError:  # the cluster has just ended
+            continue
+        # Any program can take the port of an agent that has exited.
+        if (chosen := agent_at(status, target.address)) and not chosen.has_ended:
+            return LocalAgent(Cluster(name), status, check_running(chosen), is_chosen=True)
+    return None
+
+
+def _default_agent(status: ClusterStatus) -> ClusterAgent:
+    """The first running agent, preferably one with a member list and an HTTP API. Raises ConfigError."""
+    running = [agent for agent in status.agents if agent.is_running]
+    if not running:
+        raise ConfigError(f"no agent of cluster {status.name} is running; see `moot cluster status`")
+    return min(running, key=lambda agent: (agent.name not in status.views, not agent.url))
