@@ -87,14 +87,14 @@ def _with_cause(problem: Problem, facts: Facts, local: LocalAgent, faults: Seque
     repairs: list[op.Operation] = []
     if problem.situation in NETWORK_SITUATIONS:
         peers = running if running != (asked,) else [agent.name for agent in local.status.members]
-        causes = [fault for fault in faults if any(_is_between(fault, asked, peer) for peer in peers)]
+        causes = [fault for fault in faults if any(is_between(fault, asked, peer) for peer in peers)]
         repairs += filter(None, map(op.inverse, causes))
         if causes:
             texts = ", ".join(f"`{format_operation(fault)}`" for fault in causes)
             problem = replace(
                 problem,
                 evidence=f"{problem.evidence}; moot has injected {texts}",
-                own_advice=f"A fault affects the messages to or from {asked}. End it first.",
+                own_advice="A fault affects its messages. End that fault first.",
             )
     if paused:
         repairs.append(op.Resume(paused))
@@ -114,7 +114,7 @@ def _with_cause(problem: Problem, facts: Facts, local: LocalAgent, faults: Seque
     return replace(problem, own_command="; ".join(commands))
 
 
-def _is_between(fault: op.Fault, one: str, other: str) -> bool:
+def is_between(fault: op.Fault, one: str, other: str) -> bool:
     """Whether a fault affects the messages between two agents, in either direction."""
     if one == other or isinstance(fault, op.FillDisk):
         return False

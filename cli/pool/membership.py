@@ -4,7 +4,9 @@ On a local cluster they go through the supervisor, which knows each program and 
 call the agent's API, and only if the agent is moot's.
 """
 
+import time
 from collections.abc import Sequence
+from typing import Final
 
 import click
 
@@ -16,10 +18,15 @@ from moot.gossip.text import printable
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import member_list
 from moot.http.schema import ForcedStatus, ForceLeaveReport, ForceLeaveResult, JoinReport, JoinResult
+from moot.lab.cluster.model import ClusterStatus
 from moot.lab.model import operations as op
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.selectors import ALL, original_of, parse_selector
 from moot.lab.model.views import Status, alive_in
+
+DETECTION_TIMEOUT: Final = 90.0
+"""How long a force-leave waits for a crash to be detected, in seconds. Nomad's servers can need a minute."""
+POLL_INTERVAL: Final = 0.2
 
 
 @click.command("join")
@@ -174,12 +181,9 @@ def _force_leave_by_api(client: ApiClient, names: Sequence[str], *, prune: bool,
 def _force_leave_locally(local: LocalAgent, names: Sequence[str], *, prune: bool, force: bool) -> ForceLeaveReport:
     subjects = list(dict.fromkeys(subject for name in names for subject in _subjects(local, name)))
     in_pool = {agent.name: agent.member for agent in local.status.agents}
-    if prune and not force:
-        # A view can be out of date, and some programs have none. It only decides for members of other origin.
-        live = {original_of(agent.name) for agent in local.status.agents if not agent.has_ended}
-        live.update(name for view in local.status.views.values() for name in alive_in(view) if name not in in_pool)
-        if running := [in_pool.get(name, name) for name in subjects if name in live]:
-            raise _refusal_to_prune(f"{', '.join(running)} {'is' if len(running) == 1 else 'are'} still running")
+    live = _live_members(local.status)
+    if prune and not force and (running := [in_pool.get(name, name) for name in subjects if name in live]):
+        raise _refusal_to_prune(f"{', '.join(running)} {'is' if len(running) == 1 else 'are'} still running")
     removal = op.Prune if prune else op.ForceLeave
     by = (local.agent.name,) if local.is_chosen else ALL
     results = []
@@ -200,12 +204,38 @@ def _force_leave_locally(local: LocalAgent, names: Sequence[str], *, prune: bool
         if outcome.statuses is None:
             result.note = "the request was sent, but no member list shows its effect"
         elif outcome.statuses[0] is not Status.NONE:
-            result.before, result.after = map(_forced_status, outcome.statuses)
+            before, after = outcome.statuses
+            if after is Status.LEAVING and subject not in live and not prune:
+                after = _wait_while_leaving(local, by[0], subject)
+                if after in (Status.LEFT, Status.NONE):
+                    result.done, result.note = True, ""
+            result.before, result.after = _forced_status(before), _forced_status(after)
     return ForceLeaveReport(in_pool.get(by[0], local.agent.member), results)
 
 
+def _live_members(status: ClusterStatus) -> set[str]:
+    """Views can be out of date, and some programs have none, so they decide only for external members."""
+    listed = {name for view in status.views.values() for name in alive_in(view)}
+    external = listed.difference(agent.name for agent in status.agents)
+    return external | {original_of(agent.name) for agent in status.agents if not agent.has_ended}
+
+
+def _wait_while_leaving(local: LocalAgent, observer: str, subject: str) -> Status:
+    """A member that has just crashed stays `leaving` until the observer detects the crash. Returns its status."""
+    echo(f"waiting until {observer} notices that {subject} has exited", err=True)
+    deadline = time.monotonic() + DETECTION_TIMEOUT
+    status = Status.LEAVING
+    while status is Status.LEAVING and time.monotonic() < deadline:
+        time.sleep(POLL_INTERVAL)
+        view = local.cluster.status().views.get(observer)
+        if view is None:  # the observer has stopped
+            break
+        status = view.get(subject, Status.NONE)
+    return status
+
+
 def _subjects(local: LocalAgent, name: str) -> list[str]:
-    """The cluster's agents that a name selects, or else a member of other origin. Raises ClickException."""
+    """The cluster's agents that a name selects, or else an external member. Raises ClickException."""
     if agents := local.select(name):
         return [original_of(agent.name) for agent in agents]
     listed = local.member_list()

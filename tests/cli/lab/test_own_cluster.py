@@ -99,6 +99,15 @@ def test_a_force_leave_that_has_no_effect_fails(shared: Cluster) -> None:
     reach(shared, "agreed")
 
 
+@pytest.mark.slow
+def test_a_force_leave_right_after_a_crash_waits_for_its_effect(shared: Cluster) -> None:
+    moot("chaos", "kill", "2")
+    done = moot("force-leave", "2")
+    assert (done.returncode, done.stdout.partition(" -> ")[2]) == (0, "left, as moot-1.global sees it\n")
+    moot("chaos", "start", "2")
+    reach(shared, "agreed")
+
+
 def test_a_join_records_no_credentials(shared: Cluster) -> None:
     refused = moot("join", "user:canary@host")
     assert refused.returncode == 2
