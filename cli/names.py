@@ -36,7 +36,7 @@ class Target(NamedTuple):
 
 
 def find_target(address: str | None) -> Target:
-    """What `--address`, or else its default, means. Raises ConfigError."""
+    """Resolve `--address`, or else its default. Raises ConfigError."""
     if address is not None:
         named = _named_agent(address)
         return Target(address, named[0] if named else "")

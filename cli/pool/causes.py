@@ -1,4 +1,4 @@
-"""What the supervisor of a local cluster adds to a diagnosis: the state of each process, and moot's own faults."""
+"""Adds the knowledge of a local cluster's supervisor to a diagnosis: the processes, and the injected faults."""
 
 import shlex
 from collections.abc import Iterable, Sequence

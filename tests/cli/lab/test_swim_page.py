@@ -45,7 +45,7 @@ def test_the_pool_does_what_the_lesson_says(own_state_folder: Path) -> None:
         lines = moot("events", "--since", "start", "--no-follow", "--member", "moot-3", "--json").stdout.splitlines()
         return [json.loads(line)["kind"] for line in lines]
 
-    for command in re.findall(r"^\$ (moot c.*)", (DOCS / "swim.md").read_text(), re.MULTILINE):
+    for command in re.findall(r"^\$ (moot (?:c|leave).*)", (DOCS / "swim.md").read_text(), re.MULTILINE):
         if command == "moot chaos pause 3; sleep 4; moot chaos resume 3":  # the right pause depends on luck and load
             do(find(), "pause 3")
             until(lambda: events().count("suspected") == 2, "the suspicion")
