@@ -111,8 +111,9 @@ def all_flags(command: click.Command) -> set[str]:
     return flags(command).union(*map(all_flags, subcommands))
 
 
-@every_page
+@pytest.mark.parametrize("page", [page for page in PAGES if page.name != "CHANGELOG.md"], ids=lambda page: page.name)
 def test_every_command_and_flag_that_is_named_exists(page: Path) -> None:
+    """The changelog also names commands that have been removed."""
     text = page.read_text()
     typed = [line for line in snippets(text) if line.startswith("$ ")]  # the rest of a transcript is output
     for snippet in [*typed, *spans(text)]:

@@ -6,7 +6,7 @@ call the agent's API, and only if the agent is moot's.
 
 import time
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, cast
 
 import click
 
@@ -243,4 +243,4 @@ def _subjects(local: LocalAgent, name: str) -> list[str]:
 
 
 def _forced_status(status: Status) -> ForcedStatus:
-    return "gone" if status is Status.NONE else status.value
+    return "gone" if status is Status.NONE else cast(ForcedStatus, status.value)
