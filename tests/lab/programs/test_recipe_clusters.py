@@ -113,7 +113,7 @@ def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
         assert "web interface of my: none; this build lacks it" in up.stdout
         assert "MY_ADDR=http://" in moot("cluster", "env").stdout
         assert "only one datacenter" in moot("cluster", "add", "--dc", "dc2", "--no-join").stderr
-        assert "a client that does not gossip" in moot("force-leave", "2").stderr
+        assert "a client that does not gossip" in moot("force-leave", "--prune", "--force", "2").stderr
         assert "my cannot `force-leave`" in moot("force-leave", "1").stderr
         assert "add --force" in moot("force-leave", "--prune", "1").stderr
         moot("chaos", "kill", "2")
