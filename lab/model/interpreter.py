@@ -163,8 +163,8 @@ class Interpreter:
 
     # reports from the backend
 
-    def on_starting(self, name: str, address: str) -> None:
-        """Record that a process is about to start at this gossip address."""
+    def on_starting(self, name: str, address: str, *, role: str = "", command: str = "") -> None:
+        """Record that a process is about to start at this gossip address. The arguments are as in `Life`."""
         self._left.discard(name)
         self._starts[name] += 1
         self.roster.place(name, address)
@@ -180,6 +180,8 @@ class Interpreter:
             peers=self._joining.pop(name, ()),
             pool_name=self.roster.member_name(name),
             location="/".join(filter(None, (agent.group.region, agent.group.datacenter))),
+            role=role,
+            command=command,
         )
         self._record(start)
 

@@ -1,4 +1,4 @@
-"""Lab reports: a page for each run, an index, and JUnit XML for CI."""
+"""Lab reports: a page for each run, an index, a summary, and JUnit XML for CI."""
 
 import json
 import re
@@ -12,9 +12,11 @@ from xml.etree import ElementTree as Xml
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import printable
 from moot.lab.checks.verdicts import Outcome, Verdict, took
+from moot.lab.model.history import History
 from moot.lab.model.scenario import Expect
 from moot.lab.page.bundle import one_file
-from moot.lab.page.recorded import log_lines
+from moot.lab.page.logs import log_records, mentions
+from moot.lab.page.summary import Reported, command_lines, setup_of, summary
 from moot.lab.runs.headlines import format_tally, headline_of, known_problem
 from moot.lab.runs.library import run_names
 from moot.lab.runs.results import INCONCLUSIVE, Conclusion, Result
@@ -58,14 +60,20 @@ def write_report(runs: Sequence[Result], directory: Path) -> Path:
     try:
         directory.mkdir(parents=True, exist_ok=True)
         (directory / "junit.xml").write_bytes(_junit(runs, replays))
-        for result, name, replay in zip(runs, names, replays, strict=True):
+        reported = [
+            Reported(result, replay, mentions(result.history, result.logs, headline_of(result).evidence))
+            for result, replay in zip(runs, replays, strict=True)
+        ]
+        _write(directory / "summary.md", summary(reported))
+        for run, name in zip(reported, names, strict=True):
+            result = run.result
             _write(directory / f"{name}.toml", dump(result.scenario))
             if _has_page(result):
-                lines = _lines(result)
+                lines = _lines(run)
                 _write(directory / f"{name}.jsonl", "".join(f"{line}\n" for line in lines))
-                logs = log_lines(result.history.began, result.logs)
+                logs = log_records(result.history.began, result.logs)
                 title = printable(result.scenario.name)
-                _write(directory / f"{name}.html", one_file([*lines, *logs], title, _verdicts(result, replay)))
+                _write(directory / f"{name}.html", one_file([*lines, *logs], title, _verdicts(result, run.replay)))
             else:  # an earlier report in this folder may have them
                 (directory / f"{name}.jsonl").unlink(missing_ok=True)
                 (directory / f"{name}.html").unlink(missing_ok=True)
@@ -77,8 +85,9 @@ def write_report(runs: Sequence[Result], directory: Path) -> Path:
     return directory / "index.html"
 
 
-def _lines(result: Result) -> list[str]:
-    """The lines of a run's history. The header also has the headline, so that `moot ui` can show it too."""
+def _lines(run: Reported) -> list[str]:
+    """The lines of a run's history. The header also has the headline and the mentions, for `moot ui` too."""
+    result = run.result
     _, *records = result.history.dump()
     headline = headline_of(result)
     shown = {
@@ -87,7 +96,8 @@ def _lines(result: Result) -> list[str]:
         "details": printable(headline.reason),
         "link": headline.link,
     }
-    return [json.dumps(result.history.header() | {"headline": shown}), *records]
+    additions = {"headline": shown, "mentions": [line._asdict() for line in run.mentions]}
+    return [json.dumps(result.history.header() | additions), *records]
 
 
 def _has_page(result: Result) -> bool:
@@ -113,16 +123,22 @@ def _verdicts(result: Result, replay: str) -> str:
     judged = sorted(result.verdicts, key=lambda pair: (not result.is_failure(*pair), not _is_marked(result, *pair)))
     headline = headline_of(result)
     notes = [f"Omitted: {operation}." for operation in result.omitted]
-    if result.history.speed != 1:
-        notes.append(f"The program ran at {result.history.speed:g} times its speed. All times are on its clock.")
     if result.is_aborted:
         notes.append(f"Not finished: {result.error.splitlines()[0]}")
     return f"""<section id="verdicts" aria-labelledby="verdicts-title">
 <h1 id="verdicts-title">{_text(str(headline))}</h1>
 <p>{_text(result.scenario.story)}</p>{"".join(f"<p>{_text(note)}</p>" for note in notes)}
+{_setup(result.history, replay)}
 <ul>{"".join(_verdict(result, *pair) for pair in judged)}</ul>
-<p><small>To repeat this run: <code>{_text(replay)}</code></small></p>
 </section>"""
+
+
+def _setup(history: History, replay: str) -> str:
+    facts = "".join(f"<dt>{_text(label)}</dt><dd>{_text(value)}</dd>" for label, value in setup_of(history))
+    setup = f"<dl>{facts}<dt>To repeat</dt><dd><code>{_text(replay)}</code></dd></dl>"
+    if commands := "".join(f"<p><code>{_text(line)}</code></p>" for line in command_lines(history)):
+        setup += f"<details><summary><small>The members' command lines</small></summary>{commands}</details>"
+    return setup
 
 
 def _is_marked(result: Result, expect: Expect, verdict: Verdict) -> bool:
@@ -131,7 +147,7 @@ def _is_marked(result: Result, expect: Expect, verdict: Verdict) -> bool:
 
 def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     bounds = ", ".join(f"{name} {value}" for name, value in expect.bounds.items())
-    summary = _text(verdict.summary)
+    words = _text(verdict.summary)
     note = " The scenario expects a violation." if expect.verdict == "violated" else ""
     mark = ' class="wrong"' if _is_marked(result, expect, verdict) else ""
     evidence = [
@@ -142,7 +158,7 @@ def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     if more > 0:
         evidence.append(f"<li>and {more} more</li>")
     # the summary of a user's checker may begin with a name
-    sentence = f"{summary}." if expect.is_own else f"{summary[:1].upper()}{summary[1:]}."
+    sentence = f"{words}." if expect.is_own else f"{words[:1].upper()}{words[1:]}."
     return (
         f'<li title="{_text(verdict.description)}"><b{mark}>{_text(expect.name)}: {verdict.outcome.value}</b> '
         f"<small>{_text(bounds)}</small><p>{sentence}{note}</p><ul>{''.join(evidence)}</ul></li>"

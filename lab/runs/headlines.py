@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from moot.gossip.errors import ConfigError
-from moot.lab.checks.verdicts import Outcome, Verdict
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.model.scenario import Expect
 from moot.lab.programs import serf
 from moot.lab.programs.problems import KnownProblem
@@ -15,11 +15,15 @@ from moot.lab.runs.results import INCONCLUSIVE, Conclusion, Result
 
 
 class Headline(NamedTuple):
-    """A conclusion and its reason. `link` leads to a published report of the problem."""
+    """A conclusion and its reason. `link` leads to a published report of the problem.
+
+    `evidence` is the observation that the reason describes, if there is one.
+    """
 
     conclusion: Conclusion
     reason: str = ""
     link: str = ""
+    evidence: Evidence | None = None
 
     def __str__(self) -> str:
         return f"{self.conclusion}: {self.reason}" if self.reason else self.conclusion
@@ -41,9 +45,9 @@ def headline_of(result: Result) -> Headline:
     # the link must belong to the violation that the headline describes
     for expect, verdict in decisive:
         if problem := known_problem(result, expect, verdict):
-            return Headline(conclusion, _violation(expect, verdict, problem.symptom), problem.link)
+            return _violation(conclusion, expect, verdict, problem.symptom)._replace(link=problem.link)
     # a missed goal is usually the effect of another violation
-    return Headline(conclusion, _violation(*min(decisive, key=lambda pair: pair[0].check == "reached")))
+    return _violation(conclusion, *min(decisive, key=lambda pair: pair[0].check == "reached"))
 
 
 def tally(results: Iterable[Result]) -> dict[Conclusion, int]:
@@ -80,15 +84,16 @@ def known_problem(result: Result, expect: Expect, verdict: Verdict) -> KnownProb
     return None
 
 
-def _violation(expect: Expect, verdict: Verdict, symptom: str = "") -> str:
+def _violation(conclusion: Conclusion, expect: Expect, verdict: Verdict, symptom: str = "") -> Headline:
     """The words of the earliest evidence that has a symptom, preferably the one with this name."""
     if verdict.outcome is Outcome.HOLDS:
-        return f"{expect.name} holds, but the scenario expects a violation"
+        return Headline(conclusion, f"{expect.name} holds, but the scenario expects a violation")
     if expect.is_own or not verdict.evidence:
-        return f"{verdict.summary} ({expect.name})"
+        return Headline(conclusion, f"{verdict.summary} ({expect.name})")
     with_symptom = [piece for piece in verdict.evidence if piece.symptom]
     named = [piece for piece in with_symptom if piece.symptom and piece.symptom.name == symptom]
-    return f"{(named or with_symptom or verdict.evidence)[0].text} ({expect.name})"
+    evidence = (named or with_symptom or verdict.evidence)[0]
+    return Headline(conclusion, f"{evidence.text} ({expect.name})", evidence=evidence)
 
 
 def _doubt(result: Result) -> str:

@@ -25,7 +25,8 @@ from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import Scenario, Step
 from moot.lab.model.spec import program_name
 from moot.lab.programs.executables import executable_for
-from moot.lab.runs.library import run_names
+from moot.lab.programs.versions import version_of
+from moot.lab.runs.library import recipes_of, run_names
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.play import Player
 from moot.lab.runs.results import Conclusion, Result, Trial, not_started, result_of
@@ -89,6 +90,15 @@ def _play(scenario: Scenario, seed: int, session: ProcessSession, speed: float) 
 def _check_observed(cluster: Cluster) -> None:
     for name, reason in cluster.status().unobservable.items():
         raise ClusterError(f"{name} cannot be observed: {reason}")
+
+
+def _versions(scenario: Scenario) -> dict[str, str]:
+    """The known versions of a scenario's programs, by their short names."""
+    versions = {}
+    for program in dict.fromkeys([*scenario.cluster.programs, *recipes_of(scenario)]):
+        with suppress(ConfigError):  # only an optional step may need a program that is not installed
+            versions[program_name(program)] = version_of(program)
+    return {name: version for name, version in versions.items() if version}
 
 
 def check_speed(scenario: Scenario, speed: float) -> None:
@@ -170,7 +180,7 @@ def run_trial_on_agents(
             if options.keep and not result.error:
                 cluster.detach()
                 progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")
-        return result
+        return replace(result, history=replace(result.history, versions=_versions(scenario)))
     except Unsupported as error:
         return Result(scenario, history, skip_reason=str(error))
     except GossipError as error:

@@ -46,6 +46,10 @@ POLL_INTERVAL: Final = 0.1
 """Seconds between checks of a condition."""
 JUDGE_INTERVAL: Final = 1.0
 """The shortest time between attempts to judge a run that continues for an undecided checker, in seconds."""
+OBSTACLE_POLLS: Final = 10
+"""A wait looks for obstacles to report after every so many checks of its goal."""
+OBSTACLES_MAX: Final = 2
+"""How many obstacles a line of progress names."""
 Progress: TypeAlias = Callable[[float, str], None]
 """Receives the time and a line of text for each action."""
 Verdicts: TypeAlias = Sequence[tuple[Expect, Verdict]]
@@ -161,12 +165,31 @@ class Session(ABC):
             goal = replace(goal, members=select_with_external(selector, list(members)))
         self.report(f"waiting until {text}, {format_duration(round(within, 1))} at most")
         began = self.now
-        is_reached = self.wait_for(lambda: self._is_reached(goal, is_startup=is_startup), within)
+        is_reached = self._wait_and_report_obstacles(goal, within, is_startup=is_startup)
         obstacles = () if is_reached else tuple(self._obstacles(goal))  # none if it was reached at the last moment
         waited = Waited(self.now, goal, self.now - began, not obstacles, is_startup, obstacles)
         self._record(waited)
         self.report(f"{'' if waited.reached else 'not '}{text} after {format_duration(round(waited.seconds, 1))}")
         return waited
+
+    def _wait_and_report_obstacles(self, goal: Goal, within: float, *, is_startup: bool) -> bool:
+        """Like `wait_for`, but report what is still in the way of a goal whenever that changes."""
+        interval = OBSTACLE_POLLS * self._poll_interval
+        next_look = inf if self._progress is None else self.now + interval
+        reported = ""
+
+        def is_reached() -> bool:
+            nonlocal next_look, reported
+            if self._is_reached(goal, is_startup=is_startup):
+                return True
+            if self.now >= next_look:
+                line = _describe_obstacles(self._obstacles(goal))
+                if line and line != reported:
+                    self.report(f"  not yet: {line}")
+                next_look, reported = self.now + interval, line
+            return False
+
+        return self.wait_for(is_reached, within)
 
     def _complete(self, pending: Future[Any]) -> None:
         """Let the cluster run until a task is done. Raises the task's error."""
@@ -275,3 +298,10 @@ class Session(ABC):
     @abstractmethod
     def _history_until(self, end: float) -> History:
         """All records up to `end`, which is now, in order."""
+
+
+def _describe_obstacles(obstacles: Sequence[Obstacle]) -> str:
+    texts = [obstacle.text for obstacle in obstacles[:OBSTACLES_MAX]]
+    if len(obstacles) > OBSTACLES_MAX:
+        texts.append(f"and {len(obstacles) - OBSTACLES_MAX} more")
+    return "; ".join(texts)

@@ -35,7 +35,8 @@ _Stage: TypeAlias = Callable[[Program], Callable[[ClusterAgent], Awaitable[None]
 class Listener(Protocol):
     """Learns what happens to the processes."""
 
-    def on_starting(self, agent: ClusterAgent) -> None: ...
+    def on_starting(self, agent: ClusterAgent, role: str, command: str) -> None:
+        """A process is about to start. `role` and `command` are as in `Life`."""
 
     def on_change(self, change: ProcessChange) -> None:
         """A process has paused, resumed or exited."""
@@ -113,9 +114,10 @@ class Launcher:
             await self._network.admit(agent)
             launch = await prepare()  # last, because the program expects the process from then on
             on_clock = self._on_cluster_clock(agent, launch)
-            self._listener.on_starting(agent)
-            await self.processes.start(agent, on_clock, log, self._network.host_of(agent))
             executed = launch.body if isinstance(launch.body, Execute) else Execute([], "")
+            command = describe_command(executed.command, Secrets(executed.command, executed.environment))
+            self._listener.on_starting(agent, program.traits.role or "", command)
+            await self.processes.start(agent, on_clock, log, self._network.host_of(agent))
             self._latest[agent.name] = _Process(agent, program, executed.command, executed.environment, log_start)
             self._scheduler.spawn(partial(self._observe, self._latest[agent.name]))
 

@@ -341,8 +341,8 @@ class Supervisor:
 
     # for the launcher
 
-    def on_starting(self, agent: ClusterAgent) -> None:
-        self.interpreter.on_starting(agent.name, agent.gossip)
+    def on_starting(self, agent: ClusterAgent, role: str, command: str) -> None:
+        self.interpreter.on_starting(agent.name, agent.gossip, role=role, command=command)
 
     def on_record(self, record: Record) -> None:
         """Take a record whose time is on the machine's monotonic clock."""

@@ -38,7 +38,8 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
     """The records of a run. `names` lists the members.
 
     For a run on real agents, `began` is the Unix start time, which is used to match records to log lines. The
-    members' clocks ran `speed` times as fast as the machine's, and all records are on their time.
+    members' clocks ran `speed` times as fast as the machine's, and all records are on their time. `versions` has
+    the version of each program that tells it, by the program's short name.
     """
 
     names: list[str] = []
@@ -48,6 +49,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
     began: Time = 0.0
     records: list[Record] = []
     speed: Annotated[float, Meta(ge=1.0, le=1e6)] = 1.0
+    versions: dict[str, str] = {}
 
     def add(self, record: Record) -> None:
         self.records.append(record)
@@ -76,6 +78,8 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
             header["began"] = self.began
         if self.speed != 1:
             header["speed"] = self.speed
+        if self.versions:
+            header["versions"] = self.versions
         return header
 
     def dump(self) -> Iterator[str]:

@@ -99,7 +99,8 @@ class Life(_Record, frozen=True, tag="life"):
     Only the record of a start has the remaining fields. For a clone, `member` is the agent whose name it claims.
     `is_client` marks an agent that is not a member, and so has no view. `coverage` says what can be observed.
     `peers` are the members whose pool it was started to join, and `pool_name` is its name there. `location` is its
-    group's region and datacenter.
+    group's region and datacenter. `role` is empty if its program does not tell servers from clients. `command` is
+    its command line without secrets, or empty for moot's own agents.
     """
 
     agent: str
@@ -112,6 +113,8 @@ class Life(_Record, frozen=True, tag="life"):
     peers: tuple[str, ...] = ()
     pool_name: str = ""
     location: str = ""
+    role: str = ""
+    command: str = ""
 
 
 class FaultBegan(_Record, frozen=True, tag="fault-began"):

@@ -89,7 +89,6 @@ class Page {
   }
 
   can(feature) {
-    if (feature === "logs" && this.source.logs.size) return true;
     return this.connected && Boolean(this.header.can?.includes(feature));
   }
 
@@ -126,9 +125,6 @@ class Page {
   renderText(time) {
     this.textAt = time;
     this.isChanged = false;
-    if (this.log && !this.player.live) {
-      this.log.text = this.source.logBefore(this.model.names[this.log.member], this.now);
-    }
     renderPanels(this);
     this.scrollStory();
     const log = part("log");

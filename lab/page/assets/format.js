@@ -33,6 +33,11 @@ export function count(number, thing) {
   return `${number} ${thing}${number === 1 ? "" : "s"}`;
 }
 
+// "consul 1.7.3", or only the name if the history has no version
+export function programWithVersion({ versions = {} }, program) {
+  return printable(Object.hasOwn(versions, program) ? `${program} ${versions[program]}` : program);
+}
+
 // "dash-3 failed", "dash-1 and dash-2 are suspected"
 export function describeChange(code, members, joined) {
   const is = members === 1 ? "is" : "are";

@@ -94,6 +94,10 @@ def cases() -> list[tuple[History, Sequence[str]]]:
             ),
             ["force-leave c by a: leaving c; alive c", "event deploy by a:", "other: failed b; left c"],
         ),
+        (  # the other side of a partition has marked a member as left, and the heal brings that news
+            history(fault(10, 50, "partition a"), saw(30, "a", "c", "left"), saw(52, "b", "c", "leaving")),
+            ["partition a:", "other: left c", "partition a: leaving c"],
+        ),
         (  # a member that is reaped, and one that leaves without an operation
             history(
                 [crash(10, "c"), *all_saw(11, "c", "failed"), did(20, "heal"), *all_saw(30, "c", "none")],
@@ -147,7 +151,7 @@ async def test_a_direct_request_is_marked_and_a_refutation_is_its_outcome(browse
         await until(browser, "document.querySelector('.direct')")
         news = await text(browser, "#news")
         assert "force-leave c by a a request that came directly to a < c is leaving 2 of 2 know" in news
-        assert "c refuted this, and stays alive 2 of 2 know" in news
+        assert "c refuted this, and is alive again 2 of 2 know" in news
 
 
 async def test_a_series_of_overloads_is_one_line(browser: Chromium, tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, find_problems
 from moot.http.client.nomad import Member
 from moot.http.situations import DESCRIPTIONS, Situation
-from moot.lab.model.coverage import Coverage
+from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, FaultBegan, Life, LifeEvent, Record, Refuted, Seen, Value
 from moot.lab.model.operations import Fault, Responded
@@ -21,6 +21,7 @@ from moot.lab.page.report import write_report
 from moot.lab.runs import library, simulated
 from tests.cli.responses import event
 from tests.lab.page.pages import ERROR_EVENTS, recorded, shows, text, until
+from tests.lab.page.test_report import violated, with_logs
 from tests.support.chromium import Chromium
 from tests.support.runs import POLLED, covered, crash, fault, history, life, saw
 
@@ -56,7 +57,7 @@ async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium
     await until(browser, "document.querySelector('.verdict .mark.bad')")
     await browser.key("2")
     await until(browser, "document.querySelector('#member h1')?.innerText === 'moot-2'")
-    assert "A partition separates them" in await text(browser, "#member")
+    assert "A partition separates it from" in await text(browser, "#member")
     await browser.run("location.hash = '#t=1.5'")
     await until(browser, "page.now === 1.5")
     await browser.key("End")
@@ -149,6 +150,37 @@ async def test_an_agreement_names_the_differences_that_remain(browser: Chromium,
         await shows(browser, ".verdict", "4 alive (d was killed just now)")
 
 
+async def test_a_split_has_the_statuses_of_the_views_and_news_its_delay(browser: Chromium, tmp_path: Path) -> None:
+    split = [saw(12, one, "c", "left") for one in "ab"] + [saw(13, "c", other, "failed") for other in "ab"]
+    back = [saw(47.5, "a", "c", "alive"), saw(49, "b", "c", "alive")]
+    async with recorded(browser, tmp_path, run=history(fault(10, 30, "partition c"), split, back)):
+        await shows(browser, "#news", "2 of 2 know, after 18 s to 19 s")
+        await browser.run("page.seek(20)")
+        await shows(browser, ".verdict", "each sees the other as failed or left")
+
+
+async def test_without_member_lists_the_page_has_values_and_failovers(browser: Chromium, tmp_path: Path) -> None:
+    ids = [Value(1, name, "id", f"{name}{name}") for name in "abc"]
+    votes = [Value(2, name, "leader", "aa") for name in "abc"] + [Value(13, name, "leader", "bb") for name in "bc"]
+    records = [*(life(0, name, "started") for name in "abc"), *ids, *votes, crash(10, "a"), did(11, "heal")]
+    run = History(list("abc"), records=sorted(records, key=lambda record: record.at))
+    async with recorded(browser, tmp_path, run=covered(run, Coverage("raft", (Observable.VALUES,)))):
+        await shows(browser, ".verdict", "b leads")
+        assert await text(browser, "#values") == "Member id leader a not running b leader bb b c cc b"
+        failover = "a was killed ! no majority names a running leader after 1 ms ! b is the leader after 3.0 s"
+        assert failover in await text(browser, "#news")
+
+
+async def test_log_lines_follow_the_cursor_and_appear_in_the_story(browser: Chromium, tmp_path: Path) -> None:
+    log = "1970-01-01T00:00:21Z <img src=x> removing c\n1970-01-01T00:00:25Z compacting\n"
+    await browser.open(write_report([with_logs(violated(), tmp_path, a=log)], tmp_path).as_uri())
+    await shows(browser, "#logs", "compacting")
+    assert await text(browser, ".mention") == "0:21 a <img src=x> removing c"
+    await browser.run("page.seek(22)")
+    await shows(browser, "#logs h2", "0:22")
+    assert await text(browser, "#logs ol") == "0:21.0 a <img src=x> removing c"
+
+
 async def test_names_from_the_network_do_no_harm(browser: Chromium, tmp_path: Path) -> None:
     run = history(crash(10, HOSTILE[0]), saw(11, HOSTILE[1], HOSTILE[0], "failed"), names=HOSTILE)
     run.scenario = HOSTILE[0]
@@ -170,12 +202,12 @@ LEFT = [saw(90, observer, "c", "left") for observer in "abd"]
 
 
 SITUATIONS: dict[str, tuple[list[Record], str]] = {
-    "not noticed": ([crash(90, "c")], "3 members do not know yet"),
-    "failed": ([crash(90, "c"), *FAILED], "a noticed after 1.0 s; all 3 knew"),
-    "left": ([life(90, "c", "left"), *LEFT], "remember it for a while"),
+    "not noticed": ([crash(90, "c")], "a, b and d see it as alive"),
+    "failed": ([crash(90, "c"), *FAILED], "a noticed after 1.0 s; 3 knew"),
+    "left": ([life(90, "c", "left"), *LEFT], "a, b and d see it as left"),
     "paused": ([life(90, "c", "paused")], "exists, but is not running"),
-    "partitioned": ([began(80, "partition c"), *FAILED], "separates them"),
-    "healed": ([*fault(80, 95, "partition c"), *FAILED], "retry failed members"),
+    "partitioned": ([began(80, "partition c"), *FAILED], "separates it from a, b and d"),
+    "healed": ([*fault(80, 95, "partition c"), *FAILED], "The partition was healed"),
     "accusing": (
         [*(suspects("a", name, 95) for name in "bcd"), *(Refuted(96, name, 2, "a") for name in "bd")],
         "a accused this member as well as b and d",
@@ -184,7 +216,7 @@ SITUATIONS: dict[str, tuple[list[Record], str]] = {
         [*(Refuted(at, "c", at, "b") for at in (60, 70, 80)), suspects("a", "c", 99)],
         "refuted 3 suspicions",
     ),
-    "split": ([*LEFT], "3 of 3 others see it as left"),
+    "split": ([*LEFT], "It is running, but a, b and d see it as left"),
     "fault": ([began(80, "loss 30% c"), suspects("a", "c", 99)], "Active fault: loss 30% c"),
     "forced": (
         [

@@ -2,6 +2,7 @@
 
 import re
 from pathlib import Path
+from random import Random
 from xml.etree import ElementTree as Xml
 
 from click.testing import CliRunner
@@ -9,7 +10,7 @@ from msgspec.structs import replace
 
 from moot.cli.main import cli
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Ended, EventSent
+from moot.lab.model.history.records import Ended, EventSent, Life
 from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.model.spec import build_spec
 from moot.lab.page.report import write_report
@@ -37,6 +38,49 @@ def violated() -> Result:
         Expect(check="detection", bounds={"within": 30.0}),
         Expect(check="delivery", bounds={"within": 1000.0}),
     )
+
+
+def with_logs(result: Result, folder: Path, **logs: str) -> Result:
+    """The logs are where a report in this folder has them."""
+    paths = {agent: folder / "logs" / "by-hand-processes-1" / f"{agent}.log" for agent in logs}
+    for agent, path in paths.items():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(logs[agent])
+    return replace(result, logs=paths)
+
+
+def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_path: Path) -> None:
+    result = violated()
+    records = [
+        replace(record, role="server", command=f"ring -n {record.agent}") if isinstance(record, Life) else record
+        for record in result.history.records
+    ]
+    result = replace(result, history=replace(result.history, records=records, versions={"moot": "1.2.3"}, speed=3))
+    both = "    1970-01-01T01:00:21.000+0100 removing c, attempt 1\n1970-01-01T00:00:22Z removing c, attempt 2\n"
+    secrets = '{"ts":"1970-01-01T00:00:23Z"} c has token=hunter22 and pUqJrVyVRj5jsiYEkM/tFQ==\n'
+    others = "1970-01-01T00:00:24Z c-1 is another member\n1970-01-01T00:00:59Z c is too late\n"
+    write_report([with_logs(result, tmp_path, a=both + secrets + others, b=both)], tmp_path)
+    text = (tmp_path / "summary.md").read_text()
+    assert text.startswith("# b sees c as alive 30s after the crash (detection)\n")
+    assert "- Program: moot 1.2.3, at 3 times its speed" in text
+    assert "- Servers: a, b, c\n" in text
+    assert r"and \<b\>no\</b\> more." in text
+    assert "21.0s    a, b: removing c, attempt 1\n      23.0s    a: " in text
+    assert [word for word in ("hunter22", "pUqJ", "attempt 2", "another member", "too late") if word in text] == []
+    assert "--seed 1 --speed 3\n" in text
+    assert "    b: ring -n b\n" in text
+    (tmp_path / "summary.md").unlink()
+    CliRunner().invoke(cli, ["lab", "judge", str(tmp_path / "by-hand-processes-1.jsonl"), "--report", str(tmp_path)])
+    assert (tmp_path / "summary.md").read_text() == text
+
+
+def test_a_huge_log_does_not_make_a_huge_report(tmp_path: Path) -> None:
+    noise = Random(1).randbytes(1_000_000).hex()
+    lines = [f"1970-01-01T00:00:21Z c {noise[start : start + 20]}" for start in range(0, 2000, 20)]
+    log = "\n".join([*lines, f"1970-13-45T00:00:21Z c {noise}"])
+    page = write_report([with_logs(violated(), tmp_path, a=log)], tmp_path)
+    assert page.stat().st_size < 500_000
+    assert (tmp_path / "summary.md").stat().st_size < 3000
 
 
 def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> None:

@@ -52,6 +52,7 @@ export class PoolView {
     if (traced) drawArrows(c, this.spots, messagesOf(model, traced, now), focus);
     drawFaults(c, model, state, this.spots, this.areas);
     this.drawNames(c, model, state, selected, hovered);
+    drawLeader(c, this.spots.get(model.values.leaderAt(now)));
     if (drag) drawOperation(c, drag, width);
   }
 
@@ -146,6 +147,13 @@ export class PoolView {
     const near = [...this.spots.keys()].filter((agent) => distance(agent) <= this.spots.get(agent).radius + 6);
     return near.sort((a, b) => distance(a) - distance(b))[0] ?? null;
   }
+}
+
+// The tag is to the left of the member, because its name is below it, and its faults are above it.
+function drawLeader(c, spot) {
+  if (!spot) return;
+  const { accent, card } = colours();
+  drawTag(c, "leader", spot.x - spot.radius - 20, spot.y, { colour: card, background: accent });
 }
 
 // Preview the operation that a drop would run.

@@ -217,6 +217,10 @@ export class TimelineView {
     const gap = row > 18 ? 3 : 0;
     const life = row > 18 ? 2 : row > 6 ? 1 : 0;
     const height = row - gap - life - (row > 18 ? 3 : row > 4 ? 1 : 0);
+    if (!model.observers.length) {
+      this.drawLife(c, model.lives[agent], end, y + row / 2 - 1, 2);
+      return;
+    }
     this.drawSeen(c, model.seen[model.memberOf[agent]], end, y + gap, height, row > 6 ? pattern : fill, thin);
     if (life) this.drawLife(c, model.lives[agent], end, y + gap + height + (row > 18 ? 1 : 0), life);
   }

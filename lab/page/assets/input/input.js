@@ -47,7 +47,7 @@ function press(page, { key, target, shiftKey }) {
   const { player, model, selected } = page;
   const isTime = target.matches("#time canvas");
   if (isTime && moveInTime(page, key)) return true;
-  if (key.startsWith("Arrow") && !target.matches(".sections, #log")) {
+  if (key.startsWith("Arrow") && !target.matches(".sections, #log, #logs ol")) {
     const step = ["ArrowRight", "ArrowDown"].includes(key) ? 1 : -1;
     const index = model.agents.indexOf(selected.at(-1));
     const next = index < 0 && step < 0 ? -1 : index + step;

@@ -15,10 +15,14 @@ export class CauseFinder {
     this.agentsOf = Map.groupBy(model.agents, (agent) => model.memberOf[agent]); // by member
     this.latest = model.names.map(() => []); // by observer and subject: the last change, with its cause
     this.accusations = []; // by subject: the last time that any observer suspected it or saw it fail, with the cause
+    this.departures = model.names.map(() => new Map()); // by subject and observer: when it was last seen as left
+    this.lastLeaderChange = null; // with its cause
   }
 
   // The cause of a change or a refutation, or undefined. Call this in time order.
   find(change) {
+    if (change.kind === "leader") return this.ofLeader(change);
+    if (change.kind === "value") return latest(this.recent(change.at));
     if (change.kind === "event") return this.ofEvent(change) ?? this.ofForgery(change);
     if (change.kind === "refuted") return this.ofRefutation(change) ?? this.ofForgery(change);
     const { at, observer, subject, code } = change;
@@ -32,6 +36,7 @@ export class CauseFinder {
     const aliveAt = code === ALIVE ? at : (previous?.aliveAt ?? -Infinity);
     this.latest[observer][subject] = { at, code, cause, aliveAt };
     if (code === SUSPECT || code === FAILED) this.accusations[subject] = { at, cause };
+    if (code === LEFT) this.departures[subject].set(observer, at);
     return cause;
   }
 
@@ -77,8 +82,19 @@ export class CauseFinder {
     return (
       latest([leave, ...this.removals(change, previous)]) ??
       ([LEAVING, LEFT].includes(heard?.code) ? heard.cause : undefined) ??
-      latest([["ended", "left"].includes(exit?.what) && exit.at - at < AFTERMATH && exit])
+      latest([["ended", "left"].includes(exit?.what) && exit.at - at < AFTERMATH && exit]) ??
+      this.ofLateDeparture(change)
     );
+  }
+
+  // A recent heal or join has brought news of a departure from a view that was cut off.
+  ofLateDeparture({ at, subject, observer }) {
+    const repairs = [...this.departures[subject]].flatMap(([other, since]) =>
+      this.connections({ at, observer, subject: other === observer ? subject : other }).filter(
+        (repair) => repair.at > since && at - repair.at < AFTERMATH,
+      ),
+    );
+    return latest(repairs);
   }
 
   // A member is no longer listed: it was pruned or reaped, or its program does not list members that are gone.
@@ -124,6 +140,36 @@ export class CauseFinder {
   ofRefutation({ at, subject }) {
     const triggers = [this.accusations[subject], ...this.returnsOf(subject, at)];
     return latest(triggers.filter((trigger) => at - trigger?.at < AFTERMATH));
+  }
+
+  // Nothing is known about a program's elections. A leader ends because of its outage, or else because of the latest
+  // operation. The next one belongs to the same failover, unless a process or a fault has changed in between.
+  ofLeader({ at, subject }) {
+    const previous = this.lastLeaderChange;
+    let cause;
+    if (previous && previous.subject === undefined) {
+      const since = this.disturbances().filter((trigger) => previous.at < trigger.at && trigger.at <= at);
+      cause = latest(since.filter(({ what }) => what !== "ended")) ?? previous.cause;
+    } else {
+      const life = previous && this.lifeAt(previous.subject, at);
+      const hasExited = life?.what === "ended"; // as some programs do after their removal
+      const removals = hasExited ? this.removals({ at, subject: previous.subject }, { aliveAt: at }) : [];
+      cause = latest(removals) ?? (OUTAGES.includes(life?.what) ? life.cause : latest(this.recent(at)));
+    }
+    this.lastLeaderChange = { at, subject, cause };
+    return cause;
+  }
+
+  // All changes of processes and faults.
+  disturbances() {
+    const { faults, lives } = this.triggers;
+    return [...lives.flat(), ...faults.flatMap(({ start, end }) => [start, end])];
+  }
+
+  // The disturbances and the successful commands shortly before a time.
+  recent(at) {
+    const commands = this.triggers.commands.filter(({ error }) => !error).map(asTrigger);
+    return [...this.disturbances(), ...commands].filter((trigger) => trigger.at <= at && at - trigger.at < AFTERMATH);
   }
 
   ofEvent({ at, name, payload = "" }) {

@@ -82,6 +82,11 @@ export class Model {
     return this.agents.filter((agent) => this.lives[agent].length && !this.now.viewless[agent]);
   }
 
+  // Whether the programs report values, but no member lists.
+  get hasOnlyValues() {
+    return this.values.byName.size > 0 && !this.observers.length;
+  }
+
   add(lines) {
     for (const line of lines) {
       if (line.t === "introduced") {
@@ -184,11 +189,16 @@ export class Model {
     this.noteViewCount(at);
   }
 
-  noteLife({ at, agent, what, address, coverage }) {
-    if (what === "started") this.coverages[agent] = coverage;
+  noteLife(record) {
+    const { at, agent, what, address, coverage, role, command } = record;
+    if (what === "started") {
+      this.coverages[agent] = coverage;
+      this.values.noteStart(record);
+    }
     if (this.now.processes[agent] === DOWN) this.values.forget(agent, at);
+    this.values.noteLeader(at);
     if (address) this.addresses[agent] = address;
-    this.lives[agent].push({ at, what, process: this.now.processes[agent] });
+    this.lives[agent].push({ at, what, role, command, process: this.now.processes[agent] });
     this.viewers = new Map(this.now.groups().map((group) => [this.now.views[group[0]], group.length]));
     this.noteViewCount(at);
     for (const member of this.names.keys()) this.noteSeen(member, at);

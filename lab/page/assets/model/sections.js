@@ -7,6 +7,7 @@ import { Triggers } from "moot/model/triggers.js";
 const TIME_SHARE = 0.2; // of the page's time, at most
 const MERGE_WINDOW = 60; // seconds; after a longer gap, the same change gets a new row
 const SERIES_GAP = 5; // seconds; after a longer gap, the same overload gets a new section
+const VARIANTS_MAX = 8;
 
 const computed = new WeakMap(); // by `model.records`: the last result, and when it may be computed again
 
@@ -29,7 +30,8 @@ export function sectionsOf(model) {
   const byCause = new Map(triggers.causes.map((cause) => [cause, { began: cause.began, cause, rows: [] }]));
   const starts = triggers.causes.map(({ began }) => ({ at: began })).sort((a, b) => a.at - b.at);
   const unexplained = new Map(); // by the index of the last cause before them
-  for (const change of [...model.news.changes, ...unseenRefutations(model)].sort((a, b) => a.at - b.at)) {
+  const changes = [...model.news.changes, ...unseenRefutations(model), ...valueChanges(model)];
+  for (const change of changes.sort((a, b) => a.at - b.at)) {
     const cause = finder.find(change);
     const period = lastBefore(starts, change.at);
     if (!cause && !unexplained.has(period)) unexplained.set(period, { began: change.at, rows: [] });
@@ -69,6 +71,14 @@ function unseenRefutations({ news }) {
   });
 }
 
+// The changes of the leader, and of values with few variants, such as roles. Counters would bury all other news.
+function valueChanges({ values }) {
+  const leaders = values.leaders.map(({ at, agent }) => ({ kind: "leader", at, subject: agent }));
+  const others = values.changes.filter(({ name }) => values.byName.get(name).numbers.size <= VARIANTS_MAX);
+  const asChange = ({ at, agent, name, value }) => ({ kind: "value", at, subject: agent, name, value });
+  return [...leaders, ...others.map(asChange)];
+}
+
 // How a change reads. "learned" is an agent that joins a pool and gets to know the members that it already has.
 function wordingOf({ kind, code, before, subject }, cause) {
   if (kind !== "status") return kind;
@@ -79,17 +89,18 @@ function wordingOf({ kind, code, before, subject }, cause) {
 
 // Members that undergo the same change share a row.
 function addChange({ cause, rows }, change) {
-  const { at, code, name, payload, ltime, subject, observer, of } = change;
+  const { at, code, name, value, payload, ltime, subject, observer, of } = change;
   const wording = wordingOf(change, cause);
-  const isSame = (row) => row.wording === wording && row.code === code && row.name === name && row.ltime === ltime;
-  let row = rows.findLast(isSame);
+  const news = { wording, code, name, value, ltime };
+  const isSame = (row) => Object.keys(news).every((key) => row[key] === news[key]);
+  let row = wording === "leader" ? undefined : rows.findLast(isSame);
   if (!row || at - row.last > MERGE_WINDOW) {
-    row = { wording, code, name, payload, ltime, began: at, subjects: new Set(), observers: new Set(), changes: [] };
+    row = { ...news, payload, began: at, subjects: new Set(), observers: new Set(), changes: [] };
     rows.push(row);
   }
   Object.assign(row, { last: at, of });
   row.subjects.add(subject);
-  if (wording === "refuted") return; // a refutation changes no view
+  if (observer === undefined) return; // refutations and values change no view
   row.observers.add(observer);
   row.changes.push(change);
 }

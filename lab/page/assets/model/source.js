@@ -1,13 +1,12 @@
 // Source: loads the history, either embedded in the page or from a server, and sends operations.
 
 const RETRY_SECONDS = 1;
-const LOG_LINES = 200;
 const TOKEN = /^#[0-9a-f]{32}$/;
 
 export class Source {
   constructor() {
     this.embedded = document.getElementById("history")?.textContent;
-    this.logs = new Map(); // each agent's log times and lines, in a recorded run
+    this.logs = []; // the log lines of a recorded run, in time order
     // A new cluster's URL differs only after the #, so the browser would not reload the page by itself.
     window.addEventListener("hashchange", () => TOKEN.test(location.hash) && location.reload());
     if (!TOKEN.test(location.hash)) return;
@@ -24,16 +23,8 @@ export class Source {
       .trimEnd()
       .split("\n")
       .map((line) => JSON.parse(line));
-    this.logs = new Map(lines.filter(({ t }) => t === "log").map(({ agent, lines: log }) => [agent, log]));
+    this.logs = lines.filter(({ t }) => t === "log");
     return { header, records: lines.filter(({ t }) => t !== "log") };
-  }
-
-  // An agent's recorded log up to `time`.
-  logBefore(agent, time) {
-    const log = this.logs.get(agent) || [];
-    const count = log.findIndex(([at]) => at > time);
-    const lines = (count < 0 ? log : log.slice(0, count)).slice(-LOG_LINES);
-    return lines.map(([, line]) => line).join("\n");
   }
 
   async request(path, options = {}) {

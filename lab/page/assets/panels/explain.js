@@ -2,11 +2,24 @@
 import { joinFor, removalOf } from "moot/input/actions.js";
 import { isPartition } from "moot/model/faults.js";
 import { FRESH } from "moot/model/news.js";
-import { ALIVE, DOWN, FAILED, LEAVING, LEFT, NONE, RUNNING, PAUSED, SUSPECT, sum } from "moot/model/state.js";
+import {
+  ALIVE,
+  DOWN,
+  FAILED,
+  LEAVING,
+  LEFT,
+  NONE,
+  RUNNING,
+  PAUSED,
+  STATUSES,
+  SUSPECT,
+  sum,
+} from "moot/model/state.js";
 import { SITUATIONS } from "moot/tables.js";
 import { ago, allNames, duration } from "moot/format.js";
 
 const RECENT = 60; // seconds
+const NOT_ALIVE = [FAILED, LEFT, LEAVING, SUSPECT, NONE];
 
 // Explain one member in `sentences`. `offers` are buttons that run an operation or select another member, and
 // `faults` are the active faults that name the member.
@@ -41,50 +54,40 @@ function explainProcess({ name, now, life }, process) {
   return { sentences: [`Its process ${change} ${ago(now - life.at)}.`], offers };
 }
 
-function explainEnded({ model, member, name, now, counts, life }) {
+function explainEnded({ model, state, member, name, now, counts, life }) {
   const start = { label: "Start again", operation: `start ${name}` };
   const when = ago(now - life.at);
-  const sentences = [`Its process was killed ${when}, without leaving the pool.`];
+  const sentences = [`Its process was killed ${when}.`];
   if (model.isRemote) sentences[0] = `This page cannot reach it. It last responded ${when}.`;
   else if (life.what === "left") sentences[0] = `It left the pool, and its process ended ${when}.`;
-  else if (life.what === "ended") sentences[0] = `Its process exited on its own ${when}, without leaving the pool.`;
+  else if (life.what === "ended") sentences[0] = `Its process exited on its own ${when}.`;
 
   const isFailure = (item) => item.subject === member && item.code === FAILED && item.at >= life.at;
   const failure = model.news.last(now, isFailure);
   if (failure) {
     const known = failure.receipts.filter((receipt) => receipt.at <= now);
     const noticed = `${model.label(known[0].observer)} noticed after ${duration(failure.at - life.at)}`;
-    const spread = `all ${known.length} knew ${duration(known.at(-1).at - failure.at)} later`;
+    const spread = `${known.length} knew ${duration(known.at(-1).at - failure.at)} later`;
     sentences.push(known.length > 1 ? `${noticed}; ${spread}.` : `${noticed}.`);
   }
 
   const unaware = counts[ALIVE] + counts[SUSPECT];
   if (counts[LEFT] || counts[LEAVING]) {
-    if (life.what !== "left") sentences.push("Since then, it has been marked as left.");
-    sentences.push("The others remember it for a while, so that late news cannot revive it.");
+    sentences.push(`${opinions(model, state, member)}.`);
     return { sentences, offers: [start, { label: "Prune", ...removalOf(model, "prune", [member]) }] };
   }
   if (unaware) {
-    const members = unaware === 1 ? "One member does" : `${unaware} members do`;
-    sentences.push(`${members} not know yet. Detection takes time: members ping their peers one at a time.`);
+    sentences.push(`${opinions(model, state, member)}.`);
   } else if (counts[FAILED]) {
-    sentences.push(SITUATIONS.failed.advice);
+    sentences.push(`${opinions(model, state, member)}.`, SITUATIONS.failed.advice);
     return { sentences, offers: [start, { label: "Force-leave", ...removalOf(model, "force-leave", [member]) }] };
-  } else sentences.push("The others do not list it.");
+  } else if (sum(counts)) sentences.push("The others do not list it.");
   return { sentences, offers: [start] };
 }
 
-function explainPaused({ name, now, counts, life }) {
+function explainPaused({ model, state, member, name, now, others, life }) {
   const sentences = [`It was paused ${ago(now - life.at)}: its process exists, but is not running.`];
-  if (counts[FAILED]) {
-    sentences.push("To the others this looks like a crash. Once resumed, it will refute the failure.");
-  } else if (counts[LEAVING] || counts[LEFT]) {
-    sentences.push("The others see it as leaving or left. It cannot refute that while it is paused.");
-  } else if (counts[NONE] && counts[NONE] === sum(counts)) {
-    sentences.push("The others do not list it.");
-  } else if (counts[SUSPECT]) {
-    sentences.push("It does not answer pings, so the others suspect it.");
-  } else sentences.push("The others have not noticed yet. They soon will, because it does not answer pings.");
+  if (others) sentences.push(`${opinions(model, state, member)}.`);
   return { sentences, offers: [{ label: "Resume", operation: `resume ${name}` }] };
 }
 
@@ -92,23 +95,17 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
   const isAccusing = (agent) =>
     agent !== member && state.processes[agent] === RUNNING && [SUSPECT, FAILED].includes(state.status(agent, member));
   const accusing = model.agents.filter(isAccusing);
-  const see = accusing.length === 1 ? "sees" : "see";
-  const sentences = [
-    `It is running, but ${allNames(model, accusing)} ${see} it as ${counts[FAILED] ? "failed" : "suspect"}.`,
-  ];
+  const sentences = [`It is running, but ${opinions(model, state, member, NOT_ALIVE)}.`];
 
   const side = model.sides(state).find((agents) => agents.includes(member)) || [];
   if (accusing.every((agent) => !side.includes(agent))) {
-    sentences.push("A partition separates them: neither pings nor refutations get through.");
-    sentences.push("Once it is healed, the sides reconnect.");
+    sentences.push(`A partition separates it from ${allNames(model, accusing)}.`);
     return { sentences, offers: [{ label: "Heal the partition", operation: "heal partition" }] };
   }
 
   const healed = model.faults.findLast((fault) => isPartition(fault) && fault.ended <= now);
   if (counts[FAILED] && healed && now - healed.ended < RECENT) {
-    sentences.push(
-      `The partition was healed ${ago(now - healed.ended)}. The others retry failed members periodically.`,
-    );
+    sentences.push(`The partition was healed ${ago(now - healed.ended)}.`);
     const join = `join ${name} ${model.selector(accusing.slice(0, 1))}`;
     return { sentences, offers: [{ label: "Join now", operation: join }] };
   }
@@ -127,7 +124,7 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
   if (refuted.length > 1 && others > 1) {
     sentences.push(`It refuted ${refuted.length} suspicions in the last minute.`);
     sentences.push(SITUATIONS.refuting.advice);
-  } else sentences.push("It will refute this as soon as it receives the news.");
+  }
   const offers = faults.slice(0, 1).map(({ display }) => ({ label: "Clear the fault", operation: display.undo }));
   return { sentences, offers };
 }
@@ -136,23 +133,23 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
   const sentences = [];
   const offers = [];
   const gone = counts[LEFT] + counts[LEAVING];
-  if (life.what === "leaving") sentences.push("It is leaving: it notifies the others, and then its process ends.");
+  if (life.what === "leaving") sentences.push("It was asked to leave, and is still running.");
   else if (gone) {
-    sentences.push(`It is running, but ${gone} of ${others} others see it as ${counts[LEFT] ? "left" : "leaving"}.`);
+    sentences.push(`It is running, but ${opinions(model, state, member, NOT_ALIVE)}.`);
     const news = model.news.last(now, (item) => item.subject === member && item.code === LEFT);
     const seesLeft = (agent) => state.processes[agent] === RUNNING && state.status(agent, member) === LEFT;
     const other = model.agents.filter(seesLeft).slice(0, 1);
     if (other.length && now - news?.last > FRESH) {
       sentences.push(SITUATIONS.split.advice);
       offers.push({ label: "Join now", operation: `join ${name} ${model.selector(other)}` });
-    } else sentences.push("It will refute this as soon as it receives the news.");
-  } else if (!others) sentences.push("No other member is running.");
+    }
+  } else if (!others) sentences.push("No other agent with a member list is running.");
   else if (counts[ALIVE] < others) {
-    const isAlone = counts[NONE] === others;
-    if (isAlone) sentences.push("It is running, but no other agent lists it. One join makes it part of their pool.");
-    else sentences.push(`It is running, and ${counts[ALIVE]} of ${others} others see it alive so far.`);
-    offers.push({ label: "Join now", ...joinFor(model, [member]) });
-  } else if (others === 1) sentences.push("It is running, and the other member sees it alive.");
+    if (counts[NONE] === others) sentences.push("It is running, but no other agent lists it.");
+    else sentences.push(`It is running, but ${opinions(model, state, member, NOT_ALIVE)}.`);
+    if (!state.viewless[member]) offers.push({ label: "Join now", ...joinFor(model, [member]) });
+  } else if (model.heartbeatClients.has(member)) sentences.push("It is running, and its servers see it alive.");
+  else if (others === 1) sentences.push("It is running, and the other member sees it alive.");
   else sentences.push(`It is running, and all ${others} others see it alive.`);
 
   const refuted = refutations(model, member, now).at(-1);
@@ -161,6 +158,18 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
   if (stayed && !(refuted?.at > stayed.at + FRESH)) sentences.push(`It ${explain("forced")}`);
   else if (refuted) sentences.push(`It refuted a suspicion ${ago(now - refuted.at)}.`);
   return { sentences, offers };
+}
+
+// How the other running agents see a member, such as "a and b see it as failed; c does not list it".
+function opinions(model, state, member, codes = [...NOT_ALIVE, ALIVE]) {
+  const others = model.agents.filter((agent) => agent !== member && state.observes(agent));
+  const byStatus = Map.groupBy(others, (agent) => state.status(agent, member));
+  const describe = (code) => {
+    const agents = byStatus.get(code);
+    const [see, does] = agents.length === 1 ? ["sees", "does"] : ["see", "do"];
+    return `${allNames(model, agents)} ${code === NONE ? `${does} not list it` : `${see} it as ${STATUSES[code]}`}`;
+  };
+  return codes.filter((code) => byStatus.has(code)).map(describe).join("; ");
 }
 
 // The same sentences as those of `moot why`, without the subject.

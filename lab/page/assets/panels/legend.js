@@ -3,22 +3,24 @@ import { html } from "moot/lit.js";
 import { ALIVE, FAILED, LEAVING, LEFT, NONE, STATUSES, SUSPECT } from "moot/model/state.js";
 import { badge } from "moot/panels/controls.js";
 
-export function legend() {
+export function legend({ model }) {
   const status = (code) => html`<li>${badge(code)} ${code === NONE ? "not listed" : STATUSES[code]}</li>`;
   const arrow = (dashes) =>
     html`<svg viewBox="0 0 26 10" aria-hidden="true">
       <path d="M0 5H19" stroke="currentColor" stroke-width="2" stroke-dasharray=${dashes} />
       <path d="M26 5L18 1V9Z" fill="currentColor" />
     </svg>`;
+  const processes = html`<ul aria-label="The actual state of a process">
+    <li>Process</li>
+    <li><b class="process down" aria-hidden="true"></b> not running</li>
+    <li><b class="process paused" aria-hidden="true"></b> paused</li>
+  </ul>`;
+  if (model.hasOnlyValues) return processes;
   return html`<ul aria-label="How the others see a member: its ring, and the cells">
       <li>Rings and cells</li>
       ${[ALIVE, SUSPECT, FAILED, LEAVING, LEFT, NONE].map(status)}
     </ul>
-    <ul aria-label="The actual state of a process">
-      <li>Process</li>
-      <li><b class="process down" aria-hidden="true"></b> not running</li>
-      <li><b class="process paused" aria-hidden="true"></b> paused</li>
-    </ul>
+    ${processes}
     <ul aria-label="Arrows in a replay">
       <li>In a replay</li>
       <li>${arrow("none")} gossip (UDP)</li>

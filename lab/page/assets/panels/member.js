@@ -4,7 +4,7 @@ import { badge, operationButton } from "moot/panels/controls.js";
 import { explainMember } from "moot/panels/explain.js";
 import { html, nothing } from "moot/lit.js";
 import { DOWN, reveals } from "moot/model/state.js";
-import { count, duration, printable } from "moot/format.js";
+import { count, duration, printable, programWithVersion } from "moot/format.js";
 
 // Nomad's internal tags, which the panel hides.
 const INTERNAL_TAGS = ["id", "port", "rpc_addr", "vsn", "mvn", "raft_vsn", "expect", "bootstrap", "nonvoter"];
@@ -21,7 +21,7 @@ export function memberPanel(page) {
     Log
   </button>`;
   return html`<div class="heading">
-      ${badge(state.mainStatus(model.memberOf[member]))}
+      ${model.observers.length ? badge(state.mainStatus(model.memberOf[member])) : nothing}
       <h1>${model.label(member)}</h1>
       ${selected.length > 1 ? html`<span class="hint">and ${selected.length - 1} more</span>` : nothing}
       ${page.can("logs") ? log : nothing}
@@ -50,7 +50,7 @@ function offerButton(page, offer, main) {
   return operationButton(page, { ...offer, main });
 }
 
-function facts({ model, state, now, details }, member) {
+function facts({ model, state, now, details, header }, member) {
   const { views = {}, tags = {} } = details[member] || {};
   const trips = Object.values(views)
     .map((view) => view.rtt?.measured)
@@ -66,11 +66,14 @@ function facts({ model, state, now, details }, member) {
         <dd>${printable(value)}</dd>`,
     );
   const coverage = model.coverages[member];
-  if (model.lives[member].length && !model.isRemote) add("Program", coverage?.program ?? "moot");
-  add("Address", model.addresses[member]);
+  const program = coverage?.program ?? "moot";
+  const start = model.lives[member].findLast(({ at, what }) => what === "started" && at <= now);
+  if (model.lives[member].length && !model.isRemote) add("Program", programWithVersion(header, program));
+  add("Role", start?.role);
+  add("Address", model.addresses[member]?.replace(/:0$/, "")); // a member that does not gossip has no such port
   if (state.viewless[member]) add("View", "not reported");
   if (state.processes[member] !== DOWN) {
-    for (const [name, value] of model.values.of(member, now)) add(printable(name), describeValue(model, value));
+    for (const name of model.values.namesOf(member)) add(printable(name), describeValue(model, member, name, now));
   }
   if (state.incarnations[member] || reveals(coverage, "incarnations")) {
     const incarnation = state.incarnations[member] || "unknown"; // a remote member list has no incarnations
@@ -79,13 +82,14 @@ function facts({ model, state, now, details }, member) {
   add("Round trip", trips.length && `${durations(trips)}, measured by ${count(trips.length, "member")}`);
   add("Health score", health >= 0 && `${health}${health ? ": the agent itself is slow" : ", healthy"}`);
   add("Tags", visibleTags.map(([key, value]) => `${key}=${value}`).join("  "));
+  add("Command", start?.command);
   return html`<dl>${rows}</dl>`;
 }
 
-function describeValue(model, value) {
-  if (value === undefined) return "cannot be read";
-  const member = model.values.memberAt(value);
-  return member ? `${value} (${member})` : value || "empty";
+function describeValue({ values }, member, name, now) {
+  const value = values.at(member, name, now);
+  const label = values.label(name, value);
+  return value && label !== printable(value) ? `${value} (${label})` : label;
 }
 
 function durations(seconds) {

@@ -1,13 +1,15 @@
 // Panels: the text and buttons around the canvases. `page` is the Page from app.js.
-import { clock, describeChange, printable, shortText } from "moot/format.js";
+import { clock, describeChange, printable, programWithVersion, shortText } from "moot/format.js";
 import { KEYS, actionsFor } from "moot/input/actions.js";
 import { html, nothing, render } from "moot/lit.js";
 import { DOWN, NONE, STATUSES } from "moot/model/state.js";
 import { operationButton, underlined } from "moot/panels/controls.js";
 import { legend } from "moot/panels/legend.js";
+import { logPanel } from "moot/panels/logs.js";
 import { memberPanel } from "moot/panels/member.js";
 import { explainPool } from "moot/panels/status.js";
 import { story } from "moot/panels/story.js";
+import { valueTable } from "moot/panels/values.js";
 import { VERBS } from "moot/tables.js";
 
 const MARKS = { good: "✓", bad: "✗", open: "…" };
@@ -17,12 +19,14 @@ export function renderPanels(page) {
     status: statusLine,
     "pool-bar": poolBar,
     "views-bar": viewsBar,
+    values: valueTable,
     cell: cellSentence,
     actions: actionBar,
     legend,
     player: playerBar,
     member: memberPanel,
     news: story,
+    logs: logPanel,
   };
   for (const [id, panel] of Object.entries(panels)) render(panel(page), document.getElementById(id));
   const main = document.querySelector("main");
@@ -43,7 +47,8 @@ function statusLine(page) {
   const { header, model, state, now } = page;
   const { mark, summary, details, offer } = explainPool(model, state, now);
   const scenario = header.scenario === "moot" ? "" : printable(header.scenario); // omit the default cluster name
-  const programs = [...new Set(model.coverages.filter(Boolean).map(({ program }) => printable(program)))];
+  const names = new Set(model.coverages.filter(Boolean).map(({ program }) => program));
+  const programs = [...names].map((program) => programWithVersion(header, program));
   const title = programs.length ? `${scenario} with ${programs.join(", ")}` : scenario;
   const name = header.runs?.length > 1 ? runChoice(page) : html`<span>${title}</span>`;
   const clearAll = operationButton(page, { label: "Clear all", operation: "clear", key: "c" });
@@ -123,12 +128,13 @@ function viewsBar(page) {
     ${page.byGroup ? "Sort by number" : "Sort by group"}
   </button>`;
   return html`<div class="bar">
-    <h2 id="views-title">Who sees whom</h2>
+    <h2 id="views-title">${page.model.hasOnlyValues ? "Values" : "Who sees whom"}</h2>
     ${page.model.agents.length > 16 ? sort : nothing} ${enlargeButton(page, "views")}
   </div>`;
 }
 
 function cellSentence({ model, state, cell }) {
+  if (model.hasOnlyValues) return "Each row shows what one agent reports.";
   if (!model.observers.length && model.coverages.length) return "No agent reports a member list.";
   if (!cell) return "Each row shows what one agent sees.";
   const observer = model.label(cell.observer);

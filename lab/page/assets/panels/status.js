@@ -11,7 +11,9 @@ import {
   PAUSED,
   SUSPECT,
   isAlive,
+  sum,
 } from "moot/model/state.js";
+import { LEADER } from "moot/model/values.js";
 import { ago, allNames, count, describeChange, ranges } from "moot/format.js";
 
 const GROUPS_MAX = 3; // groups to list
@@ -24,7 +26,13 @@ export function explainPool(model, state, now) {
   const running = model.agents.filter((agent) => state.processes[agent] === RUNNING);
   if (!groups.length && running.length) {
     const summary = `${running.length} of ${count(model.agents.length, "agent")} running`;
-    return { mark: "open", summary, details: "none of them reports a member list" };
+    if (!model.values.byName.has(LEADER)) return { mark: "open", summary, details: "none reports a member list" };
+    const leader = model.values.leaderAt(now);
+    if (leader === undefined) return { mark: "bad", summary: "No majority names a running leader", details: summary };
+    const namesLeader = (agent) => model.values.agentNamedBy(model.values.at(agent, LEADER, now)) === leader;
+    const votes = running.filter(namesLeader).length;
+    const details = `named by ${votes} of ${count(running.length, "running agent")}`;
+    return { mark: votes === running.length ? "good" : "open", summary: `${model.label(leader)} leads`, details };
   }
   if (!groups.length) {
     const offer = { label: "Start all", operation: "start all" };
@@ -35,7 +43,7 @@ export function explainPool(model, state, now) {
   if (isAgreed) return explainAgreement(model, state, groups[0]);
   if (groups.length === 1) return explainSameView(model, state, now, groups[0]);
   if (arePools && areStrangers(state, groups)) return explainSeparate(model, groups);
-  if (arePools && areSides(model, state, groups)) return explainSplit(model, groups);
+  if (arePools && areSides(model, state, groups)) return explainSplit(model, state, groups);
   return explainSpreading(model, state, now, groups.flat()) ?? explainDisagreement(model, groups);
 }
 
@@ -106,11 +114,19 @@ function explainSeparate(model, groups) {
   return { mark: "open", summary: `${groups.length} separate pools`, details, offer };
 }
 
-function explainSplit(model, groups) {
+function explainSplit(model, state, groups) {
   const sides = groups.toSorted(([a], [b]) => a - b).map((group) => ranges(model, group));
   const other = groups.length === 2 ? "the other" : "the others";
-  const details = `${sides.join(" | ")}: each sees ${other} as failed`;
+  const across = (group) => groups.filter((each) => each !== group).flatMap((each) => statusesOf(state, group, each));
+  const codes = new Set(groups.flatMap(across));
+  const statuses = [FAILED, LEAVING, LEFT, NONE].filter((code) => codes.has(code));
+  const words = statuses.map((code) => (code === NONE ? "not listed" : STATUSES[code])).join(" or ");
+  const details = `${sides.join(" | ")}: each sees ${other} as ${words}`;
   return { mark: "bad", summary: `Split into ${groups.length} pools`, details };
+}
+
+function statusesOf(state, observers, members) {
+  return [...new Set(observers.flatMap((observer) => members.map((member) => state.status(observer, member))))];
 }
 
 // Explain different views by something that has just happened. Returns null if there is no such reason.
@@ -118,14 +134,15 @@ function explainSpreading(model, state, now, running) {
   const newcomer = running.find((agent) => !state.views[agent] && now - model.lifeAt(agent, now).at < FRESH);
   if (newcomer !== undefined) {
     const summary = `${model.label(newcomer)} has just started`;
-    return { mark: "open", summary, details: "and knows no members yet" };
+    return { mark: "open", summary, details: "and lists no members yet" };
   }
-  const knowing = (item) => item.receipts.filter((receipt) => receipt.at <= now).length;
-  const isSpreading = (item) => now - item.at < FRESH && knowing(item) < item.of;
+  const knowing = ({ subject, code }) => state.countsOf(subject)[code];
+  const others = ({ subject }) => sum(state.countsOf(subject));
+  const isSpreading = (item) => now - item.at < FRESH && knowing(item) > 0 && knowing(item) < others(item);
   const news = model.news.last(now, isSpreading);
   if (!news) return null;
   const change = describeChange(news.code, 1, news.joined);
-  const details = `${model.label(news.subject)} ${change}: ${knowing(news)} of ${news.of} know`;
+  const details = `${model.label(news.subject)} ${change}: ${knowing(news)} of ${others(news)} know`;
   return { mark: "open", summary: "News is spreading", details };
 }
 

@@ -23,7 +23,7 @@ export function story(page) {
   const save = html`<button class="link" title="Download a file for moot lab run" @click=${() => page.saveScenario()}>
     Save as scenario
   </button>`;
-  const items = sections.map((section) => sectionItem(page, section));
+  const items = sections.map((section, index) => sectionItem(page, section, sections[index - 1]?.began ?? Infinity));
   return html`<div class="bar">
       <h2 id="news-title">What happened</h2>
       ${page.can("process") && model.commands.length ? save : nothing}
@@ -39,13 +39,26 @@ function when(page, time) {
   </button>`;
 }
 
-function sectionItem(page, { began, cause, rows }) {
+// `until` is when the next section begins.
+function sectionItem(page, { began, cause, rows }, until) {
   const hasEffect = rows.length || cause.reply || cause.error || cause.kind === "overload";
   const unseen = html`<p class="row"><span></span><small>This has changed no view.</small></p>`;
   return html`<li class=${began > page.now ? "later" : "earlier"}>
     <h3>${when(page, began)}<span>${describeCause(page.model, cause)}</span></h3>
-    ${rows.map((row) => newsRow(page, row))} ${hasEffect ? nothing : unseen}
+    ${rows.map((row) => newsRow(page, row, cause))}
+    ${hasEffect || !page.model.observers.length ? nothing : unseen}
+    ${mentions(page, began, until)}
   </li>`;
+}
+
+// The log lines of a period that name the member that a report is about; see `_lines` in report.py.
+function mentions(page, since, until) {
+  const lines = (page.header.mentions ?? []).filter(({ at }) => since <= at && at < until);
+  const item = ({ at, agent, text }) =>
+    html`<p class="mention ${at > page.now ? "later" : ""}">
+      ${when(page, at)}<samp><b>${printable(agent)}</b> ${printable(text)}</samp>
+    </p>`;
+  return lines.map(item);
 }
 
 function describeCause(model, cause) {
@@ -80,39 +93,52 @@ function outcome({ error, reply, display }) {
   return reply ? html`<small>${printable(display.reply)}${why}</small>` : nothing;
 }
 
-function newsRow(page, row) {
+function newsRow(page, row, cause) {
   const { model, now } = page;
   const lasted = row.last - row.began;
   const canReplay = row.changes.length > 1 || row.changes.some(({ sender }) => sender !== null);
   const replay = html`<button class="link" @click=${() => page.replay(row.began, row.last)}>
     ${lasted < SLOW_MOTION_MAX ? "Replay slowly" : "Replay"}
   </button>`;
+  const details = [describeReach(row, now), describeDelay(row, cause, now)].filter(Boolean).join(", ");
   return html`<div class="row ${row.began > now ? "later" : ""}">
-    <span></span>${badge(row.code ?? ALIVE)}
-    <p>${describeNews(model, row)} <small>${describeReach(row, now)} ${canReplay ? replay : nothing}</small></p>
+    <span></span>${badge(row.wording === "refuted" ? ALIVE : row.code)}
+    <p>${describeNews(model, row)} <small>${details} ${canReplay ? replay : nothing}</small></p>
   </div>`;
 }
 
-// How far a row's news has spread at `now`.
-function describeReach({ wording, changes, subjects, observers, began, of }, now) {
-  const known = lastBefore(changes, now) + 1;
-  if (!known) return "";
-  const spread = known > 1 ? `, within ${duration(changes[known - 1].at - began)}` : "";
-  const total = Math.max(of, observers.size);
-  if (wording === "event") return `${known} of ${total} received it${spread}`;
-  const isOnePiece = wording !== "learned" && subjects.size === 1 && observers.size === changes.length;
-  if (!isOnePiece) return count(known, "change") + spread;
-  // the remaining agents may know for another reason, such as a partition
-  return `${known} of ${total} ${observers.size < total ? "views changed" : "know"}${spread}`;
+// The time from the cause to a row's first change, and to its last one so far.
+function describeDelay({ began, last, changes }, cause, now) {
+  const latest = changes[lastBefore(changes, now)]?.at ?? (last <= now ? last : began);
+  const format = (at) => (cause ? duration(at - cause.began) : clock(at));
+  const times = [...new Set([format(began), format(latest)])].join(" to ");
+  return cause ? `after ${times}` : `at ${times}`;
 }
 
-function describeNews(model, { wording, code, subjects, observers, name, payload }) {
+// How far a row's news has spread at `now`.
+function describeReach({ wording, changes, subjects, observers, of }, now) {
+  const known = lastBefore(changes, now) + 1;
+  if (!known) return "";
+  const total = Math.max(of, observers.size);
+  if (wording === "event") return `${known} of ${total} received it`;
+  const isOnePiece = wording !== "learned" && subjects.size === 1 && observers.size === changes.length;
+  if (!isOnePiece) return count(known, "change");
+  // the remaining agents may know for another reason, such as a partition
+  return `${known} of ${total} ${observers.size < total ? "views changed" : "know"}`;
+}
+
+function describeNews(model, { wording, code, subjects, observers, name, value, payload }) {
   if (wording === "event") {
     return html`event ${printable(name)} ${payload && html`<code>${printable(payload)}</code>`}`;
   }
+  if (wording === "leader") {
+    const [leader] = subjects;
+    return leader === undefined ? "no majority names a running leader" : `${model.label(leader)} is the leader`;
+  }
   const names = someNames(model, subjects);
+  if (wording === "value") return `${printable(name)} of ${names}: ${model.values.label(name, value)}`;
   if (wording === "learned") return `${someNames(model, observers)} learned of ${names}`;
   if (wording === "refuted") return `${names} refuted a suspicion`;
-  if (wording === "stayed") return `${names} refuted this, and stays alive`;
+  if (wording === "stayed") return `${names} refuted this, and is alive again`;
   return `${names} ${describeChange(code, subjects.size, wording === "joined")}`;
 }

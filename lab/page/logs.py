@@ -1,0 +1,141 @@
+"""The members' logs on the clock of a history, and the lines that concern a finding."""
+
+import datetime
+import json
+import re
+from bisect import bisect
+from collections import deque
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from math import inf
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from moot.gossip.credentials import HIDDEN
+from moot.gossip.text import count, natural, printable
+from moot.lab.checks.verdicts import Evidence
+from moot.lab.cluster.processes.logs import LOG_MAX, read_newest
+from moot.lab.cluster.processes.secrets import Secrets
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, Life, Seen, Value
+from moot.lab.model.values import ID
+
+LINES_MAX: Final = 20_000
+"""How many lines a page has. Each log gets an equal share, and keeps its end."""
+LINE_LENGTH_MAX: Final = 400
+MENTIONS_MAX: Final = 16
+KINDS_MAX: Final = 2000
+"""How many different lines of each log are candidates for these."""
+NAMES_MAX: Final = 3
+STAMP_WITHIN: Final = 80
+"""A time that comes after this many characters is part of the message."""
+_ISO_STAMP: Final = re.compile(r"\d{4}([-/])\d\d\1\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?")
+_REDIS_STAMP: Final = re.compile(r"\d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d\.\d+")
+_LIKE_A_KEY: Final = re.compile(r"[A-Za-z0-9+/]{22,}={1,2}|\b[A-Za-z0-9+/]{32}\b|\b\w{8}(?:-\w{4}){3}-\w{12}\b")
+"""Gossip keys in base64, and UUIDs, which Nomad and Consul use as tokens."""
+
+
+class LogLine(NamedTuple):
+    """`at` is in seconds since the run began. `text` lacks a leading time stamp. `agent` can be a list of names."""
+
+    at: float
+    agent: str
+    text: str
+
+
+class _Stamp(NamedTuple):
+    text: str
+    time: float
+    """A Unix time."""
+
+
+def log_records(began: float, logs: Mapping[str, Path]) -> list[str]:
+    """The ends of the logs as JSON lines for the page, in time order. `began` is as in `History`."""
+    lines: list[LogLine] = []
+    for agent, path in logs.items():
+        lines += deque(_read(agent, path, began), LINES_MAX // len(logs))
+    return [json.dumps({"t": "log", **line._asdict()}) for line in sorted(lines, key=lambda line: line.at)]
+
+
+def mentions(history: History, logs: Mapping[str, Path], evidence: Evidence | None) -> list[LogLine]:
+    """A few lines that name the member that some evidence is about, from the first operation until the evidence.
+
+    Lines that differ only in numbers appear once after each operation, with all agents that wrote them. If there are
+    too many, those nearest to a change of the member's status remain. Secrets are hidden.
+    """
+    if evidence is None or evidence.symptom is None:
+        return []
+    subject = evidence.symptom.subject
+    names = _names_of(history, subject)
+    if not names:
+        return []
+    naming = re.compile(rf"(?<![\w.-])(?:{'|'.join(map(re.escape, names))})(?![\w-])")
+    operations = sorted(command.began for command in history.of(Command))
+    since = operations[0] if operations else -inf
+    alike: dict[tuple[int, str], list[LogLine]] = {}
+    for agent, path in logs.items():
+        firsts: dict[tuple[int, str], LogLine] = {}
+        for line in _read(agent, path, history.began):
+            if since <= line.at <= evidence.at and len(firsts) < KINDS_MAX and naming.search(line.text):
+                firsts.setdefault((bisect(operations, line.at), re.sub(r"\d+", "", line.text)), line)
+        for kind, line in firsts.items():
+            alike.setdefault(kind, []).append(line)
+    changes = _changes_of(history, subject)
+    nearest = sorted(alike.values(), key=lambda lines: _distance(min(lines).at, changes))[:MENTIONS_MAX]
+    return sorted(map(_merged, nearest))
+
+
+def _read(agent: str, path: Path, began: float) -> Iterator[LogLine]:
+    at = 0.0  # a line without a time gets that of the line before it
+    for line in read_newest(path, 0, LOG_MAX).data.splitlines():
+        text = line[:LINE_LENGTH_MAX].decode(errors="replace").strip()
+        if stamp := _stamp_of(text):
+            text = text.removeprefix(stamp.text).lstrip()
+            if not at - 1 < stamp.time - began < at:  # some lines of a log may have only whole seconds
+                at = stamp.time - began
+        if text:
+            yield LogLine(round(at, 3), agent, printable(text)[:LINE_LENGTH_MAX])
+
+
+def _stamp_of(line: str) -> _Stamp | None:
+    with suppress(ValueError, OverflowError):  # an impossible date counts as no date
+        if found := _ISO_STAMP.search(line, endpos=STAMP_WITHIN):
+            return _Stamp(found[0], datetime.datetime.fromisoformat(found[0].replace("/", "-")).timestamp())
+        if found := _REDIS_STAMP.search(line, endpos=STAMP_WITHIN):
+            return _Stamp(found[0], datetime.datetime.strptime(found[0], "%d %b %Y %H:%M:%S.%f").timestamp())
+    return None
+
+
+def _names_of(history: History, member: str) -> set[str]:
+    """The words by which a log can name a member. There are none if the cluster has no such member."""
+    starts = [life for life in history.of(Life) if life.agent == member]
+    names = {name for life in starts for name in (life.agent, life.pool_name)}
+    ids = {value.value for value in history.of(Value) if (value.agent, value.name) == (member, ID)}
+    return {name for name in names | ids if name}
+
+
+def _changes_of(history: History, member: str) -> list[float]:
+    """The times at which a member's process changed, or its status in a view."""
+    views = [seen.at for seen in history.of(Seen) if seen.subject == member]
+    return sorted([*views, *(life.at for life in history.of(Life) if life.agent == member)])
+
+
+def _distance(at: float, times: list[float]) -> float:
+    """The seconds to the nearest of some sorted times."""
+    index = bisect(times, at)
+    return min(abs(at - time) for time in times[max(0, index - 1) : index + 1])
+
+
+def _merged(lines: list[LogLine]) -> LogLine:
+    """The first of some lines that are alike, with the names of all their agents, and without secrets."""
+    first = min(lines)
+    others = sorted((line.agent for line in lines if line is not first), key=natural)
+    agents = ", ".join([first.agent, *others])
+    if len(lines) > NAMES_MAX:
+        agents = f"{first.agent} and {count(len(others), 'other')}"
+    return LogLine(first.at, agents, without_secrets(first.text))
+
+
+def without_secrets(line: str) -> str:
+    """Hide the values with names such as `token`, and the words that look like keys."""
+    return _LIKE_A_KEY.sub(HIDDEN, Secrets([line], {}).hide(line))

@@ -1,0 +1,126 @@
+"""The facts that a bug report needs, and `summary.md`, which has them in Markdown."""
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
+
+from moot.gossip.text import count, printable
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, Life, LifeEvent
+from moot.lab.model.operations.keys import without_key
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.page.logs import LogLine, without_secrets
+from moot.lab.runs.headlines import format_tally, headline_of
+from moot.lab.runs.results import Conclusion, Result
+
+RUNS_MAX: Final = 5
+OPERATIONS_MAX: Final = 30
+MEMBERS_MAX: Final = 10
+TEXT_MAX: Final = 1000
+_WORST_FIRST: Final = (Conclusion.FAILED, Conclusion.VIOLATED_AS_EXPECTED, Conclusion.INCONCLUSIVE)
+
+
+class Reported(NamedTuple):
+    """A run in a report. `replay` is the command that repeats it, and `mentions` are as from `logs.mentions`."""
+
+    result: Result
+    replay: str
+    mentions: Sequence[LogLine]
+
+
+def setup_of(history: History) -> list[tuple[str, str]]:
+    """Labelled facts, such as `("Program", "consul 1.7.3")` and `("Servers", "moot-1, moot-2")`."""
+    starts = _first_starts(history)
+    programs = list(dict.fromkeys(start.coverage.program for start in starts))
+    groups: dict[str, list[str]] = {}
+    for start in starts:
+        role = "client" if start.is_client else start.role or "member"
+        program = f" ({start.coverage.program})" if len(programs) > 1 else ""
+        groups.setdefault(f"{role.capitalize()}s{program}", []).append(start.agent)
+    described = ", ".join(f"{program} {history.versions.get(program, '')}".strip() for program in programs)
+    if history.source == "simulator":
+        described += ", simulated"
+    if history.speed != 1:
+        described += f", at {history.speed:g} times its speed; all times are on its clock"
+    members = [(label, ", ".join(_at_most(names, MEMBERS_MAX))) for label, names in groups.items()]
+    return [("Program", described), *members] if starts else []
+
+
+def command_lines(history: History) -> list[str]:
+    """A line such as `moot-1: consul agent ...` for the first start of each member that runs another program."""
+    lines = [f"{start.agent}: {start.command}" for start in _first_starts(history) if start.command]
+    return _at_most(lines, MEMBERS_MAX)
+
+
+def summary(runs: Sequence[Reported]) -> str:
+    """The text of `summary.md`. Of several runs, it describes only the first few that need attention."""
+    if len(runs) == 1:
+        return "\n\n".join(_paragraphs(runs[0], "#")) + "\n"
+    notable = [run for conclusion in _WORST_FIRST for run in runs if run.result.conclusion is conclusion]
+    paragraphs = [f"# {format_tally(run.result for run in runs)}"]
+    for run in notable[:RUNS_MAX]:
+        paragraphs += _paragraphs(run, "##")
+    if len(notable) > RUNS_MAX:
+        paragraphs.append(f"index.html lists {count(len(notable) - RUNS_MAX, 'more such run')}.")
+    return "\n\n".join(paragraphs) + "\n"
+
+
+def _paragraphs(run: Reported, heading: str) -> Iterator[str]:
+    result = run.result
+    headline = headline_of(result)
+    yield f"{heading} {_escaped(without_secrets(headline.reason[:TEXT_MAX]) or str(result))}"
+    facts = [("Run", f"{result}: {headline.conclusion}"), *setup_of(result.history)]
+    if headline.link:
+        facts.append(("Known problem", headline.link))
+    yield "\n".join(f"- {_escaped(label)}: {_escaped(value)}" for label, value in facts)
+    if result.scenario.story:
+        yield _escaped(result.scenario.story)
+    if events := _events(run):
+        yield "Operations, and log lines that name the member:" if run.mentions else "Operations:"
+        yield _block(events)
+    yield "To repeat this run:"
+    yield _block([run.replay])
+    if commands := command_lines(result.history):
+        yield "The members' command lines:"
+        yield _block(commands)
+
+
+def _events(run: Reported) -> list[str]:
+    """The operations that led up to the evidence, the log lines, and the evidence, in time order."""
+    evidence = headline_of(run.result).evidence
+    commands = [each for each in run.result.history.of(Command) if evidence is None or each.began <= evidence.at]
+    events = [(command.began, _describe(command)) for command in commands[-OPERATIONS_MAX:]]
+    events += [(line.at, f"  {line.agent}: {line.text}") for line in run.mentions]
+    if evidence is not None:
+        events.append((evidence.at, without_secrets(evidence.text[:TEXT_MAX])))
+    lines = [f"{at:6.1f}s  {text}" for at, text in sorted(events)]
+    omitted = len(commands) - OPERATIONS_MAX
+    return [f"({count(omitted, 'earlier operation')})", *lines] if omitted > 0 else lines
+
+
+def _describe(command: Command) -> str:
+    operation = without_secrets(format_operation(without_key(command.operation))[:TEXT_MAX])
+    return f"{operation} (failed)" if command.error else operation
+
+
+def _first_starts(history: History) -> list[Life]:
+    """In the order of the members' numbers. Members that were added come last."""
+    starts: dict[str, Life] = {}
+    for life in history.of(Life):
+        if life.what is LifeEvent.STARTED:
+            starts.setdefault(life.agent, life)
+    return [starts[name] for name in dict.fromkeys([*history.names, *starts]) if name in starts]
+
+
+def _at_most(items: list[str], limit: int) -> list[str]:
+    return items if len(items) <= limit else [*items[:limit], f"and {len(items) - limit} more"]
+
+
+def _escaped(text: str) -> str:
+    """One line that Markdown shows as it is."""
+    return re.sub(r"[\\`*_\[\]<>&|~]|^#", r"\\\g<0>", printable(" ".join(text.split())))
+
+
+def _block(lines: Iterable[str]) -> str:
+    """A code block. Unlike a fenced one, an indented one cannot be ended by its content."""
+    return "\n".join(f"    {printable(line)}" for line in lines)
