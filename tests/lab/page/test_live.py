@@ -49,7 +49,7 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
     await browser.key("k")
     await shows(browser, ".verdict", "2 alive, dash-2 failed")
     assert not is_running(status.agents[1].pid)
-    await shows(browser, "#member", "all 2 knew")
+    await shows(browser, "#member", "2 knew")
     await browser.key("u")
     await shows(browser, ".verdict", "3 alive")
 
@@ -98,7 +98,7 @@ async def test_keys_join_separate_agents_and_a_running_member_refutes_a_force_le
         first = "page.model.news.changes.find(({ observer }) => observer === 0)"
         assert await browser.run(f"return [{first}.sender, {first}.transport]") == [1, "stream"]
         await browser.key("f")
-        await shows(browser, "#news", "dash-2 refuted this, and stays alive")
+        await shows(browser, "#news", "dash-2 refuted this, and is alive again")
         assert browser.events(ERROR_EVENTS) == []
 
 
