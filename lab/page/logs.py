@@ -123,7 +123,7 @@ def _changes_of(history: History, member: str) -> list[float]:
 def _distance(at: float, times: list[float]) -> float:
     """The seconds to the nearest of some sorted times."""
     index = bisect(times, at)
-    return min(abs(at - time) for time in times[max(0, index - 1) : index + 1])
+    return min((abs(at - time) for time in times[max(0, index - 1) : index + 1]), default=inf)
 
 
 def _merged(lines: list[LogLine]) -> LogLine:

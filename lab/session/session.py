@@ -302,6 +302,4 @@ class Session(ABC):
 
 def _describe_obstacles(obstacles: Sequence[Obstacle]) -> str:
     texts = [obstacle.text for obstacle in obstacles[:OBSTACLES_MAX]]
-    if len(obstacles) > OBSTACLES_MAX:
-        texts.append(f"and {len(obstacles) - OBSTACLES_MAX} more")
-    return "; ".join(texts)
+    return "; ".join([*texts, "and more"] if len(obstacles) > OBSTACLES_MAX else texts)
