@@ -1,4 +1,4 @@
-"""What a session reports while it waits."""
+"""A session reports the obstacles to a goal while it waits."""
 
 import pytest
 
