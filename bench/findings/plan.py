@@ -47,11 +47,12 @@ class Program:
         return None if self.name in ("moot", "serf") else load_recipe(self.name).file
 
 
+_CONSUL: Final = Program("consul", "Consul", 0.016, ("consul version",))
 PROGRAMS: Final = (
     Program("moot", "moot", 0.009, ("moot --version",)),
     Program("serf", "Serf", 0.009, ("serf version",)),
     Program("nomad", "Nomad", 0.025, ("nomad version",)),
-    Program("consul", "Consul", 0.016, ("consul version",)),
+    _CONSUL,
     Program("alertmanager", "Alertmanager", 0.009, ("alertmanager --version", "prometheus-alertmanager --version")),
 )
 _VALKEY: Final = Program("valkey", "Valkey", 0.04, ("valkey-server --version",))
@@ -59,6 +60,7 @@ _NATS: Final = Program(
     str(ROOT / "examples/nats/nats.toml"), "NATS", 0.009, ("nats-server --version", "/usr/sbin/nats-server --version")
 )
 EXAMPLES: Final = {
+    "examples/consul/leaving-after-move.toml": _CONSUL,
     "examples/valkey/forgotten-node.toml": _VALKEY,
     "examples/valkey/all-move.toml": _VALKEY,
     "examples/nats/lost-route.toml": _NATS,

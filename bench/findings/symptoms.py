@@ -139,6 +139,12 @@ SYMPTOMS: Final = (
         lambda run: bool(_views_with_pruned_member(run) - {CUT_OFF}),
     ),
     Symptom(
+        "leaving-after-move",
+        "convergence",
+        "A server that has moved stays `leaving` in the view of one that restarts (found by `moot lab explore`)",
+        _ends_with_running_member_leaving,
+    ),
+    Symptom(
         "forgotten-node",
         "stays-out",
         "A node that is forgotten while it runs returns by itself",

@@ -51,7 +51,7 @@ jobs_option = click.option(
     "--jobs",
     type=click.IntRange(1, 256),
     metavar="N",
-    help=f"Parallel runs.  [default: one per core, or {CLUSTERS_PER_CORE} per core on real agents]",
+    help=f"Parallel runs.  [default: one per core, or {CLUSTERS_PER_CORE} per core on real agents at normal speed]",
 )
 
 
@@ -65,7 +65,8 @@ class _Setting(NamedTuple):
 
     def runner(self) -> AbstractContextManager[runners.Runner]:
         if self.programs:
-            return runners.real_agents(self.jobs or CLUSTERS_PER_CORE * CORES, self.dask, self.speed)
+            per_core = CLUSTERS_PER_CORE if self.speed == 1 else 1  # a faster clock needs more CPU time
+            return runners.real_agents(self.jobs or per_core * CORES, self.dask, self.speed)
         return runners.simulator(self.jobs or CORES, self.dask)
 
     def check(self, scenarios: Sequence[Scenario]) -> str:
