@@ -62,6 +62,9 @@ class PrunedMembers(dict[str, Pruned]):
     has answered a TCP ping. Only one address per name is checked at a time. If alive messages with other addresses
     arrive in the meantime, the latest is kept and checked next. Otherwise an attacker could keep the real address
     from being checked by repeatedly announcing a false one.
+
+    Deviation: a member that has left gets the same check once Swim has forgotten it. In Serf, a peer that missed the
+    leave then revives it, and it ends up as failed.
     """
 
     def __init__(self, context: SerfContext) -> None:
@@ -69,6 +72,7 @@ class PrunedMembers(dict[str, Pruned]):
         self._context = context
         self.checking: dict[str, Member] = {}
         self._next: dict[str, Member] = {}
+        self._answered: Member | None = None
 
     def add(self, name: str, pruned: Pruned) -> None:
         """Add or replace an entry, evicting the oldest if necessary."""
@@ -78,9 +82,8 @@ class PrunedMembers(dict[str, Pruned]):
         self[name] = pruned
 
     def rejects(self, member: Member) -> bool:
-        """Whether an alive message may predate a prune. If so, the member is checked after a random delay."""
-        pruned = self.get(member.name)
-        if pruned is None or member.incarnation > pruned.incarnation:
+        """Whether an alive message may predate a removal. If so, the member is checked after a random delay."""
+        if member is self._answered or member.incarnation > self._removed_incarnation(member.name):
             return False
         checking = self.checking.get(member.name)
         if checking is None:
@@ -90,6 +93,15 @@ class PrunedMembers(dict[str, Pruned]):
             self._next[member.name] = member
         return True
 
+    def _removed_incarnation(self, name: str) -> int:
+        """The incarnation with which a member was pruned, or has left and been forgotten by Swim. Otherwise -1."""
+        if (pruned := self.get(name)) is not None:
+            return pruned.incarnation
+        if name in self._context.swim.members:
+            return -1
+        known = self._context.table.get(name)
+        return known.record.incarnation if known is not None and known.status is MemberStatus.LEFT else -1
+
     def _on_ping_end(self, member: Member, now: float, reply: StreamResult) -> None:
         """Accept the alive message if the member answered. Otherwise check the next address, if there is one."""
         del self.checking[member.name]
@@ -97,7 +109,9 @@ class PrunedMembers(dict[str, Pruned]):
         if isinstance(reply, Ack):
             if (pruned := self.get(member.name)) is not None:
                 self[member.name] = replace(pruned, incarnation=-1)
+            self._answered = member
             self._context.swim.accept_alive(now, member)
+            self._answered = None
         elif other is not None:
             self._check_soon(other)
 

@@ -25,7 +25,7 @@ def sides_of(run: Timeline, pool: Sequence[str], since: float, until: float) -> 
             is_dismissed = subject.member in removed and _lists_as_left(run, observer, subject, until)
             # a new process has addresses to join, but those in a snapshot can be out of date
             should_join = is_alone and subject.address == run.lives[subject.agent][0].address
-            if should_join or (_has_learned(run, observer, subject, until) and not is_dismissed):
+            if should_join or (_knows_address(run, observer, subject, until) and not is_dismissed):
                 sides.merge(observer.agent, subject.agent)
     return sides.split(pool)
 
@@ -44,12 +44,11 @@ def _lists_as_left(run: Timeline, observer: Lifetime, subject: Lifetime, until: 
     return latest.status in run.coverage[observer.agent].equivalents(Status.LEFT) | {Status.NONE}
 
 
-def _has_learned(run: Timeline, observer: Lifetime, subject: Lifetime, until: float) -> bool:
-    """Whether a process has listed a member at its current address."""
-    return any(
-        seen.status is not Status.NONE and not run.is_old_address(subject.member, seen.address, subject.began)
-        for _, seen in run.course(observer.agent, subject.member, observer.began, until)
-    )
+def _knows_address(run: Timeline, observer: Lifetime, subject: Lifetime, until: float) -> bool:
+    """Whether the last address at which a process has listed a member is the current one."""
+    course = run.course(observer.agent, subject.member, observer.began, until)
+    addresses = [seen.address for _, seen in course if seen.status is not Status.NONE]
+    return bool(addresses) and not run.is_old_address(subject.member, addresses[-1], subject.began)
 
 
 def _has_joined(run: Timeline, observer: Lifetime, until: float) -> bool:

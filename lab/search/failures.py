@@ -1,4 +1,4 @@
-"""What went wrong in a run, by symptom.
+"""The failures of a run, by symptom.
 
 One checker covers several bugs, and one bug shows in many scenarios. So a search tells failures apart only by their
 symptoms, such as `running-as-leaving`.

@@ -18,8 +18,6 @@ from moot.lab.search.runners import Runner
 Source: TypeAlias = Callable[[Sequence[Finding]], Trial | None]
 """Receives the findings so far, and returns the next trial, or None if there is none."""
 TICK: Final = 0.5
-SHRINKING_SHARE: Final = 2 / 3
-"""The share of the runs in progress that can serve shrinking, as long as the source has trials."""
 HOPELESS_RUNS: Final = 10
 """A search ends if this many runs are invalid before any is valid."""
 LOAD_WINDOW: Final = 8
@@ -66,8 +64,8 @@ class Search:
             yield
 
     def _start_run(self) -> bool:
-        """Returns False if there is nothing to start."""
-        is_shrinking_due = sum(finding.running for finding in self.findings) < SHRINKING_SHARE * self.slots
+        """Returns False if there is nothing to start. Shrinking gets up to half of the slots, and any that are idle."""
+        is_shrinking_due = sum(finding.running for finding in self.findings) < max(1, self.slots // 2)
         return (is_shrinking_due and self._start_shrinking()) or self._start_searching() or self._start_shrinking()
 
     def _start_searching(self) -> bool:

@@ -215,3 +215,9 @@ def test_convergence_is_judged_during_a_lasting_fault(lasting: str) -> None:
 
 def test_adding_a_member_is_a_disturbance() -> None:
     assert outcomes(do("add 1"), checks=["convergence"]) == [Outcome.HOLDS]
+
+
+def test_a_peer_that_slept_through_a_leave_does_not_revive_the_member() -> None:
+    steps = do("pause 3"), do("leave 2", after=53.0), do("clear", after=55.0)
+    expects = (Expect(check="resurrection"), Expect(check="left-stays-left", bounds={"within": 150.0}))
+    assert run(scenario_of(*steps, size=3, settle=35.0, expects=expects), 1).outcome is Outcome.HOLDS
