@@ -64,7 +64,7 @@ class Search:
             yield
 
     def _start_run(self) -> bool:
-        """Returns False if there is nothing to start. Shrinking gets up to half of the slots, and any that are idle."""
+        """Returns False if there is nothing to start. Shrinking gets half of the slots, and all idle ones."""
         is_shrinking_due = sum(finding.running for finding in self.findings) < max(1, self.slots // 2)
         return (is_shrinking_due and self._start_shrinking()) or self._start_searching() or self._start_shrinking()
 
