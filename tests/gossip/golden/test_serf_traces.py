@@ -1,8 +1,10 @@
 """Replays the bytes that were sent to real agents, and expects the results that were observed there."""
 
+from msgspec.structs import replace
+
 from moot.gossip.config import LAN, WireConfig
 from moot.gossip.messages.serf import RESPONSE_ACK, QueryResponse, SerfPushPull
-from moot.gossip.messages.swim import PushPull, StreamMessage, User
+from moot.gossip.messages.swim import Alive, PushPull, StreamMessage, User
 from moot.gossip.record import Address
 from moot.gossip.serf.events import Coalescer, UserEventReceived
 from moot.gossip.swim.effects import Timer
@@ -50,6 +52,11 @@ def test_members_are_listed_as_in_real_agents_after_each_step() -> None:
     for step in steps[:-1]:
         for hexed in step["send_udp_hex"]:
             agent.packet(hexed)
+        if step["step"].startswith("left node accepted"):
+            # Deviation: moot first sends the leave to the new address, and a running member refutes it.
+            (claim,) = PACKETS.decode(bytes.fromhex(step["send_udp_hex"][-1])).messages
+            assert isinstance(claim, Alive)
+            agent.receive(Alive(replace(claim.member, incarnation=8)))
         while agent.streams:  # moot checks the addresses before it moves a name, and none of them answers
             agent.fail(agent.streams.pop())
             agent.run(4 * LAN.probe_timeout, Timer.ADDRESS_CHANGE)

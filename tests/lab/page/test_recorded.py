@@ -231,6 +231,10 @@ SITUATIONS: dict[str, tuple[list[Record], str]] = {
 }
 
 
+SHARED = sorted((SITUATIONS.keys() & DESCRIPTIONS.keys()) - {Situation.PAUSED})
+"""The situations that `moot why` finds in an agent's answers. Only the supervisor knows of a pause."""
+
+
 def facts_of(records: Sequence[Record]) -> Facts:
     """The facts that `moot why` would get from agent b after these records."""
     statuses = dict.fromkeys(NAMES, Status.ALIVE)
@@ -261,11 +265,11 @@ async def test_each_situation_has_its_explanation(browser: Chromium, tmp_path: P
         for name, (_, expected) in SITUATIONS.items():
             await browser.run(f"await page.open('{name}'); page.select(2)")
             await shows(browser, "#member", expected)
-            if name in DESCRIPTIONS:
+            if name in SHARED:
                 assert DESCRIPTIONS[Situation(name)].advice in await text(browser, "#member")
 
 
-@pytest.mark.parametrize("name", sorted(SITUATIONS.keys() & DESCRIPTIONS.keys()))
+@pytest.mark.parametrize("name", SHARED)
 def test_the_command_finds_the_same_situations(name: str) -> None:
     found = [finding.situation for finding in find_problems(facts_of(SITUATIONS[name][0]))]
     assert found == ([] if name == "forced" else [name])  # after a refutation, no problem remains

@@ -10,7 +10,7 @@ from moot.lab.session.simulated import SimulatedSession
 
 def test_a_wait_reports_each_obstacle_once(monkeypatch: pytest.MonkeyPatch) -> None:
     lines: list[str] = []
-    session = SimulatedSession(build_spec(size=3), 1)
+    session = SimulatedSession(build_spec(size=3, profile="lan"), 1)
     session.start(30)
     session.do(parse_operation("kill 3"))
     monkeypatch.setattr(session, "_progress", lambda _at, line: lines.append(line))
