@@ -114,7 +114,7 @@ def recipes_of(scenario: Scenario) -> list[str]:
 
 
 def needs_processes(scenario: Scenario) -> str:
-    """What a scenario needs that the simulator cannot do, such as `run consul`. Empty if there is nothing."""
+    """The task that keeps a scenario out of the simulator, such as `run consul`, or an empty string."""
     if recipes := recipes_of(scenario):
         return f"run {program_name(recipes[0])}"
     if scenario.cluster.clients:

@@ -68,7 +68,7 @@ class Result(Struct, frozen=True):
 
     @property
     def conditions(self) -> str:
-        """What sets the run apart from others of its scenario, such as `seed 1` or `seed 1, speed 10`."""
+        """The seed and any unusual speed of the run, such as `seed 1` or `seed 1, speed 10`."""
         seed, speed = self.history.seed, self.history.speed
         return f"seed {seed}" if speed == 1 else f"seed {seed}, speed {speed:g}"
 

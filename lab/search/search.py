@@ -11,7 +11,7 @@ from moot.gossip.errors import GossipError
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.results import Result, Trial
 from moot.lab.search.categories import Category, category_of, was_overloaded
-from moot.lab.search.failures import failures_of
+from moot.lab.search.failures import Failure, failures_of
 from moot.lab.search.findings import Example, Finding
 from moot.lab.search.runners import Runner
 
@@ -94,8 +94,10 @@ class Search:
             self._overloaded.clear()
 
     def _record(self, result: Result) -> None:
-        failures = {failure.name: failure for failure in reversed(failures_of(result))}  # the first of each name
-        for name, failure in reversed(failures.items()):
+        failures: dict[str, Failure] = {}
+        for failure in failures_of(result):
+            failures.setdefault(failure.name, failure)
+        for name, failure in failures.items():
             if finding := next((finding for finding in self.findings if finding.name == name), None):
                 finding.add(Example(result, failure))
             else:
