@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import pairwise
 from math import inf
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -15,12 +15,26 @@ from moot.lab.model.amounts import Seconds
 from moot.lab.model.history.records import RESOLUTION, Command, Life, LifeEvent
 from moot.lab.model.operations import ForceLeave, Join, Prune
 
+_STOPS: Final = {
+    LifeEvent.LEAVING: "began to leave",
+    LifeEvent.LEFT: "left",
+    LifeEvent.KILLED: "was killed",
+    LifeEvent.ENDED: "exited",
+}
+
 
 class Dispute(NamedTuple):
     """An observer was wrong during `span`, which ends at `inf` if it was still wrong at the next disturbance."""
 
     span: Span
     evidence: Evidence
+
+
+class Disturbance(NamedTuple):
+    """Something that restarts the clock. `text` can follow the word "after", as in `moot-2 was killed`."""
+
+    at: float
+    text: str
 
 
 @dataclass
@@ -54,7 +68,7 @@ class AgreementChecker(Checker):
 
     def _judge_agreement(self, run: Timeline, subject: str) -> Verdict:
         """`subject` is what must agree, as a plural noun."""
-        disturbances = sorted(set(disturbances_of(run)))
+        disturbances = {each.at: each for each in sorted(disturbances_of(run))}
         if not disturbances:
             return unknown("there was no disturbance")
         late: list[Evidence] = []
@@ -76,7 +90,7 @@ class AgreementChecker(Checker):
                 settled.append(needed)
                 decided_at = found.decided_at
             elif seconds >= self.within:
-                late += self._overdue(found.disputes, at)
+                late += self._overdue(found.disputes, disturbances[at])
             elif following == inf:
                 decided_at = at + self.within
             else:  # the next disturbance came before the deadline
@@ -91,17 +105,17 @@ class AgreementChecker(Checker):
         else:
             summary = f"{subject} agreed at most {took(slowest)} after a disturbance"
             verdict = holds(summary, slowest=slowest, times=len(settled), unjudged=unjudged)
-        total = run.end - disturbances[0]
+        total = run.end - min(disturbances)
         return verdict.noting(
             share_of_time("not judged", unjudged, total), share_of_time("judged only in part", partial, total)
         )
 
-    def _overdue(self, disputes: list[Dispute], disturbed_at: float) -> Iterator[Evidence]:
-        deadline = disturbed_at + self.within
+    def _overdue(self, disputes: list[Dispute], disturbance: Disturbance) -> Iterator[Evidence]:
+        deadline = disturbance.at + self.within
         for span, evidence in disputes:
             if span.ended > deadline:
                 at = max(deadline, span.began)
-                text = f"{evidence.text}, {took(at - disturbed_at)} after the last disturbance"
+                text = f"{evidence.text}, {took(at - disturbance.at)} after {disturbance.text}"
                 if span.ended < inf:
                     text += f", and for {took(span.ended - at)} more"
                 yield replace(evidence, at=at, text=text)
@@ -112,21 +126,41 @@ def share_of_time(remark: str, seconds: float, total: float) -> str:
     return f"{remark} for {round(seconds, 1):g} of {round(total, 1):g} s" if round(seconds, 1) else ""
 
 
-def disturbances_of(run: Timeline) -> Iterator[float]:
-    """Yield the times at which the clock restarts. The starts before the first operation are not included.
+def disturbances_of(run: Timeline) -> Iterator[Disturbance]:
+    """Yield all that restarts the clock. The starts before the first operation are not included.
 
     A brief pause or fault is no excuse, so it only starts a clock that is not running yet.
     """
-    spans = [span for span, _ in run.faults] + [pause for pauses in run.pauses.values() for pause in pauses]
-    times = [at for span in spans if run.is_lasting(span) for at in span if at < inf]
-    times += [at for overload in run.excusing_overloads() for at in (overload.began, overload.at)]
+    found: list[Disturbance] = []
+    beginnings: list[Disturbance] = []
+    for beginning, end in _faults_and_pauses(run):
+        beginnings.append(beginning)
+        if run.is_lasting(Span(beginning.at, end.at)):
+            found += [each for each in (beginning, end) if each.at < inf]
+    for overload in run.excusing_overloads():
+        found += [Disturbance(at, "an overload of the lab") for at in (overload.began, overload.at)]
     commands = run.history.of(Command)
-    times += [command.began for command in commands if isinstance(command.operation, Join | ForceLeave | Prune)]
-    lives = [life for life in run.history.of(Life) if life.what not in (LifeEvent.PAUSED, LifeEvent.RESUMED)]
-    times += [life.at for life in lives if life.what is not LifeEvent.STARTED]
-    began = [*times, *(span.began for span in spans)]
-    first_operation = min([*began, *(command.began - RESOLUTION for command in commands)], default=inf)
-    yield from times
-    yield from (life.at for life in lives if life.at >= first_operation)
-    if began:
-        yield min(began)
+    for command in commands:
+        if isinstance(command.operation, Join | ForceLeave | Prune):
+            found.append(Disturbance(command.began, f"`{run.name_of(command.operation)}`"))
+    lives = run.history.of(Life)
+    found += [Disturbance(life.at, f"{life.agent} {_STOPS[life.what]}") for life in lives if life.what in _STOPS]
+    yield from found
+
+    first = min([*found, *beginnings], default=None)
+    if first is not None:
+        yield first
+    first_operation = min([first.at if first else inf, *(command.began - RESOLUTION for command in commands)])
+    for life in lives:
+        if life.what is LifeEvent.STARTED and life.at >= first_operation:
+            yield Disturbance(life.at, f"{life.agent} started")
+
+
+def _faults_and_pauses(run: Timeline) -> Iterator[tuple[Disturbance, Disturbance]]:
+    """Yield the beginning and the end of each. The end is at `inf` if it lasts until the end of the run."""
+    for span, fault in run.faults:
+        name = f"`{run.name_of(fault)}`"
+        yield Disturbance(span.began, f"{name} began"), Disturbance(span.ended, f"{name} ended")
+    for agent, pauses in run.pauses.items():
+        for span in pauses:
+            yield Disturbance(span.began, f"{agent} was paused"), Disturbance(span.ended, f"the pause of {agent}")

@@ -89,7 +89,8 @@ class Quiet(Checker):
 def _disturbances(run: Timeline) -> list[float]:
     """The disturbances of `convergence`, and the times at which requests began and ended."""
     requests = [command for command in run.history.of(Command) if isinstance(command.operation, Request)]
-    return sorted({*disturbances_of(run), *(at for command in requests for at in (command.began, command.at))})
+    disturbed = (disturbance.at for disturbance in disturbances_of(run))
+    return sorted({*disturbed, *(at for command in requests for at in (command.began, command.at))})
 
 
 class _Traffic:

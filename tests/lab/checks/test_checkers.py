@@ -204,7 +204,7 @@ def test_views_converge_if_they_agree_after_the_fault_and_do_not_diverge_again()
     assert outcome(run, "convergence", within=7.9) is VIOLATED
     split = healed(*back(25, "ac bc ca cb"), saw(50, "a", "c", "failed"))
     assert verdict(split, "convergence", within=10.0).evidence[0].text == (
-        "a sees c as failed although it is running, 30s after the last disturbance"
+        "a sees c as failed although it is running, 30s after `partition c` ended"
     )
 
 
