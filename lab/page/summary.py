@@ -17,6 +17,7 @@ RUNS_MAX: Final = 5
 OPERATIONS_MAX: Final = 30
 MEMBERS_MAX: Final = 10
 TEXT_MAX: Final = 1000
+_CODE_OR_MARKUP: Final = re.compile(r"(?P<code>(?<!`)`[^`]+`(?!`))|[\\`*_\[\]<>&|~]|^#")
 _WORST_FIRST: Final = (Conclusion.FAILED, Conclusion.VIOLATED_AS_EXPECTED, Conclusion.INCONCLUSIVE)
 
 
@@ -117,8 +118,8 @@ def _at_most(items: list[str], limit: int) -> list[str]:
 
 
 def _escaped(text: str) -> str:
-    """One line that Markdown shows as it is."""
-    return re.sub(r"[\\`*_\[\]<>&|~]|^#", r"\\\g<0>", printable(" ".join(text.split())))
+    """One line that Markdown shows as it is, except that words between backticks become code."""
+    return _CODE_OR_MARKUP.sub(lambda found: found["code"] or f"\\{found[0]}", printable(" ".join(text.split())))
 
 
 def _block(lines: Iterable[str]) -> str:

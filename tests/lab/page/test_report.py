@@ -23,7 +23,7 @@ HOSTILE = "</script><img src=x onerror=alert(1)>\x1b[31m"
 
 def ran(run: History, *expects: Expect, name: str = "by hand") -> Result:
     scenario = Scenario(
-        name=name, story="Two lines,\nand <b>no</b> more.", cluster=build_spec(size=3), expects=expects
+        name=name, story="Two lines,\nand <b>no</b> `more`, ``not` one.", cluster=build_spec(size=3), expects=expects
     )
     run.scenario, run.seed, run.source = name, 1, "processes"
     return Result(scenario, run, judge(scenario, run))
@@ -64,7 +64,7 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     assert text.startswith("# b sees c as alive 30s after the crash (detection)\n")
     assert "- Program: moot 1.2.3, at 3 times its speed" in text
     assert "- Servers: a, b, c\n" in text
-    assert r"and \<b\>no\</b\> more." in text
+    assert r"and \<b\>no\</b\> `more`, \`\`not\` one." in text
     assert "21.0s    a, b: removing c, attempt 1\n      23.0s    a: " in text
     assert [word for word in ("hunter22", "pUqJ", "attempt 2", "another member", "too late") if word in text] == []
     assert "--seed 1 --speed 3\n" in text
@@ -92,7 +92,7 @@ def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> No
         ("delivery", "unknown"),
     ]
     assert '<a href="#t=40.000">40s</a> b sees c as alive 30s after the crash' in verdicts
-    assert "and &lt;b&gt;no&lt;/b&gt; more." in verdicts
+    assert "and &lt;b&gt;no&lt;/b&gt; `more`" in verdicts
 
 
 def test_names_are_escaped(tmp_path: Path) -> None:
