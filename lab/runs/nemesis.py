@@ -4,6 +4,8 @@
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from copy import deepcopy
 from math import ceil
 from random import Random
 from typing import Final, NamedTuple
@@ -121,26 +123,37 @@ def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()
     If `names` is given, the faults target these members instead of the scenario's own.
     """
     rng = Random(f"nemesis/{seed}")
+    members = names or scenario.cluster.names
+    outlook = Outlook(members)
     steps: list[AnyStep] = []
     remaining = 0.0  # of a random step's last fault, from whose end the next step counts
     for step in scenario.steps:
         delayed = step.with_delay(step.after + remaining) if step.at is None else step
         remaining = 0.0
         if isinstance(delayed, RandomFaults):
-            drawn = list(_draw_steps(delayed, rng, names or scenario.cluster.names))
+            drawn = list(_draw_steps(delayed, rng, deepcopy(outlook)))
             if not drawn:
                 raise ConfigError(f"the cluster is too small for the random faults {', '.join(delayed.faults)}")
             steps += [replace(drawn[0], at=delayed.at, after=delayed.after), *drawn[1:]]
             remaining = max(0.0, round(delayed.lasts - sum(each.after for each in drawn), TIME_DIGITS))
         else:
             steps.append(delayed)
+            if isinstance(delayed, Step) and delayed.lasts is None:
+                _note_processes(outlook, delayed.do)
     return replace(scenario, steps=tuple(steps))
 
 
-def _draw_steps(random: RandomFaults, rng: Random, members: Sequence[str]) -> Iterator[Step]:
+def _note_processes(outlook: Outlook, operations: Sequence[Operation]) -> None:
+    """Note which members a scenario stops or starts by itself, so that a random restart does not undo its kill."""
+    for operation in operations:
+        if isinstance(operation, op.ProcessOperation | op.Leave | op.Clear):
+            with suppress(ConfigError):  # a selector such as `leader` has no members before the run
+                outlook.apply(op.map_selectors(operation, lambda selector: select(selector, outlook.members)))
+
+
+def _draw_steps(random: RandomFaults, rng: Random, outlook: Outlook) -> Iterator[Step]:
     """Yield a step for each interval in which an operation is possible. All faults end with the last interval."""
-    outlook = Outlook(members)
-    nemesis = Nemesis(rng, random.faults, outlook, select(random.members, members))
+    nemesis = Nemesis(rng, random.faults, outlook, select(random.members, outlook.members))
     undos: dict[int, list[Operation]] = {}
     previous = 0
     for interval in range(max(1, ceil(round(random.lasts / random.every, TIME_DIGITS)))):

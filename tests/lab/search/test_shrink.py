@@ -118,7 +118,7 @@ def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
     expects = (Expect(check="commands"),)
     # a member that is down cannot be killed again, which is not a finding
     chance = RandomFaults(faults=("kill",), lasts=20.0, after=1.0)
-    scenario = Scenario(name="dead", steps=(*steps("kill 1-4"), chance), expects=expects)
+    scenario = Scenario(name="dead", steps=(do("kill 1-4", lasts=30.0), chance), expects=expects)
     written = load(dump(expand_random_steps(scenario, 1)))
     assert run(scenario, 1).digest == run(written, 1).digest
     assert failures_of(run(written, 1)) == []
