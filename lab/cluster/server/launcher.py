@@ -3,7 +3,7 @@
 import socket
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Final, Protocol, TypeAlias
@@ -55,6 +55,7 @@ class _Process:
     """Empty for moot's own agents, which are forked."""
     environment: Mapping[str, str]
     log_start: int
+    started_at: float = field(default_factory=trio.current_time)
     is_observed: bool = True
     """Whether it may still have records to report."""
     why_unobservable: str = ""
@@ -218,8 +219,11 @@ class Launcher:
         for agent in agents:
             process = self._latest.get(agent.name)
             if process is not None and process.why_not_ready:
-                problem = f"{agent.name} is not ready after {seconds:g} s: {process.why_not_ready}"
-                return await self._explained(problem, process)
+                problem = f"{agent.name} is not ready after {seconds:g} s"
+                age = trio.current_time() - process.started_at
+                if age < seconds / 2:
+                    problem += f", but it was started only {age:.1f} s ago, so it may just need more time"
+                return await self._explained(f"{problem}: {process.why_not_ready}", process)
         return ClusterError(f"some agents are not listening after {seconds:g} s")
 
     async def check_running(self, agents: Sequence[ClusterAgent]) -> None:

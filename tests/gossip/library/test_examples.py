@@ -44,27 +44,27 @@ def until_workers_respond(cluster: BlockingCluster, via: int, expected: list[str
 
 
 def test_any_shard_leads_to_the_owner_of_a_key() -> None:
-    with BlockingCluster(2, program=recipe("shards"), network="loopback") as cluster:
+    with BlockingCluster(2, program=recipe("shards"), network="loopback", timeout=TIMEOUT) as cluster:
         assert request(cluster, 2, "/keys/sky", put="blue") == '{"owner":"moot-1"}'
         until_all_get(cluster, [1, 2], "/keys/sky", "blue")
 
 
 def test_a_write_invalidates_the_other_cache() -> None:
-    with BlockingCluster(2, program=recipe("cache"), network="loopback") as cluster:
+    with BlockingCluster(2, program=recipe("cache"), network="loopback", timeout=TIMEOUT) as cluster:
         for colour in ("blue", "grey"):
             cluster.do(f"call write {colour} by 1")
             until_all_get(cluster, [1, 2], "/keys/sky", colour)
 
 
 def test_a_query_reaches_all_workers() -> None:
-    with BlockingCluster(2, program=recipe("workers"), network="loopback") as cluster:
+    with BlockingCluster(2, program=recipe("workers"), network="loopback", timeout=TIMEOUT) as cluster:
         until_workers_respond(cluster, 1, ["moot-1", "moot-2"], is_in_namespace=False)
 
 
 @pytest.mark.slow
 @needs_namespaces
 def test_keys_move_when_their_shard_crashes_and_return_with_it() -> None:
-    with BlockingCluster(3, program=recipe("shards")) as cluster:
+    with BlockingCluster(3, program=recipe("shards"), timeout=TIMEOUT) as cluster:
         cluster.do("kill 1")
         until_all_get(cluster, [2, 3], "/owner/sky", '{"owner":"moot-2"}')
         cluster.do("start 1")
@@ -76,7 +76,7 @@ def test_keys_move_when_their_shard_crashes_and_return_with_it() -> None:
 @pytest.mark.slow
 @needs_namespaces
 def test_a_cache_that_was_cut_off_catches_up() -> None:
-    with BlockingCluster(3, program=recipe("cache")) as cluster:
+    with BlockingCluster(3, program=recipe("cache"), timeout=TIMEOUT) as cluster:
         cluster.do("call write blue by 1")
         until_all_get(cluster, [1, 2, 3], "/keys/sky", "blue")
         cluster.do("partition 1,2 3")
@@ -93,7 +93,7 @@ def test_a_cache_that_was_cut_off_catches_up() -> None:
 @pytest.mark.slow
 @needs_namespaces
 def test_a_query_reaches_the_workers_that_still_run() -> None:
-    with BlockingCluster(4, program=recipe("workers")) as cluster:
+    with BlockingCluster(4, program=recipe("workers"), timeout=TIMEOUT) as cluster:
         cluster.do("kill 1")
         cluster.do("leave 4")
         until_workers_respond(cluster, 2, ["moot-2", "moot-3"], is_in_namespace=True)

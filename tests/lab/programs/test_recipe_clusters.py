@@ -132,7 +132,7 @@ def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
             60,
             r"(?s)code 3\n  command: \S*sh -c .* 1\n.* 5\n +\.{3}.* 99",
         ),
-        ('command = "sleep 60"\nports = { http = 8080 }', 2, "moot-1 is not ready after 2 s: .* listen on .host"),
+        ('command = "sleep 60"\nports = { http = 8080 }', 2, "moot-1 is not ready after 2 s.*: .* listen on .host"),
         pytest.param('command = "sleep 60"\nvalues.v.run = "false"', 5, "v: `false` exited", marks=pytest.mark.slow),
         (SERVICE.replace("py $name", "py n$number"), 60, "members: moot-1 lists 'n1', which is not the name"),
     ],
