@@ -6,6 +6,7 @@ import click
 
 from moot.cli.console import inspected
 from moot.cli.names import agent_at, check_running, clusters_for, find_target
+from moot.cli.pool.serf import serf_members
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.text import natural
 from moot.http.client.api import Product
@@ -29,6 +30,11 @@ class LocalAgent(NamedTuple):
         """Whether `inspected` can ask it. That reveals more than the supervisor records, such as tags."""
         return self.agent.program in get_args(Product) or not self.agent.is_member
 
+    @property
+    def has_serf_rpc(self) -> bool:
+        """Whether `serf_members` can ask it."""
+        return self.agent.program == "serf"
+
     def select(self, text: str) -> list[ClusterAgent]:
         """The cluster's agents that an argument selects. Raises ConfigError for a number that is out of range."""
         try:
@@ -44,6 +50,10 @@ class LocalAgent(NamedTuple):
             with inspected(self.agent.url) as client:
                 listed = member_list(client)
             return listed._replace(members=[*listed.members, *self.clients_of(listed.observer)])
+        if self.has_serf_rpc:
+            return serf_members(self.agent.rpc, f"{self.agent.name} does not answer at {self.agent.rpc}")
+        if reason := self.status.unobservable.get(self.agent.name):
+            raise click.ClickException(f"{self.agent.name} cannot be observed: {reason}")
         if self.agent.name not in self.status.views:
             raise click.ClickException(
                 f"{self.agent.name} runs {self.agent.program}, and reports no member list; "

@@ -94,7 +94,7 @@ def _ask(address: str | None, *, needs_tags: bool) -> tuple[MemberList, str]:
 
         if local := local_agent(address):
             agent = local.agent
-            if needs_tags and not local.has_agent_api:
+            if needs_tags and not (local.has_agent_api or local.has_serf_rpc):
                 raise click.ClickException(f"moot does not read the tags of {agent.program}")
             return local.member_list(), agent.url or (agent.rpc if agent.rpc_port else agent.host)
     with inspected(address) as client:

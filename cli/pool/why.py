@@ -1,6 +1,5 @@
 """`moot why`: diagnose a pool's problems and suggest commands to fix them."""
 
-import os
 import socket
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -23,6 +22,7 @@ from moot.cli.names import full_name
 from moot.cli.pool.causes import processes_of, with_causes
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, abridge, find_problems
 from moot.cli.pool.local import LocalAgent, local_agent
+from moot.cli.pool.serf import serf_members
 from moot.gossip.errors import GossipError
 from moot.gossip.text import count, printable
 from moot.http.client.api import ApiClient, ApiError, EventFollower, Unreachable
@@ -30,7 +30,6 @@ from moot.http.client.inspection import leader_problem, member_list
 from moot.http.client.nomad import Member
 from moot.http.schema import QueryAck
 from moot.http.situations import DESCRIPTIONS
-from moot.lab.cluster.access import cluster_token
 
 SINCE: Final = "5m"
 """How far back to look for events."""
@@ -113,7 +112,7 @@ def _ask_locally(local: LocalAgent, address: str | None) -> tuple[Facts, str]:
         members = {**facts.members, **_by_name(local.clients_of(facts.observer))}
     else:
         members = _by_name(local.member_list().members)
-        facts = Facts(observer=local.agent.member, product="other", members={})
+        facts = Facts(observer=local.agent.member, product="serf" if local.has_serf_rpc else "other", members={})
     return replace(facts, address=address or "", members=members, processes=processes_of(local)), local.agent.http
 
 
@@ -126,7 +125,10 @@ def _ask(address: str | None) -> tuple[Facts, str]:
     except click.ClickException as error:
         cause = error.__cause__  # serf has no HTTP API, so try its RPC if the port speaks something else
         if isinstance(cause, Unreachable) and cause.is_other_protocol and cause.url.startswith("http://"):
-            return _ask_serf(cause.url.removeprefix("http://"), cause), cause.url
+            rpc = cause.url.removeprefix("http://")
+            listed = serf_members(rpc, f"{cause} For a serf agent, give its RPC port, 7373 by default.")
+            facts = Facts(observer=listed.node, product="serf", address=rpc, members=_by_name(listed.members))
+            return facts, cause.url
         raise
 
 
@@ -169,32 +171,6 @@ def _ask_nomad_or_consul(client: ApiClient) -> Facts:
     if problem:  # meanwhile an election may have ended, or a client may have switched to another server
         problem = leader_problem(client)
     return replace(facts, observer=listed.observer, members=_by_name(listed.members), leader_problem=problem)
-
-
-def _ask_serf(address: str, error: Unreachable) -> Facts:
-    """Fetch a serf agent's name and members. Reports `error` if no serf agent is at the address."""
-    from moot.agent.serf_rpc.client import RpcClient, RpcError
-
-    key = cluster_token(address) or os.environ.get("SERF_RPC_AUTH", "")
-    try:
-        with RpcClient(address, key, timeout=5.0) as serf:
-            name = serf.stats()["agent"]["name"]
-            members = serf.members()
-    except RpcError as refusal:
-        raise click.ClickException(f"{address}: {refusal}; set SERF_RPC_AUTH to the agent's RPC key") from None
-    except (OSError, GossipError, ValueError):
-        raise click.ClickException(f"{error} For a serf agent, give its RPC port, 7373 by default.") from None
-    rows = [
-        Member(
-            Name=member.name,
-            Addr=member.address.host,
-            Port=member.address.port,
-            Status=member.status,
-            Tags=dict(member.tags),
-        )
-        for member in members
-    ]
-    return Facts(observer=name, product="serf", address=address, members=_by_name(rows))
 
 
 def _by_name(members: Sequence[Member]) -> dict[str, Member]:

@@ -197,6 +197,7 @@ def test_only_its_owner_can_use_an_encrypted_cluster(serf_binary: str) -> None:
         assert moot("keys", "list", NOMAD_TOKEN="another").returncode == 0
         assert moot("why", "--address", serf.rpc).stdout.startswith("moot-3 sees 3 members")
         assert moot("members", "--address", "3").stdout.startswith(f"moot-3 ({serf.rpc}) sees 3 alive")
+        assert "sees no matching members" in moot("members", "--address", "3", "--tag", "rack=a").stdout
         assert "runs serf, which lacks the API" in moot("info", "--address", "3").stderr
         do(cluster, f"key install {KEY} by 3")
         token = cluster_token(second.url)
