@@ -210,7 +210,7 @@ def full_name(asked: str, observer: str, members: Collection[Member], name: str,
         if any(member["Name"] == agent.member for member in members):
             return agent.member
         is_client = not agent.is_member or agent.role == "client"
-        reason = "it is a client" if is_client else "it has been pruned, or has never joined this pool"
+        reason = "it is a client" if is_client else "it has been removed from the list, or has never joined this pool"
         raise click.ClickException(f"{observer} knows no member {agent.member}; {reason}")
     raise click.ClickException(printable(f"{observer} knows no member {name}; {_hint(name, members, to_remove)}"))
 

@@ -15,6 +15,8 @@ class Situation(StrEnum):
     SPLIT = "split"
     FAILED = "failed"
     UNNOTICED = "unnoticed"
+    UNLISTED = "unlisted"
+    STUCK = "stuck"
     PAUSED = "paused"
     CUT = "cut"
     SILENT = "silent"
@@ -73,6 +75,15 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
     Situation.UNNOTICED: Description(
         state="not running, but not listed as failed or left",
         advice="Start the agent again, or ask again to see whether the others have noticed.",
+    ),
+    Situation.UNLISTED: Description(
+        state="running, but not listed",
+        advice="Check whether the two agents reach each other, and whether the member was pruned.",
+        command="moot join {names}",
+    ),
+    Situation.STUCK: Description(
+        state="listed as leaving, but still running",
+        advice="Ask again in a moment. If nothing changes, compare the views of other agents.",
     ),
     Situation.PAUSED: Description(
         state="paused",

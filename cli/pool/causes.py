@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from moot.cli.pool.diagnoses import Facts, Problem, Process
-from moot.cli.pool.local import LocalAgent
+from moot.cli.pool.local import LocalAgent, sends_heartbeats
 from moot.http.situations import Situation
 from moot.lab.cluster.directory import name_suffix
 from moot.lab.cluster.model import ClusterAgent
@@ -14,7 +14,7 @@ from moot.lab.model import operations as op
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.history.records import Command
 from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.selectors import ALL, CLONE
+from moot.lab.model.selectors import ALL
 
 NETWORK_SITUATIONS = frozenset(
     {
@@ -23,6 +23,7 @@ NETWORK_SITUATIONS = frozenset(
         Situation.MISSING,
         Situation.UNHEARD,
         Situation.SPLIT,
+        Situation.UNLISTED,
         Situation.CUT,
         Situation.SILENT,
         Situation.UDP,
@@ -36,11 +37,11 @@ NETWORK_SITUATIONS = frozenset(
 def processes_of(local: LocalAgent) -> dict[str, Process]:
     """The process of each member, by its name in the pool. Raises ClusterError."""
     commands = local.cluster.commands()
-    return {
-        agent.member: Process(agent.name, agent.state, _describe(agent, commands))
-        for agent in local.status.members
-        if CLONE not in agent.name
-    }
+    processes: dict[str, Process] = {}
+    # Originals precede their clones, and a clone stands in for an original that has exited.
+    for agent in sorted(local.status.members, key=lambda agent: agent.has_ended):
+        processes.setdefault(agent.member, Process(agent.name, agent.state, _describe(agent, commands)))
+    return processes
 
 
 def _describe(agent: ClusterAgent, commands: Sequence[Command]) -> str:
@@ -77,11 +78,7 @@ def _with_cause(problem: Problem, facts: Facts, local: LocalAgent, faults: Seque
         for state in (ProcessState.RUNNING, ProcessState.PAUSED, ProcessState.ENDED)
     )
     asked = local.agent.name
-    if (
-        problem.situation is Situation.FAILED
-        and ended
-        and local.cluster.supports(op.ForceLeave(ended[:1], by=(asked,)))
-    ):
+    if problem.situation is Situation.FAILED and ended and local.cluster.supports(op.ForceLeave(ended, by=(asked,))):
         return problem
 
     repairs: list[op.Operation] = []
@@ -105,13 +102,19 @@ def _with_cause(problem: Problem, facts: Facts, local: LocalAgent, faults: Seque
 
     suffix = name_suffix(local.cluster.name)
     commands = [f"moot chaos {shlex.join(format_operation(repair).split())}{suffix}" for repair in repairs]
-    if problem.situation in (Situation.SPLIT, Situation.CUT):
+    if problem.situation in (Situation.SPLIT, Situation.UNLISTED, Situation.CUT):
         needs_join = problem.situation is Situation.SPLIT or not commands
-        if needs_join and local.cluster.supports(op.Join((asked,), running[:1])):
+        if needs_join and _can_join(local, running):
             commands.append(problem.command(facts))
     elif not commands:
         return problem
     return replace(problem, own_command="; ".join(commands))
+
+
+def _can_join(local: LocalAgent, targets: Sequence[str]) -> bool:
+    if any(agent.name in targets for agent in local.status.members if sends_heartbeats(agent)):
+        return False
+    return local.cluster.supports(op.Join((local.agent.name,), tuple(targets)))
 
 
 def is_between(fault: op.Fault, one: str, other: str) -> bool:

@@ -62,10 +62,12 @@ class Facts(Struct, frozen=True, kw_only=True):
     members: Mapping[str, Member]
     """The entries of /v1/agent/members, by name."""
     ports: Mapping[str, str] = field(default_factory=dict)
-    """The result of probing gossip ports, such as PORT_ANSWERS: those of failed and left members, and those of the
-    servers if they have no leader."""
+    """The result of probing gossip ports, such as PORT_ANSWERS: those of members that are not alive, and those of
+    the servers if they have no leader."""
     processes: Mapping[str, Process] = field(default_factory=dict)
     """The members that a local cluster has started, by name. Their ports are not probed."""
+    pool: Sequence[str] = ()
+    """Those of them that belong to the observer's pool, whether or not it lists them."""
     leader_problem: str = ""
     """Evidence that a Nomad or Consul agent cannot reach a leader; empty if it can."""
     view: Mapping[str, MemberView] = field(default_factory=dict)
@@ -82,6 +84,11 @@ class Facts(Struct, frozen=True, kw_only=True):
     def with_status(self, status: str) -> list[str]:
         """The names of the other members with this status."""
         return [name for name, row in self.members.items() if row["Status"] == status and name != self.observer]
+
+    @property
+    def unlisted(self) -> list[str]:
+        """The other members of a local cluster's pool that the observer does not list."""
+        return [name for name in self.pool if name not in self.members and name != self.observer]
 
     def is_running(self, name: str) -> bool:
         """Whether a member is known to be running, and not paused."""
@@ -176,9 +183,13 @@ def _stopped(facts: Facts) -> Iterator[Problem]:
         Situation.UNNOTICED: facts.in_state(ProcessState.ENDED).intersection(alive),
     }
     for situation, members in groups.items():
-        if names := [name for name in facts.members if name in members]:
-            seen = [f"{facts.finding(name)}, and is listed as {facts.members[name]['Status']}" for name in names]
+        if names := [name for name in [*facts.members, *facts.unlisted] if name in members]:
+            seen = [f"{facts.finding(name)}, and is {_listing(facts, name)}" for name in names]
             yield Problem(situation, names, abridge(seen, "; "))
+
+
+def _listing(facts: Facts, name: str) -> str:
+    return f"listed as {facts.members[name]['Status']}" if name in facts.members else "not listed"
 
 
 def _lost_leader(facts: Facts) -> Iterator[Problem]:
@@ -250,7 +261,7 @@ def _silent(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
 
 
 def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
-    """Find failed members, and members that are listed as left but are still running."""
+    """Find failed members, and running members that are not listed as alive."""
     addresses = {name: address_of(member) for name, member in facts.members.items()}
     in_use = {addresses[name] for name in facts.with_status("alive")}
     running = {name for name in facts.members if facts.is_running(name) and addresses[name] not in in_use}
@@ -259,11 +270,13 @@ def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
         failed -= set(facts.raft_peers) - running
     groups = {
         Situation.SPLIT: running.intersection(facts.with_status("left")),
+        Situation.STUCK: running.intersection(facts.with_status("leaving")),
+        Situation.UNLISTED: set(filter(facts.is_running, facts.unlisted)),
         Situation.CUT: failed & running,
         Situation.FAILED: failed - running,
     }
     for situation, members in groups.items():
-        names = [name for name in facts.members if name in members]
+        names = [name for name in [*facts.members, *facts.unlisted] if name in members]
         yield Problem(situation, names, abridge([facts.finding(name) for name in names]))
 
 

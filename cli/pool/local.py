@@ -64,9 +64,15 @@ class LocalAgent(NamedTuple):
 
     def clients_of(self, server: str) -> list[Member]:
         """The clients that a server knows from their heartbeats. `server` is its name in the pool."""
-        clients = [agent.name for agent in self.status.members if agent.role == "client" and not agent.gossip_port]
+        clients = [agent.name for agent in self.status.members if sends_heartbeats(agent)]
         observer = next((agent.name for agent in self.status.members if agent.member == server), "")
         return [self._row(observer, name) for name in clients if name in self.status.views.get(observer, ())]
+
+    def pool_of(self, member: str) -> list[str]:
+        """The members that have ever been joined with a member. All names are those in the pool."""
+        in_pool = {agent.name: agent.member for agent in self.status.members}
+        pools = (list(dict.fromkeys(in_pool[name] for name in pool if name in in_pool)) for pool in self.status.pools)
+        return next((pool for pool in pools if member in pool), [])
 
     def _row(self, observer: str, name: str) -> Member:
         """The supervisor has no address for a member that the cluster did not start."""
@@ -76,6 +82,11 @@ class LocalAgent(NamedTuple):
                 tags: dict[str, str] = {"role": agent.role} if agent.role else {}
                 return Member(Name=agent.member, Addr=agent.host, Port=agent.peer_port, Status=status, Tags=tags)
         return Member(Name=name, Addr="", Port=0, Status=status, Tags={})
+
+
+def sends_heartbeats(agent: ClusterAgent) -> bool:
+    """Whether an agent is a client that does not gossip."""
+    return agent.role == "client" and not agent.gossip_port
 
 
 def local_agent(address: str | None) -> LocalAgent | None:

@@ -18,7 +18,7 @@ from moot.cli.console import (
     print_json,
     print_wrapped,
 )
-from moot.cli.names import full_name
+from moot.cli.names import cluster_agent, full_name
 from moot.cli.pool.causes import processes_of, with_causes
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, abridge, find_problems
 from moot.cli.pool.local import LocalAgent, local_agent
@@ -53,7 +53,7 @@ class AgentUnavailable(click.ClickException):
 def why(member: str | None, address: str | None, as_json: bool) -> int:
     """Diagnose problems with the pool or one member, and suggest commands to fix them.
 
-    On a local cluster, this works for any program, and names the faults that moot has injected.
+    On a local cluster, this works for any program with a member list, and names the faults that moot has injected.
     --address can also point to real Nomad or Consul, which this command only reads from, or to a serf agent's RPC
     port. The exit code is 1 if a problem is found, and 2 if the agent cannot be queried.
     """
@@ -61,7 +61,7 @@ def why(member: str | None, address: str | None, as_json: bool) -> int:
         local = local_agent(address)
         facts, asked = _ask_locally(local, address) if local else _ask(address)
         facts = _with_ports(facts)
-        name = full_name(asked, facts.observer, facts.members.values(), member) if member else ""
+        name = _subject(member, facts, asked) if member else ""
         problems = with_causes(find_problems(facts), facts, local) if local else find_problems(facts)
     except (click.ClickException, GossipError) as error:
         raise AgentUnavailable(str(error)) from None
@@ -86,6 +86,14 @@ def why(member: str | None, address: str | None, as_json: bool) -> int:
         echo(f"{facts.observer} sees {count(len(facts.members), 'member')} and {summary}{subject}")
         _print(facts, problems, faults, unchecked)
     return 1 if problems else 0
+
+
+def _subject(name: str, facts: Facts, asked: str) -> str:
+    """Like `full_name`, but a local cluster's member need not be listed while its process exists."""
+    agent = cluster_agent(asked, name) if facts.unlisted else None
+    if agent and agent.member in facts.unlisted and not agent.has_ended:
+        return agent.member
+    return full_name(asked, facts.observer, facts.members.values(), name)
 
 
 def _print(facts: Facts, problems: Sequence[Problem], faults: Sequence[str], unchecked: Sequence[str]) -> None:
@@ -113,7 +121,10 @@ def _ask_locally(local: LocalAgent, address: str | None) -> tuple[Facts, str]:
     else:
         members = _by_name(local.member_list().members)
         facts = Facts(observer=local.agent.member, product="serf" if local.has_serf_rpc else "other", members={})
-    return replace(facts, address=address or "", members=members, processes=processes_of(local)), local.agent.http
+    facts = replace(facts, address=address or "", members=members, processes=processes_of(local))
+    if not members:  # a client that has lost its servers cannot even tell its name
+        return replace(facts, observer=local.agent.member), local.agent.http
+    return replace(facts, pool=local.pool_of(facts.observer)), local.agent.http
 
 
 def _ask(address: str | None) -> tuple[Facts, str]:
@@ -178,11 +189,11 @@ def _by_name(members: Sequence[Member]) -> dict[str, Member]:
 
 
 def _gone(facts: Facts) -> list[str]:
-    return [name for name, member in facts.members.items() if member["Status"] in ("failed", "left")]
+    return [name for name, member in facts.members.items() if member["Status"] in ("failed", "leaving", "left")]
 
 
 def _with_ports(facts: Facts) -> Facts:
-    """Probe the gossip ports of failed and left members, and those of the other servers if there is no leader."""
+    """Probe the gossip ports of members that are not alive, and those of the other servers if there is no leader."""
     servers = [name for name in facts.raft_peers if name != facts.observer] if facts.leader_problem else []
     unknown = [name for name in dict.fromkeys([*servers, *_gone(facts)]) if name not in facts.processes]
     names = [name for name in unknown if facts.members[name]["Addr"]][:PORTS_MAX]

@@ -94,6 +94,12 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         facts(b="failed", unanswered=["c", "d"], processes=processes(b="paused", c="ended", d="ended")),
         [("paused", "b", ""), ("unnoticed", "c d", "")],
     ),
+    "a program that lists only live members, of which one has exited": (
+        facts(ids="1", pool=[*HOSTS], processes=processes(b="paused", d="ended")),
+        [("paused", "b", ""), ("unlisted", "c", "moot join c")],
+    ),
+    "the members of another pool": (facts(ids="12", pool=["a", "b"], processes=processes(c="paused")), []),
+    "a running member stays leaving": (facts(b="leaving", processes=processes()), [("stuck", "b", "")]),
     "no leader, which a force-leave would not bring back": (
         consul_servers(b="failed", c="failed", leader_problem="the agent knows no leader"),
         [("leaderless", "a", "consul operator raft list-peers -http-addr=x -stale")],
