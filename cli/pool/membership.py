@@ -21,7 +21,7 @@ from moot.http.schema import ForcedStatus, ForceLeaveReport, ForceLeaveResult, J
 from moot.lab.cluster.model import ClusterStatus
 from moot.lab.model import operations as op
 from moot.lab.model.errors import ClusterError, Unsupported
-from moot.lab.model.selectors import ALL, original_of, parse_selector
+from moot.lab.model.selectors import ALL, Selector, original_of, parse_selector
 from moot.lab.model.views import Status, alive_in
 
 DETECTION_TIMEOUT: Final = 90.0
@@ -185,7 +185,7 @@ def _force_leave_locally(local: LocalAgent, names: Sequence[str], *, prune: bool
     if prune and not force and (running := [in_pool.get(name, name) for name in subjects if name in live]):
         raise _refusal_to_prune(f"{', '.join(running)} {'is' if len(running) == 1 else 'are'} still running")
     removal = op.Prune if prune else op.ForceLeave
-    by = (local.agent.name,) if local.is_chosen else ALL
+    by = _senders(local, subjects)
     results = []
     for subject in subjects:
         result = ForceLeaveResult(
@@ -211,6 +211,15 @@ def _force_leave_locally(local: LocalAgent, names: Sequence[str], *, prune: bool
                     result.done, result.note = True, ""
             result.before, result.after = _forced_status(before), _forced_status(after)
     return ForceLeaveReport(in_pool.get(by[0], local.agent.member), results)
+
+
+def _senders(local: LocalAgent, subjects: Sequence[str]) -> Selector:
+    """The members that may send the requests. One of them sends all, so it should not be a subject itself."""
+    if local.is_chosen:
+        return (local.agent.name,)
+    running = [agent.name for agent in local.status.members if agent.is_running]
+    others = tuple(name for name in running if original_of(name) not in subjects)
+    return others if 0 < len(others) < len(running) else ALL
 
 
 def _live_members(status: ClusterStatus) -> set[str]:

@@ -88,6 +88,7 @@ def test_a_force_leave_that_has_no_effect_fails(shared: Cluster) -> None:
     assert refuted.returncode == 1
     assert refuted.stdout.startswith("moot-1.global: alive -> ")
     assert "as moot-2.global sees it" in refuted.stdout
+    assert moot("force-leave", "1", "2").stdout.count("as moot-3.eu sees it") == 2
     for arguments, message in (
         ("--prune nobody", "knows no member nobody"),
         ("--prune 2", "moot-2.global is still running"),
