@@ -5,7 +5,7 @@ call the agent's API, and only if the agent is moot's.
 """
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, cast
 
 import click
@@ -18,7 +18,7 @@ from moot.gossip.text import printable
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import member_list
 from moot.http.schema import ForcedStatus, ForceLeaveReport, ForceLeaveResult, JoinReport, JoinResult
-from moot.lab.cluster.model import ClusterStatus
+from moot.lab.cluster.model import ClusterAgent, ClusterStatus
 from moot.lab.model import operations as op
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.selectors import ALL, Selector, original_of, parse_selector
@@ -26,6 +26,8 @@ from moot.lab.model.views import Status, alive_in
 
 DETECTION_TIMEOUT: Final = 90.0
 """How long a force-leave waits for a crash to be detected, in seconds. Nomad's servers can need a minute."""
+JOIN_TIMEOUT: Final = 10.0
+"""How long a join waits until its target is listed as alive, in seconds."""
 POLL_INTERVAL: Final = 0.2
 
 
@@ -71,14 +73,14 @@ def _join_locally(local: LocalAgent, arguments: Sequence[str]) -> JoinReport:
     agents = {agent.name: agent for agent in local.status.agents}
     results = []
     for target in targets:
-        error = ""
+        agent = agents.get(target)
         try:
             local.cluster.do(op.Join((local.agent.name,), (target,)))
+            error = _missed_join(local, agent) if agent else ""
         except Unsupported:
             raise
         except ClusterError as failure:
             error = str(failure)
-        agent = agents.get(target)
         results.append(
             JoinResult(
                 address=f"{agent.host}:{agent.peer_port}" if agent else target,
@@ -89,6 +91,18 @@ def _join_locally(local: LocalAgent, arguments: Sequence[str]) -> JoinReport:
             )
         )
     return JoinReport(sum(result.status == "joined" for result in results), results)
+
+
+def _missed_join(local: LocalAgent, target: ClusterAgent) -> str:
+    """Why an accepted join has had no effect, or an empty string. Some programs respond before they connect."""
+    accepted = f"{local.agent.name} accepted the request"
+    if not target.is_running:
+        return f"{accepted}, but {target.name} is not running"
+    subject = original_of(target.name)
+    status = _wait_for_status(local, local.agent.name, subject, lambda seen: seen is Status.ALIVE, JOIN_TIMEOUT)
+    if status is None or status is Status.ALIVE:
+        return ""
+    return f"{accepted}, but does not list {subject} as alive after {JOIN_TIMEOUT:g} s"
 
 
 def _join_targets(local: LocalAgent, argument: str) -> list[str]:
@@ -232,15 +246,21 @@ def _live_members(status: ClusterStatus) -> set[str]:
 def _wait_while_leaving(local: LocalAgent, observer: str, subject: str) -> Status:
     """A member that has just crashed stays `leaving` until the observer detects the crash. Returns its status."""
     echo(f"waiting until {observer} notices that {subject} has exited", err=True)
-    deadline = time.monotonic() + DETECTION_TIMEOUT
-    status = Status.LEAVING
-    while status is Status.LEAVING and time.monotonic() < deadline:
-        time.sleep(POLL_INTERVAL)
-        view = local.cluster.status().views.get(observer)
-        if view is None:  # the observer has stopped
-            break
+    status = _wait_for_status(local, observer, subject, lambda seen: seen is not Status.LEAVING, DETECTION_TIMEOUT)
+    return Status.LEAVING if status is None else status
+
+
+def _wait_for_status(
+    local: LocalAgent, observer: str, subject: str, is_awaited: Callable[[Status], bool], within: float
+) -> Status | None:
+    """The awaited status, or else the one after `within` seconds. None if the observer has no view, or has stopped."""
+    deadline = time.monotonic() + within
+    while (view := local.cluster.status().views.get(observer)) is not None:
         status = view.get(subject, Status.NONE)
-    return status
+        if is_awaited(status) or time.monotonic() >= deadline:
+            return status
+        time.sleep(POLL_INTERVAL)
+    return None
 
 
 def _subjects(local: LocalAgent, name: str) -> list[str]:

@@ -45,6 +45,7 @@ same = ["datacenter"]
 files.location = "$datacenter"
 {SERVICE}
 prune = {{ run = "true" }}
+join = {{ run = "true" }}
 
 [clients]
 environment = {{ SHARED = "$here/clients" }}
@@ -119,6 +120,7 @@ def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
         moot("chaos", "kill", "2")
         assert find(None).wait(parse_goal("2 failed"), 60) is not None
         assert re.search(r"moot-client-1 +\S+ +failed", moot("members").stdout)
+        assert "accepted the request, but moot-client-1 is not running" in moot("join", "2").stderr
         assert "was killed by `moot chaos kill`\n  Run: moot chaos start moot-client-1\n" in moot("why").stdout
     finally:
         moot("cluster", "down")
