@@ -98,8 +98,7 @@ def inspected(address: str | None, timeout: float = READ_TIMEOUT) -> Iterator[Ap
     """Like `connected`, but the agent may also be real Nomad or Consul. `timeout` is in seconds."""
     if address is None:
         address, source = find_agent()
-        if source == "MOOT_ADDR" and os.environ.get("NOMAD_ADDR", address) != address:
-            click.echo(f"agent: {redacted(address)} (MOOT_ADDR, which overrides NOMAD_ADDR)", err=True)
+        note_override(address, source)
     address = resolve_address(address)
     with api_errors("moot"):
         try:
@@ -113,6 +112,12 @@ def inspected(address: str | None, timeout: float = READ_TIMEOUT) -> Iterator[Ap
             raise click.UsageError(str(error)) from None
     with api_errors(client.product):
         yield client
+
+
+def note_override(address: str, source: str) -> None:
+    """Say which agent a command asks, if the user may expect the one in NOMAD_ADDR. `source` is as in `Target`."""
+    if source == "MOOT_ADDR" and os.environ.get("NOMAD_ADDR", address) != address:
+        click.echo(f"agent: {redacted(address)} (MOOT_ADDR, which overrides NOMAD_ADDR)", err=True)
 
 
 def _refuse_other_program(address: str, usable: Sequence[str]) -> None:

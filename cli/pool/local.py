@@ -1,11 +1,12 @@
 """The agent that a command calls, if moot has started it. The supervisor can then act on any program."""
 
+import os
 from typing import NamedTuple, get_args
 
 import click
 
-from moot.cli.console import inspected
-from moot.cli.names import agent_at, check_running, clusters_for, find_target
+from moot.cli.console import inspected, note_override
+from moot.cli.names import Target, agent_at, check_running, clusters_for, find_target
 from moot.cli.pool.serf import serf_members
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.text import natural
@@ -13,6 +14,7 @@ from moot.http.client.api import Product
 from moot.http.client.inspection import MemberList, member_list
 from moot.http.client.nomad import Member
 from moot.lab.cluster.client import Cluster, find
+from moot.lab.cluster.directory import selected_cluster
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus
 from moot.lab.model.selectors import parse_selector
 
@@ -107,10 +109,20 @@ def local_agent(address: str | None) -> LocalAgent | None:
             status = Cluster(name).status()
         except GossipError:  # the cluster has just ended
             continue
-        # Any program can take the port of an agent that has exited.
-        if (chosen := agent_at(status, target.address)) and not chosen.has_ended:
+        chosen = agent_at(status, target.address)
+        if chosen and not chosen.is_running and _may_be_exported(target, name, chosen):
+            return LocalAgent(Cluster(name), status, _default_agent(status), is_chosen=False)
+        if chosen and not chosen.has_ended:  # any program can take the port of an agent that has exited
+            note_override(target.address, target.source)
             return LocalAgent(Cluster(name), status, check_running(chosen), is_chosen=True)
     return None
+
+
+def _may_be_exported(target: Target, cluster: str, agent: ClusterAgent) -> bool:
+    """Whether the address can be from `moot cluster env`. That sets MOOT_ADDR, and the program's own variable."""
+    if target.source != "MOOT_ADDR" or cluster != selected_cluster():
+        return False
+    return not agent.address_variable or os.environ.get(agent.address_variable) == target.address
 
 
 def _default_agent(status: ClusterStatus) -> ClusterAgent:

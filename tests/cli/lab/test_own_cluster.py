@@ -79,6 +79,7 @@ def test_the_selected_cluster_wins_over_addresses_that_were_not_meant_for_it(sha
     assert asked(MOOT_ADDR=second.url, NOMAD_ADDR=second.url) == second.url
     assert asked(MOOT_ADDR=gone, NOMAD_ADDR=gone) == first.url  # as after `cluster env`, once that agent has exited
     assert f"no agent answers at {gone}" in asked(MOOT_ADDR=gone, NOMAD_ADDR=first.url)
+    assert "overrides NOMAD_ADDR" in moot("why", MOOT_ADDR=first.url, NOMAD_ADDR=gone).stderr
     assert "no cluster other is running (MOOT_CLUSTER" in moot("chaos", "kill", "1", MOOT_CLUSTER="other").stderr
     assert "no cluster other is running (MOOT_CLUSTER" in moot("members", MOOT_CLUSTER="other").stderr
 
