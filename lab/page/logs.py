@@ -31,7 +31,9 @@ STAMP_WITHIN: Final = 80
 """A time that comes after this many characters is part of the message."""
 _ISO_STAMP: Final = re.compile(r"\d{4}([-/])\d\d\1\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?")
 _REDIS_STAMP: Final = re.compile(r"\d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d\.\d+")
-_LIKE_A_KEY: Final = re.compile(r"[A-Za-z0-9+/]{22,}={1,2}|\b[A-Za-z0-9+/]{32}\b|\b\w{8}(?:-\w{4}){3}-\w{12}\b")
+_LIKE_A_KEY: Final = re.compile(
+    r"[A-Za-z0-9+/]{22,}={1,2}|(?<!\w)[A-Za-z0-9+/]{32}(?!\w)|\b\w{8}(?:-\w{4}){3}-\w{12}\b"
+)
 """Gossip keys in base64, and UUIDs, which Nomad and Consul use as tokens."""
 
 
