@@ -253,7 +253,7 @@ def _wait_while_leaving(local: LocalAgent, observer: str, subject: str) -> Statu
 def _wait_for_status(
     local: LocalAgent, observer: str, subject: str, is_awaited: Callable[[Status], bool], within: float
 ) -> Status | None:
-    """The awaited status, or else the one after `within` seconds. None if the observer has no view, or has stopped."""
+    """The awaited status, or else the one after `within` seconds. None if the observer has no view."""
     deadline = time.monotonic() + within
     while (view := local.cluster.status().views.get(observer)) is not None:
         status = view.get(subject, Status.NONE)

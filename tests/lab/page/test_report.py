@@ -57,7 +57,9 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     ]
     result = replace(result, history=replace(result.history, records=records, versions={"moot": "1.2.3"}, speed=3))
     both = "    1970-01-01T01:00:21.000+0100 removing c, attempt 1\n1970-01-01T00:00:22Z removing c, attempt 2\n"
-    secrets = '{"ts":"1970-01-01T00:00:23Z"} c token=hunter22 pUqJrVyVRj5jsiYEkM/tFQ== +pUqJrVyVRj5jsiYEkMtFQabcdefghi/\n'
+    secrets = (
+        '{"ts":"1970-01-01T00:00:23Z"} c pwd=hunter22 pUqJrVyVRj5jsiYEkM/tFQ== +pUqJrVyVRj5jsiYEkMtFQabcdefghi/\n'
+    )
     others = "1970-01-01T00:00:24Z c-1 is another member\n1970-01-01T00:00:59Z c is too late\n"
     write_report([with_logs(result, tmp_path, a=both + secrets + others, b=both)], tmp_path)
     text = (tmp_path / "summary.md").read_text()
