@@ -98,7 +98,7 @@ lab-programs: runtime
 findings: env
 	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/python -m bench.findings $(FINDINGS_ARGS)
 
-# about 50 minutes on two idle cores; BENCH_ARGS=--quick takes 5 minutes, and BENCH_ARGS="--only networks" 10
+# over an hour on two idle cores; BENCH_ARGS=--quick takes 5 minutes, and BENCH_ARGS="--only networks" 20
 bench: env
 	$(BIN)/python -m bench --write $(BENCH_ARGS)
 

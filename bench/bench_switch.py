@@ -8,7 +8,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -18,8 +18,8 @@ from unittest.mock import patch
 
 import click
 
-from bench.peer.table import number
-from bench.sections import Table, write_option
+from bench.peer.table import summary
+from bench.sections import Table, repeats_option, write_option
 from moot.lab.cluster import client
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.network.namespaces.wire import WIRE_BUFFER
@@ -64,6 +64,17 @@ class Sockets(NamedTuple):
     monitor: socket.socket
 
 
+class Transfer(NamedTuple):
+    """The figures of one run."""
+
+    rate: float
+    """In bytes per second."""
+    heartbeats: int
+    lost_heartbeats: int
+    dropped: int | None = None
+    """The packets that the switch has dropped, if there is a switch."""
+
+
 def send(connection: socket.socket) -> None:
     data = bytes(CHUNK)
     end = time.monotonic() + SECONDS
@@ -90,8 +101,7 @@ def count_arrivals(monitor: socket.socket, silence: float) -> int:
     return count
 
 
-def measure(sockets: Sockets) -> tuple[str, str]:
-    """The cells for the transfer's rate and for the lost heartbeats."""
+def measure(sockets: Sockets) -> Transfer:
     sockets.listener.listen()
     sockets.sender.connect(sockets.listener.getsockname())
     with sockets.listener.accept()[0] as accepted, ThreadPoolExecutor(3) as threads:
@@ -104,7 +114,7 @@ def measure(sockets: Sockets) -> tuple[str, str]:
             sent += 1
             time.sleep(HEARTBEAT_INTERVAL)
         sending.result()
-        return number(rate.result() / 1e6), f"{sent - arrived.result()} of {sent}"
+        return Transfer(rate.result(), sent, sent - arrived.result())
 
 
 @contextmanager
@@ -136,28 +146,44 @@ def idle_cluster(buffer: int) -> Iterator[Cluster]:
             yield cluster
 
 
-def measure_switch(table: Table, buffer: int) -> None:
+def measure_bridge() -> Transfer:
+    with on_bridge() as sockets:
+        return measure(sockets)
+
+
+def measure_switch(buffer: int) -> Transfer:
     with (
         idle_cluster(buffer) as cluster,
         HostSockets(cluster, "moot-1") as one,
         HostSockets(cluster, "moot-2") as two,
         HostSockets(cluster, "moot-3") as three,
     ):
-        cells = measure(Sockets(one.tcp(), two.tcp(), one.udp(), three.udp()))
+        transfer = measure(Sockets(one.tcp(), two.tcp(), one.udp(), three.udp()))
         dropped = sum(overload.dropped for overload in cluster.history().of(Overload))
-    table.add(f"the switch, with socket buffers of {buffer:,} bytes", *cells, dropped)
+    return transfer._replace(dropped=dropped)
+
+
+def cells(runs: Sequence[Transfer]) -> tuple[str, str, str]:
+    """Heartbeats are summed over the runs."""
+    drops = [run.dropped for run in runs if run.dropped is not None]
+    return (
+        summary([run.rate / 1e6 for run in runs]),
+        f"{sum(run.lost_heartbeats for run in runs):,} of {sum(run.heartbeats for run in runs):,}",
+        summary(drops) if drops else "",
+    )
 
 
 @click.command(help=__doc__)
+@repeats_option
 @write_option
-def main(write: bool) -> None:
+def main(repeats: int, write: bool) -> None:
     header = "| network | TCP, MB/s | heartbeats lost | drops in the switch |\n| --- | ---: | ---: | ---: |"
     table = Table("switch", header)
-    with on_bridge() as sockets:
-        table.add("a Linux bridge", *measure(sockets), "")
+    table.add("a Linux bridge", *cells([measure_bridge() for _ in range(repeats)]))
     largest = min(WIRE_BUFFER, int(Path("/proc/sys/net/core/rmem_max").read_text()))
     for buffer in dict.fromkeys([largest, min(largest, DEFAULT_LIMIT)]):
-        measure_switch(table, buffer)
+        runs = [measure_switch(buffer) for _ in range(repeats)]
+        table.add(f"the switch, with socket buffers of {buffer:,} bytes", *cells(runs))
     if write:
         table.save()
 
