@@ -75,8 +75,8 @@ def measure_polling(samples: Samples) -> None:
         time.sleep(IDLE_SECONDS)
         used = cpu_seconds(supervisor) + cpu_seconds(switch) - before
         interval = max(life.coverage.interval for life in cluster.history().of(Life))
-    samples.add("30 Consul agents: time between the polls of each, s", interval)
-    samples.add("30 Consul agents: supervisor and switch, % of a core", 100 * used / IDLE_SECONDS)
+    samples.add("30 Consul servers: time between the polls of each, s", interval)
+    samples.add("30 Consul servers: supervisor and switch, % of a core", 100 * used / IDLE_SECONDS)
 
 
 def name_of(pid: int) -> str:
