@@ -27,9 +27,11 @@ MENTIONS_MAX: Final = 16
 KINDS_MAX: Final = 2000
 """How many different lines of each log are candidates for these."""
 NAMES_MAX: Final = 3
+SAME_TIME: Final = 1.0
+"""Equal lines of several agents are shown as one if they are at most this many seconds apart."""
 STAMP_WITHIN: Final = 80
 """A time that comes after this many characters is part of the message."""
-_ISO_STAMP: Final = re.compile(r"\d{4}([-/])\d\d\1\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?")
+_ISO_STAMP: Final = re.compile(r"\d{4}([-/])\d\d\1\d\d[T ]\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:?\d\d)?")
 _REDIS_STAMP: Final = re.compile(r"\d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d\.\d+")
 _LIKE_A_KEY: Final = re.compile(
     r"[A-Za-z0-9+/]{22,}={1,2}|(?<!\w)[A-Za-z0-9+/]{32}(?!\w)|\b\w{8}(?:-\w{4}){3}-\w{12}\b"
@@ -43,6 +45,8 @@ class LogLine(NamedTuple):
     at: float
     agent: str
     text: str
+    has_stamp: bool = True
+    """If not, `at` is that of the line before it, which may be much older, and serves only to order the lines."""
 
 
 class _Stamp(NamedTuple):
@@ -62,8 +66,8 @@ def log_records(began: float, logs: Mapping[str, Path]) -> list[str]:
 def mentions(history: History, logs: Mapping[str, Path], evidence: Evidence | None) -> list[LogLine]:
     """A few lines that name the member that some evidence is about, from the first operation until the evidence.
 
-    Lines that differ only in numbers appear once after each operation, with all agents that wrote them. If there are
-    too many, those nearest to a change of the member's status remain. Secrets are hidden.
+    Of lines that differ only in numbers, the first after each operation appears. If there are too many, those
+    nearest to a change of the member's status remain. Secrets are hidden.
     """
     if evidence is None or evidence.symptom is None:
         return []
@@ -78,7 +82,8 @@ def mentions(history: History, logs: Mapping[str, Path], evidence: Evidence | No
     for agent, path in logs.items():
         firsts: dict[tuple[int, str], LogLine] = {}
         for line in _read(agent, path, history.began):
-            if since <= line.at <= evidence.at and len(firsts) < KINDS_MAX and naming.search(line.text):
+            is_in_period = line.has_stamp and since <= line.at <= evidence.at
+            if is_in_period and len(firsts) < KINDS_MAX and naming.search(line.text):
                 firsts.setdefault((bisect(operations, line.at), re.sub(r"\d+", "", line.text)), line)
         for kind, line in firsts.items():
             alike.setdefault(kind, []).append(line)
@@ -88,7 +93,7 @@ def mentions(history: History, logs: Mapping[str, Path], evidence: Evidence | No
 
 
 def _read(agent: str, path: Path, began: float) -> Iterator[LogLine]:
-    at = 0.0  # a line without a time gets that of the line before it
+    at = 0.0
     for line in read_newest(path, 0, LOG_MAX).data.splitlines():
         text = line[:LINE_LENGTH_MAX].decode(errors="replace").strip()
         if stamp := _stamp_of(text):
@@ -96,7 +101,7 @@ def _read(agent: str, path: Path, began: float) -> Iterator[LogLine]:
             if not at - 1 < stamp.time - began < at:  # some lines of a log may have only whole seconds
                 at = stamp.time - began
         if text:
-            yield LogLine(round(at, 3), agent, printable(text)[:LINE_LENGTH_MAX])
+            yield LogLine(round(at, 3), agent, printable(text)[:LINE_LENGTH_MAX], has_stamp=stamp is not None)
 
 
 def _stamp_of(line: str) -> _Stamp | None:
@@ -129,12 +134,12 @@ def _distance(at: float, times: list[float]) -> float:
 
 
 def _merged(lines: list[LogLine]) -> LogLine:
-    """The first of some lines that are alike, with the names of all their agents, and without secrets."""
+    """The first of some lines that are alike, without secrets, and with all agents that wrote the same then."""
     first = min(lines)
-    others = sorted((line.agent for line in lines if line is not first), key=natural)
-    agents = ", ".join([first.agent, *others])
-    if len(lines) > NAMES_MAX:
-        agents = f"{first.agent} and {count(len(others), 'other')}"
+    same = [line for line in lines if line.text == first.text and line.at - first.at <= SAME_TIME]
+    agents = ", ".join(sorted((line.agent for line in same), key=natural))
+    if len(same) > NAMES_MAX:
+        agents = f"{first.agent} and {count(len(same) - 1, 'other')}"
     return LogLine(first.at, agents, without_secrets(first.text))
 
 

@@ -163,22 +163,34 @@ async def test_without_member_lists_the_page_has_values_and_failovers(browser: C
     ids = [Value(1, name, "id", f"{name}{name}") for name in "abc"]
     votes = [Value(2, name, "leader", "aa") for name in "abc"] + [Value(13, name, "leader", "bb") for name in "bc"]
     records = [*(life(0, name, "started") for name in "abc"), *ids, *votes, crash(10, "a"), did(11, "heal")]
+    records += [Value(1, "c", "term", "bb"), life(18, "a", "started"), Value(19, "a", "leader", "bb")]
+    records += [crash(20, "b"), life(20.1, "b", "started")]  # a and c have not noticed
     run = History(list("abc"), records=sorted(records, key=lambda record: record.at))
     async with recorded(browser, tmp_path, run=covered(run, Coverage("raft", (Observable.VALUES,)))):
+        await shows(browser, ".verdict", "No majority names a running leader")
+        await browser.run("page.seek(15)")
         await shows(browser, ".verdict", "b leads")
-        assert await text(browser, "#values") == "Member id leader a not running b leader bb b c cc b"
+        assert await text(browser, "#values") == "Member id leader term a not running b leader bb b c cc b bb"
         failover = "a was killed ! no majority names a running leader after 1 ms ! b is the leader after 3.0 s"
         assert failover in await text(browser, "#news")
 
 
+async def test_no_force_leave_is_advised_for_a_client_with_heartbeats(browser: Chromium, tmp_path: Path) -> None:
+    run = covered(history(crash(90, "c"), FAILED, names=NAMES), Coverage("nomad", (), sends_heartbeats=True), ["c"])
+    async with recorded(browser, tmp_path, run=run):
+        await browser.run("page.select(2)")
+        await shows(browser, "#member", "a, b and d see it as failed")
+        assert "left" not in await text(browser, "#member")
+
+
 async def test_log_lines_follow_the_cursor_and_appear_in_the_story(browser: Chromium, tmp_path: Path) -> None:
-    log = "1970-01-01T00:00:21Z <img src=x> removing c\n1970-01-01T00:00:25Z compacting\n"
+    log = "1970-01-01T00:00:21Z <img src=x> removing c\nno time\n1970-01-01T00:00:25Z compacting\n"
     await browser.open(write_report([with_logs(violated(), tmp_path, a=log)], tmp_path).as_uri())
     await shows(browser, "#logs", "compacting")
     assert await text(browser, ".mention") == "0:21 a <img src=x> removing c"
     await browser.run("page.seek(22)")
     await shows(browser, "#logs h2", "0:22")
-    assert await text(browser, "#logs ol") == "0:21.0 a <img src=x> removing c"
+    assert await text(browser, "#logs ol") == "a no time 0:21.0 a <img src=x> removing c"
 
 
 async def test_names_from_the_network_do_no_harm(browser: Chromium, tmp_path: Path) -> None:

@@ -76,6 +76,14 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     assert (tmp_path / "summary.md").read_text() == text
 
 
+def test_a_log_line_is_not_given_to_another_member_or_time(tmp_path: Path) -> None:
+    a = "1970-01-01T00:00:21Z c is slow\n1970-01-01 00:00:22,500Z c has term 1\nc has no time\n"
+    b = "1970-01-01 00:00:22,600Z c has term 2\n1970-01-01T00:00:28Z c is slow\n"
+    write_report([with_logs(violated(), tmp_path, a=a, b=b)], tmp_path)
+    lines = re.findall(r"\S+s {4}.*", (tmp_path / "summary.md").read_text())
+    assert lines == ["21.0s    a: c is slow", "22.5s    a: c has term 1"]
+
+
 def test_a_huge_log_does_not_make_a_huge_report(tmp_path: Path) -> None:
     noise = Random(1).randbytes(1_000_000).hex()
     lines = [f"1970-01-01T00:00:21Z c {noise[start : start + 20]}" for start in range(0, 2000, 20)]

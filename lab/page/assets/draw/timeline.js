@@ -35,7 +35,7 @@ export class TimelineView {
     this.drawn = "";
     this.from = 0;
     this.to = 60;
-    this.left = 90;
+    this.left = 104; // room for names such as moot-client-1
     this.width = 100;
     this.rows = { top: 0, height: 1, agents: [] };
   }

@@ -53,7 +53,13 @@ export class Values {
     const hasValues = (agent) => series[agent] || coverages[agent]?.observables.includes("values");
     const voters = agents.filter((agent) => isRunning(agent) && hasValues(agent));
     const votes = Map.groupBy(voters, (voter) => this.agentNamedBy(series[voter]?.at(-1).value));
-    const agent = [...votes.keys()].find((named) => isRunning(named) && 2 * votes.get(named).length > voters.length);
+    const leads = (named) => {
+      if (!isRunning(named) || 2 * votes.get(named).length <= voters.length) return false;
+      // After a quick restart, the others still name the process that has ended, until their timeouts expire.
+      const start = this.starts.findLast(({ agent }) => agent === named);
+      return votes.get(named).some((voter) => series[voter].at(-1).at >= start.at);
+    };
+    const agent = [...votes.keys()].find(leads);
     if (agent !== this.leaders.at(-1)?.agent) this.leaders.push({ at, agent });
   }
 
@@ -90,10 +96,10 @@ export class Values {
     return this.named.get(value);
   }
 
-  // A value in few words: the name of the member that it stands for, or else its text.
+  // A value's text, or the name of the member that a `leader` stands for. Other values may equal an id by chance.
   label(name, value) {
     if (value === undefined) return "cannot be read";
-    const agent = name === ID ? undefined : this.agentNamedBy(value);
+    const agent = name === LEADER ? this.agentNamedBy(value) : undefined;
     return agent === undefined ? printable(value) || "empty" : this.model.label(agent);
   }
 }

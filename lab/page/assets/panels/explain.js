@@ -76,7 +76,8 @@ function explainEnded({ model, state, member, name, now, counts, life }) {
     sentences.push(`${opinions(model, state, member)}.`);
     return { sentences, offers: [start, { label: "Prune", ...removalOf(model, "prune", [member]) }] };
   }
-  if (unaware) {
+  // a client that only sends heartbeats cannot be marked as left
+  if (unaware || (counts[FAILED] && model.heartbeatClients.has(member))) {
     sentences.push(`${opinions(model, state, member)}.`);
   } else if (counts[FAILED]) {
     sentences.push(`${opinions(model, state, member)}.`, SITUATIONS.failed.advice);
