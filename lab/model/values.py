@@ -5,7 +5,6 @@ program's own identifier of a member, and `leader` names a member by its name, i
 """
 
 import re
-from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol, TypeVar
 
@@ -80,15 +79,17 @@ class CurrentValues:
     def leader(self, counts: Callable[[str, str], bool] = lambda voter, named: True) -> str | None:
         """The running member that is the `leader` of more than half of the members that have this value.
 
+        It must be among them itself, because after a quick restart the others still name the process that has ended.
         `counts(voter, named)` says whether a vote is valid.
         """
         votes = self.of(LEADER)
-        tally: Counter[str] = Counter()
+        voters: dict[str, list[str]] = {}
         for voter, value in votes.items():
             named = named_by(value or "", self._reporters)
             if len(named) == 1 and counts(voter, named[0].agent):
-                tally[named[0].agent] += 1
-        return next((agent for agent, count in tally.items() if 2 * count > len(votes)), None)
+                voters.setdefault(named[0].agent, []).append(voter)
+        leaders = (agent for agent, names in voters.items() if 2 * len(names) > len(votes) and agent in names)
+        return next(leaders, None)
 
     def describe(self, name: str) -> str:
         """The members by value, such as `moot-1, moot-2: 'master'; moot-3: unreadable`."""

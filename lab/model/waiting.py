@@ -173,7 +173,10 @@ class Situation:
             for name in sorted((alive_in(view) ^ running) - named, key=natural):
                 named.add(name)
                 wrong = [agent for agent in views if (views[agent].get(name) is Status.ALIVE) != (name in running)]
-                if name not in self.external:
+                if name in self.views and name not in running:
+                    text = f"{name} is in another group, but {self._opinions(name, wrong)}"
+                    yield Obstacle(text, self._symptom(wrong[0], name))
+                elif name not in self.external:
                     yield self._obstacle(name, "but", wrong)
                 elif len(wrong) < len(views):
                     yield self._obstacle(name, "and the agents disagree:", list(views))

@@ -70,6 +70,7 @@ def state_of(views: Views, **processes: ProcessState) -> Situation:
     [
         ("agreed", {"a": view("abx"), "b": view("abx")}, []),
         ("groups 2", {"a": view("ax"), "b": view("b")}, []),
+        ("groups 2", {"a": view("ab"), "b": view("b")}, ["b is in another group, but a sees it as alive"]),
         ("x,b alive", {"a": view("abx"), "b": view("abx")}, []),
         ("x gone", {"a": view("a")}, []),
         ("y gone", {"a": view("a")}, ["y is not an agent of this cluster, and no agent has ever listed it"]),

@@ -41,7 +41,7 @@ ROLES = reported("role", "replica", "master", "master")
         (ROLES, "role=master:1", "m-2"),
         (ROLES, "!role=master:1,!1", "m-3"),
         (reported("at", "a:8300", "a", None), "at=a:8300", "m-1"),
-        (reported("leader", "13", "13", None), "leader", "m-3"),
+        (reported("leader", None, "13", "13"), "leader", "m-3"),
         (reported("leader", "m-1", "10.0.0.2:8300", "m-2.eu"), "!leader", "m-1 m-3"),
     ],
 )
@@ -58,6 +58,7 @@ def test_values_select_members(values: CurrentValues, selector: str, expected: s
         (ROLES, "leader", "no running member reports a value `leader`"),
         (reported("leader", "m-1", "m-2", ""), "leader", "no running member is the leader of a majority"),
         (reported("leader", "m-1", None, None), "leader", "m-2, m-3: unreadable"),
+        (reported("leader", "m-3", "m-3", ""), "leader", "no running member is the leader"),
         (reported("leader", "m-3", "m-3"), "leader", "no running member is the leader"),
     ],
 )
