@@ -21,8 +21,9 @@ from tests.lab.planted import service
 from tests.support.processes import MOOT, Piped, within
 
 pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("user_namespaces", "own_state_folder")]
-JOBS = 12
-"""How many clusters run at a time. They mostly wait."""
+BUGS_AT_ONCE = 12
+SCENARIOS_AT_ONCE = 6
+"""For each variant. With many more clusters, the processes of other tests take too long to start."""
 ATTEMPTS = 3
 RECIPE = """
 command = ["$python", "-IS", "{service}", "{variant}", "$name", "$host", "$peer"]
@@ -131,7 +132,7 @@ def run_once(parent: Path, variant: type[service.Member], statuses: str, scenari
     folder = Path(mkdtemp(prefix=f"{variant.__name__}-", dir=parent))
     recipe = folder / "service.toml"
     recipe.write_text(RECIPE.format(service=service.__file__, variant=variant.__name__, statuses=statuses))
-    options = [f"--program={recipe}", f"--report={folder / 'report'}", f"--jobs={JOBS}", "--json"]
+    options = [f"--program={recipe}", f"--report={folder / 'report'}", f"--jobs={SCENARIOS_AT_ONCE}", "--json"]
     done = subprocess.run([*MOOT, "lab", "run", *scenarios, *options], capture_output=True, text=True, check=False)
     assert done.stdout, done.stderr
     runs = msgspec.json.decode(done.stdout, type=Output).runs
@@ -150,7 +151,7 @@ def run(parent: Path, variant: type[service.Member], statuses: str, *scenarios: 
 
 
 def test_each_planted_bug_fails_its_scenario(tmp_path: Path) -> None:
-    with ThreadPoolExecutor(JOBS) as threads:
+    with ThreadPoolExecutor(BUGS_AT_ONCE) as threads:
         reports = threads.map(lambda bug: run(tmp_path, bug.variant, WITH_LEFT, bug.scenario)[0], BUGS)
     missed = [
         f"{bug.variant.__name__} lacks {bug.symptom}: {report}"
