@@ -68,8 +68,10 @@ def chaos() -> None:
 
     MEMBERS is a name, a number, a range such as 1-3, a pattern, `all`, or a list such as 1,3. A ! prefix
     excludes an item. `leader` and role=master:1 select by a recipe's values. WAY selects links: 'a>b', 'a<>b' or
-    MEMBERS (quote the arrows). Add `udp` or `tcp` to limit a fault to that protocol. Faults last until you run
-    `heal` or `clear`.
+    MEMBERS (quote the arrows). Add `udp` or `tcp` to limit a fault to that protocol.
+
+    A lasting fault prints the command that undoes it. `clock` and `disk-full` work only on moot's own agents.
+    See also `moot join`, `moot leave` and `moot force-leave`.
     """
 
 

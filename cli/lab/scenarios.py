@@ -75,7 +75,7 @@ report_option = click.option(
     type=click.Path(file_okay=False, path_type=Path),
     metavar="DIR",
     callback=_outlive_readers,
-    help="Write a report to this folder.",
+    help="Write a replay page, the logs, and summary.md for a bug report to this folder.",
 )
 
 
@@ -279,6 +279,8 @@ def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool)
         _print_summary(finished)
     if folder is not None:
         echo(f"report: {write_report(finished, folder)}", err=True)
+        if code == 1:
+            echo(f"text for a bug report: {folder / 'summary.md'}", err=True)
     return code
 
 

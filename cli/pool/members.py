@@ -23,6 +23,8 @@ from moot.lab.cluster.access import programs_in
 
 NOMAD_COLUMNS = {"Build": "build", "Datacenter": "dc", "Region": "region"}
 CONSUL_COLUMNS = {"Role": "role", "Build": "build", "Datacenter": "dc"}
+ROLES = {"nomad": "server", "consul": "server", "node": "client"}
+"""The usual names for the values of Nomad's and Consul's tag `role`."""
 
 
 def _expression(value: str) -> re.Pattern[str]:
@@ -78,13 +80,17 @@ def members(
     columns = {} if detailed else _tag_columns(listed.members)
     rows = []
     for member in matches:
-        if columns:  # Consul's build is VERSION:REVISION, even without a revision
-            details = [member["Tags"].get(key, "").removesuffix(":") for key in columns.values()]
-        else:
-            details = [tag_text(member["Tags"])]
+        details = [_cell(member, tag) for tag in columns.values()] if columns else [tag_text(member["Tags"])]
         rows.append([member["Name"], address_of(member) if member["Addr"] else "", member["Status"], *details])
     titles = list(columns) if columns else ["Tags"]
     print_table(["Name", "Address", "Status", *titles], rows)
+
+
+def _cell(member: Member, tag: str) -> str:
+    value = member["Tags"].get(tag, "")
+    if tag == "role":
+        return ROLES.get(value, value)
+    return value.removesuffix(":")  # Consul's build is VERSION:REVISION, even without a revision
 
 
 def _ask(address: str | None, *, needs_tags: bool) -> tuple[MemberList, str]:

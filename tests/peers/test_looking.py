@@ -92,6 +92,8 @@ def test_consul_with_a_token_from_a_healthy_cluster_to_a_lost_leader(
             assert "set CONSUL_HTTP_TOKEN" in moot("members").stderr
             monkeypatch.setenv("CONSUL_HTTP_TOKEN", CONSUL_TOKEN)
             assert findings() == {}
+            rows = [line.split() for line in moot("members").stdout.splitlines()[2:]]
+            assert sorted(row[3] for row in rows) == ["client", "server", "server", "server"]
             assert "real Consul" in moot("force-leave", "c4").stderr
 
             client.kill()

@@ -210,7 +210,9 @@ def test_a_saved_history_is_judged_again() -> None:
     history = Path("sound.jsonl")
     history.write_text("".join(f"{line}\n" for line in run(load(SOUND), 1).history.dump()))
     assert "sound (seed 1), simulator: passed" in lab_prints(0, "judge", str(history))
-    lab_prints(1, "judge", str(history), "--scenario", "violated.toml")
+    failed = moot("lab", "judge", str(history), "--scenario", "violated.toml", "--report", "out")
+    assert failed.returncode == 1
+    assert Path(failed.stderr.partition("text for a bug report: ")[2].strip()).is_file()
     Path("sound.toml").unlink()
     assert "--scenario" in moot("lab", "judge", str(history)).stderr
     history.write_text("nonsense\n")
