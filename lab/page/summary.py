@@ -2,19 +2,25 @@
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise
 from typing import Final, NamedTuple
 
+from moot import __version__
 from moot.gossip.text import count, printable
+from moot.lab.checks.verdicts import Evidence
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Life, LifeEvent
+from moot.lab.model.history.records import Command, Life, LifeEvent, Seen
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.symptoms import Claim
 from moot.lab.page.logs import LogLine, without_secrets
+from moot.lab.programs.recipe.file import built_in_recipes
 from moot.lab.runs.headlines import format_tally, headline_of
 from moot.lab.runs.results import Conclusion, Result
 
 RUNS_MAX: Final = 5
 OPERATIONS_MAX: Final = 30
+VIEW_CHANGES_MAX: Final = 5
 MEMBERS_MAX: Final = 10
 TEXT_MAX: Final = 1000
 _CODE_OR_MARKUP: Final = re.compile(r"(?P<code>(?<!`)`[^`]+`(?!`))|[\\`*_\[\]<>&|~]|^#")
@@ -77,26 +83,42 @@ def _paragraphs(run: Reported, heading: str) -> Iterator[str]:
     if result.scenario.story:
         yield _escaped(result.scenario.story)
     if events := _events(run):
-        yield "Operations, and log lines that name the member:" if run.mentions else "Operations:"
+        yield "What happened, with the log lines that name the member:" if run.mentions else "What happened:"
         yield _block(events)
-    yield "To repeat this run:"
+    yield f"To repeat this run, you need the chaos lab moot ({__version__}) and the scenario file of this report:"
     yield _block([run.replay])
     if commands := command_lines(result.history):
         yield "The members' command lines:"
         yield _block(commands)
+    for program in sorted(set(result.scenario.cluster.programs).intersection(built_in_recipes())):
+        yield f"`moot cluster recipe {program}` prints how moot configures them."
 
 
 def _events(run: Reported) -> list[str]:
-    """The operations that led up to the evidence, the log lines, and the evidence, in time order."""
+    """The operations and changes of view that led up to the evidence, the log lines, and the evidence."""
     evidence = headline_of(run.result).evidence
     commands = [each for each in run.result.history.of(Command) if evidence is None or each.began <= evidence.at]
     events = [(command.began, _describe(command)) for command in commands[-OPERATIONS_MAX:]]
     events += [(line.at, f"  {line.agent}: {line.text}") for line in run.mentions]
     if evidence is not None:
+        events += _view_changes(run.result.history, evidence)[-VIEW_CHANGES_MAX:]
         events.append((evidence.at, without_secrets(evidence.text[:TEXT_MAX])))
     lines = [f"{at:6.1f}s  {text}" for at, text in sorted(events)]
     omitted = len(commands) - OPERATIONS_MAX
     return [f"({count(omitted, 'earlier operation')})", *lines] if omitted > 0 else lines
+
+
+def _view_changes(history: History, evidence: Evidence) -> list[tuple[float, str]]:
+    """How the observer came to its wrong view. A program's log often does not say."""
+    if evidence.symptom is None:
+        return []
+    observer, subject = evidence.symptom.observer, evidence.symptom.subject
+    seen = [each for each in history.of(Seen) if (each.observer, each.subject) == (observer, subject)]
+    return [
+        (after.at, Claim.of(after.status).sentence(observer, subject))
+        for before, after in pairwise(seen)
+        if after.status is not before.status and after.at < evidence.at
+    ]
 
 
 def _describe(command: Command) -> str:

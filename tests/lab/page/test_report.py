@@ -16,7 +16,7 @@ from moot.lab.model.spec import build_spec
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.results import Crash, Result, judge
-from tests.support.runs import crash, history, prune, saw
+from tests.support.runs import crash, fault, history, prune, saw
 
 HOSTILE = "</script><img src=x onerror=alert(1)>\x1b[31m"
 
@@ -74,6 +74,14 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     (tmp_path / "summary.md").unlink()
     CliRunner().invoke(cli, ["lab", "judge", str(tmp_path / "by-hand-processes-1.jsonl"), "--report", str(tmp_path)])
     assert (tmp_path / "summary.md").read_text() == text
+
+
+def test_the_summary_says_when_the_wrong_view_began(tmp_path: Path) -> None:
+    later = saw(16, "a", "c", "leaving"), saw(17, "b", "c", "alive")
+    run = history(*fault(5, 15, "cut c"), saw(12, "a", "c", "failed"), saw(13, "b", "c", "failed"), *later)
+    write_report([ran(run, Expect(check="convergence", bounds={"within": 30.0}))], tmp_path)
+    lines = re.findall(r"1[2-9]\.0s  (.*)", (tmp_path / "summary.md").read_text())
+    assert lines == ["a sees c as failed", "a sees c as leaving"]
 
 
 def test_a_log_line_is_not_given_to_another_member_or_time(tmp_path: Path) -> None:
