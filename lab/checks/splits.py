@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from moot.lab.checks.timeline import Lifetime, Timeline
 from moot.lab.model.history.records import Command
-from moot.lab.model.operations import ForceLeave, Leave, Prune
+from moot.lab.model.operations import ForceLeave, Leave, Prune, StartOperation
 from moot.lab.model.pools import Pools
 from moot.lab.model.selectors import Selector
 from moot.lab.model.views import Status
@@ -16,7 +16,8 @@ from moot.lab.model.views import Status
 
 def sides_of(run: Timeline, pool: Sequence[str], since: float, until: float) -> list[Selector]:
     """Divide the agents that run from `since` to `until` into the sets that can still find each other."""
-    lives = [life for agent in pool if (life := run.life_at(agent, since)) is not None]
+    running = [life for agent in pool if (life := run.life_at(agent, since)) is not None]
+    lives = [life for life in running if not _is_turned_away(run, life, until)]
     removed = _removed_members(run, until)
     sides = Pools(())
     for observer in lives:
@@ -28,6 +29,12 @@ def sides_of(run: Timeline, pool: Sequence[str], since: float, until: float) -> 
             if should_join or (_knows_address(run, observer, subject, until) and not is_dismissed):
                 sides.merge(observer.agent, subject.agent)
     return sides.split(pool)
+
+
+def _is_turned_away(run: Timeline, life: Lifetime, until: float) -> bool:
+    """Whether a process is alone because its start has failed, as when the command that adds it is refused."""
+    failures = [each for each in run.history.of(Command) if each.error and isinstance(each.operation, StartOperation)]
+    return any(each.began <= life.began <= each.at for each in failures) and not _has_joined(run, life, until)
 
 
 def _removed_members(run: Timeline, until: float) -> set[str]:

@@ -60,7 +60,7 @@ class Caller:
         self.description = self._secrets.hide(description)
 
     def excerpt(self, output: bytes) -> str:
-        """The beginning of a result, for a message. Programs often repeat their arguments in an error."""
+        """A part of a result, for a message. Programs often repeat their arguments in an error."""
         return excerpt(self._secrets.hide(output.decode(errors="replace")).encode())
 
     def time_limit(self, default: float) -> float:

@@ -16,6 +16,7 @@ TEXT_MAX: Final = 200
 LINE_MAX: Final = 1000
 """Patterns see this many characters of each line of a member list."""
 EXCERPT_MAX: Final = 400
+_COLOUR: Final = re.compile(r"\x1b\[[\d;]*m")
 MEMBERS_MAX: Final = 1000
 COMMON_STATUSES: Final[Mapping[ListedStatus, tuple[str, ...]]] = {
     "alive": ("alive", "up", "ok", "healthy", "active", "online", "connected", "running", "true"),
@@ -41,10 +42,12 @@ class Entry(NamedTuple):
 
 
 def excerpt(output: bytes) -> str:
-    """The beginning of a program's output, as one printable line."""
-    text = " ".join(output[:EXCERPT_MAX].decode(errors="replace").split())
-    printable = "".join(character if character.isprintable() else "?" for character in text)
-    return f"{printable}..." if len(output) > EXCERPT_MAX else printable or "(nothing)"
+    """A program's output as one printable line. Long output keeps both ends, because the reason often comes last."""
+    if len(output) > EXCERPT_MAX:
+        half = EXCERPT_MAX // 2
+        output = output[:half] + b" ... " + output[-half:]
+    text = " ".join(_COLOUR.sub("", output.decode(errors="replace")).split())
+    return "".join(character if character.isprintable() else "?" for character in text) or "(nothing)"
 
 
 def parse_members(how: MemberList, output: bytes) -> list[Entry]:

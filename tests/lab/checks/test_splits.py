@@ -4,8 +4,11 @@ import pytest
 
 from moot.gossip.serf.membership import Membership
 from moot.lab.checks.verdicts import Outcome
+from moot.lab.model.history.records import Command
+from moot.lab.model.operations import Start
 from moot.lab.model.scenario import Expect, Step
 from moot.lab.runs.simulated import run
+from tests.support.runs import crash, history, saw, started, verdict
 from tests.support.simulated import do, scenario_of
 
 
@@ -24,3 +27,10 @@ def test_sides_that_know_only_old_addresses_of_each_other_may_stay_apart() -> No
 def test_sides_that_do_not_try_to_reconnect_are_not_excused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Membership, "choose_failed", lambda self: None)
     assert outcomes(do("partition 1,2"), do("event x", after=60.0)) == [Outcome.VIOLATED, Outcome.VIOLATED]
+
+
+@pytest.mark.parametrize(("error", "outcome"), [("the pool did not take c", Outcome.HOLDS), ("", Outcome.VIOLATED)])
+def test_a_member_may_stay_alone_only_if_its_start_has_failed(error: str, outcome: Outcome) -> None:
+    start = [started(11, "c"), saw(11, "c", "c", "alive"), Command(12, Start(("c",), fresh=True), 2, error)]
+    alone = history(crash(5, "c"), saw(8, "a", "c", "failed"), saw(8, "b", "c", "failed"), start)
+    assert verdict(alone, "convergence", excuse_splits=True).outcome is outcome

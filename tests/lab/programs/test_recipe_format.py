@@ -13,7 +13,7 @@ from moot.lab.model.backend import ProcessState
 from moot.lab.model.spec import Group, build_spec
 from moot.lab.programs.recipe.file import built_in_recipes, load_recipe
 from moot.lab.programs.recipe.model import MemberList, Recipe, ValueSource
-from moot.lab.programs.recipe.output import TEXT_MAX, Entry, Mismatch, parse_members, parse_value
+from moot.lab.programs.recipe.output import TEXT_MAX, Entry, Mismatch, excerpt, parse_members, parse_value
 from moot.lab.programs.recipe.polling import KnownAgents, poll_interval
 from moot.lab.programs.recipe.requirements import check_group, check_recipe, check_together
 from moot.lab.programs.recipe.variables import fill_lines, fill_words, initial_pool, variables_of
@@ -221,3 +221,10 @@ def test_a_live_entry_at_a_dead_address_is_not_hidden_by_the_current_one() -> No
 
 def test_large_clusters_are_polled_less_often() -> None:
     assert [poll_interval(load_recipe("consul"), size) for size in (5, 30, 150)] == [0.2, 0.4, 2.0]
+
+
+def test_an_excerpt_has_both_ends_of_the_output_without_its_colours() -> None:
+    text = excerpt(b"\x1b[29;1mChecking\x1b[0m\n" + b"node\n" * 1000 + b"\x1b[31m[ERR] a slot is missing\n")
+    assert text.startswith("Checking node")
+    assert text.endswith("node [ERR] a slot is missing")
+    assert len(text) < 500
