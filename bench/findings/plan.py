@@ -61,6 +61,7 @@ _NATS: Final = Program(
 )
 EXAMPLES: Final = {
     "examples/consul/leaving-after-move.toml": _CONSUL,
+    "examples/consul/leaving-after-pause.toml": _CONSUL,
     "examples/valkey/forgotten-node.toml": _VALKEY,
     "examples/valkey/all-move.toml": _VALKEY,
     "examples/nats/lost-route.toml": _NATS,

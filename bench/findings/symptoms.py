@@ -145,6 +145,12 @@ SYMPTOMS: Final = (
         _ends_with_running_member_leaving,
     ),
     Symptom(
+        "leaving-after-pause",
+        "convergence",
+        "A server that was paused stays `leaving` in the view of one that restarts (found by `moot lab explore`)",
+        _ends_with_running_member_leaving,
+    ),
+    Symptom(
         "forgotten-node",
         "stays-out",
         "A node that is forgotten while it runs returns by itself",

@@ -20,7 +20,8 @@ ALWAYS_FAILS = {
 }
 MAY_FAIL = {
     "nomad": {"servers-return", "replaced-pod"},
-    "consul": {"servers-return", "leaving-after-move", "leave-twice"},  # versions after 1.7.3 pass leave-twice
+    # versions after 1.7.3 pass leave-twice
+    "consul": {"servers-return", "leaving-after-move", "leaving-after-pause", "leave-twice"},
 }
 FINDINGS = Path(__file__).parents[3] / "docs" / "findings.md"
 
