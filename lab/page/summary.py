@@ -83,7 +83,7 @@ def _paragraphs(run: Reported, heading: str) -> Iterator[str]:
     if result.scenario.story:
         yield _escaped(result.scenario.story)
     if events := _events(run):
-        yield "What happened, with the log lines that name the member:" if run.mentions else "What happened:"
+        yield "Timeline, with the log lines that name the member:" if run.mentions else "Timeline:"
         yield _block(events)
     yield f"To repeat this run, you need the chaos lab moot ({__version__}) and the scenario file of this report:"
     yield _block([run.replay])

@@ -31,6 +31,7 @@ def test_sides_that_do_not_try_to_reconnect_are_not_excused(monkeypatch: pytest.
 
 @pytest.mark.parametrize(("error", "outcome"), [("the pool did not take c", Outcome.HOLDS), ("", Outcome.VIOLATED)])
 def test_a_member_may_stay_alone_only_if_its_start_has_failed(error: str, outcome: Outcome) -> None:
-    start = [started(11, "c"), saw(11, "c", "c", "alive"), Command(12, Start(("c",), fresh=True), 2, error)]
-    alone = history(crash(5, "c"), saw(8, "a", "c", "failed"), saw(8, "b", "c", "failed"), start)
+    noticed = saw(8, "a", "c", "failed"), saw(8, "b", "c", "failed")
+    start = started(11, "c"), saw(11, "c", "c", "alive"), Command(12, Start(("c",), fresh=True), 2, error)
+    alone = history(crash(5, "c"), *noticed, *start)
     assert verdict(alone, "convergence", excuse_splits=True).outcome is outcome

@@ -49,7 +49,8 @@ function statusLine(page) {
   const scenario = header.scenario === "moot" ? "" : printable(header.scenario); // omit the default cluster name
   const names = new Set(model.coverages.filter(Boolean).map(({ program }) => program));
   const programs = [...names].map((program) => programWithVersion(header, program));
-  const title = programs.length ? `${scenario} with ${programs.join(", ")}` : scenario;
+  const hasOtherProgram = [...names].some((program) => program !== "moot");
+  const title = hasOtherProgram ? `${scenario} with ${programs.join(", ")}` : scenario;
   const name = header.runs?.length > 1 ? runChoice(page) : html`<span>${title}</span>`;
   const clearAll = operationButton(page, { label: "Clear all", operation: "clear", key: "c" });
   const ended = html`<span class="fault error">The cluster has ended. This is its last state.</span>`;
