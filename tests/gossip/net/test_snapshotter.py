@@ -118,7 +118,10 @@ async def test_recorded_events_are_restored_after_a_restart(file: Snapshot, cloc
     assert file.reports == again.reports == []
 
 
-async def test_the_last_lines_are_written_even_if_closing_is_cancelled(file: Snapshot) -> None:
+async def test_the_last_lines_are_written_even_if_closing_is_cancelled(
+    file: Snapshot, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(snapshotter, "WAIT_MAX", 30)
     await file.writer.open()
     file.record(joined("a"))
     with trio.move_on_after(0):
@@ -300,7 +303,9 @@ async def test_compaction_is_retried_every_30_seconds_and_at_a_leave(file: Snaps
     assert file.lines[-1] == "leave"
 
 
-async def test_an_error_while_syncing_a_leave_is_reported(file: Snapshot, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_error_while_syncing_a_leave_is_reported(
+    file: Snapshot, clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     await file.writer.open()
     with monkeypatch.context() as patched:
         patched.setattr(os, "fsync", Mock(side_effect=OSError(errno.EIO, "Input/output error")))
