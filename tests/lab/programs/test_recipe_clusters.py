@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import sys
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -120,7 +121,8 @@ def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
         moot("chaos", "kill", "2")
         assert find(None).wait(parse_goal("2 failed"), 60) is not None
         assert re.search(r"moot-client-1 +\S+ +failed", moot("members").stdout)
-        assert "accepted the request, but moot-client-1 is not running" in moot("join", "2").stderr
+        if sys.platform == "linux":  # elsewhere, a join needs a port that is named gossip
+            assert "accepted the request, but moot-client-1 is not running" in moot("join", "2").stderr
         exited = find(None).status().agents[1].url
         assert "moot-1 (" in moot("members", MOOT_CLUSTER="moot", MOOT_ADDR=exited, MY_ADDR=exited).stdout
         assert "was killed by `moot chaos kill`\n  Run: moot chaos start moot-client-1\n" in moot("why").stdout
