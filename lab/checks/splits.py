@@ -33,8 +33,12 @@ def sides_of(run: Timeline, pool: Sequence[str], since: float, until: float) -> 
 
 def _is_turned_away(run: Timeline, life: Lifetime, until: float) -> bool:
     """Whether a process is alone because its start has failed, as when the command that adds it is refused."""
-    failures = [each for each in run.history.of(Command) if each.error and isinstance(each.operation, StartOperation)]
-    return any(each.began <= life.began <= each.at for each in failures) and not _has_joined(run, life, until)
+    for command in run.history.of(Command):
+        match command.operation:
+            case StartOperation(members) if command.error and life.member in members:
+                if command.began <= life.began <= command.at:
+                    return not _has_joined(run, life, until)
+    return False
 
 
 def _removed_members(run: Timeline, until: float) -> set[str]:
