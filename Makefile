@@ -94,7 +94,7 @@ lab-quick: runtime
 lab-programs: runtime
 	printf '%s\n' $(PROGRAMS) | xargs -t -P 0 -n 1 $(BIN)/moot lab run dark-host --network namespaces --program
 
-# about 25 minutes on two idle cores; after an interruption, it resumes with the runs that are missing
+# about 30 minutes on two idle cores; after an interruption, it resumes with the runs that are missing
 findings: env
 	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/python -m bench.findings $(FINDINGS_ARGS)
 
