@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from moot.cli.pool.diagnoses import Facts, Problem, Process
-from moot.cli.pool.local import LocalAgent, sends_heartbeats
+from moot.cli.pool.local import LocalAgent
 from moot.http.situations import Situation
 from moot.lab.cluster.directory import name_suffix
 from moot.lab.cluster.model import ClusterAgent
@@ -112,7 +112,7 @@ def _with_cause(problem: Problem, facts: Facts, local: LocalAgent, faults: Seque
 
 
 def _can_join(local: LocalAgent, targets: Sequence[str]) -> bool:
-    if any(agent.name in targets for agent in local.status.members if sends_heartbeats(agent)):
+    if any(agent.name in targets for agent in local.status.members if agent.sends_heartbeats):
         return False
     return local.cluster.supports(op.Join((local.agent.name,), tuple(targets)))
 

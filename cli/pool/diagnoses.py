@@ -90,6 +90,11 @@ class Facts(Struct, frozen=True, kw_only=True):
         """The other members of a local cluster's pool that the observer does not list."""
         return [name for name in self.pool if name not in self.members and name != self.observer]
 
+    @property
+    def names(self) -> list[str]:
+        """The listed members, followed by the unlisted ones."""
+        return [*self.members, *self.unlisted]
+
     def is_running(self, name: str) -> bool:
         """Whether a member is known to be running, and not paused."""
         if name in self.processes:
@@ -183,7 +188,7 @@ def _stopped(facts: Facts) -> Iterator[Problem]:
         Situation.UNNOTICED: facts.in_state(ProcessState.ENDED).intersection(alive),
     }
     for situation, members in groups.items():
-        if names := [name for name in [*facts.members, *facts.unlisted] if name in members]:
+        if names := [name for name in facts.names if name in members]:
             seen = [f"{facts.finding(name)}, and is {_listing(facts, name)}" for name in names]
             yield Problem(situation, names, abridge(seen, "; "))
 
@@ -276,7 +281,7 @@ def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
         Situation.FAILED: failed - running,
     }
     for situation, members in groups.items():
-        names = [name for name in [*facts.members, *facts.unlisted] if name in members]
+        names = [name for name in facts.names if name in members]
         yield Problem(situation, names, abridge([facts.finding(name) for name in names]))
 
 

@@ -66,7 +66,7 @@ class LocalAgent(NamedTuple):
 
     def clients_of(self, server: str) -> list[Member]:
         """The clients that a server knows from their heartbeats. `server` is its name in the pool."""
-        clients = [agent.name for agent in self.status.members if sends_heartbeats(agent)]
+        clients = [agent.name for agent in self.status.members if agent.sends_heartbeats]
         observer = next((agent.name for agent in self.status.members if agent.member == server), "")
         return [self._row(observer, name) for name in clients if name in self.status.views.get(observer, ())]
 
@@ -84,11 +84,6 @@ class LocalAgent(NamedTuple):
                 tags: dict[str, str] = {"role": agent.role} if agent.role else {}
                 return Member(Name=agent.member, Addr=agent.host, Port=agent.peer_port, Status=status, Tags=tags)
         return Member(Name=name, Addr="", Port=0, Status=status, Tags={})
-
-
-def sends_heartbeats(agent: ClusterAgent) -> bool:
-    """Whether an agent is a client that does not gossip."""
-    return agent.role == "client" and not agent.gossip_port
 
 
 def local_agent(address: str | None) -> LocalAgent | None:

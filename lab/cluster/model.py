@@ -98,6 +98,11 @@ class ClusterAgent(Struct):
         return self.state is ProcessState.ENDED
 
     @property
+    def sends_heartbeats(self) -> bool:
+        """Whether it is a client that does not gossip."""
+        return self.role == "client" and not self.gossip_port
+
+    @property
     def gossip_port(self) -> int:
         """0 if the program has no port named `gossip`."""
         return self.ports.get("gossip", 0)
