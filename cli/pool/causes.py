@@ -54,7 +54,7 @@ def _describe(agent: ClusterAgent, commands: Sequence[Command]) -> str:
             case op.Kill(members) if agent.name in members:
                 return f"{agent.name} was killed by `moot chaos kill`"
             case op.Leave(members) if agent.name in members and not command.error:
-                return f"{agent.name} exited after `moot leave`"
+                return f"{agent.name} exited after a request to leave"
             case op.StartOperation(members) if agent.name in members:
                 break
     return f"{agent.name} has exited (see `moot cluster logs {agent.name}`)"
