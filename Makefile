@@ -1,9 +1,8 @@
 # These targets first create the virtual environment VENV with PYTHON, and install what they need there.
 # They use uv if that is installed; UV= selects pip. They also accept the variables in parentheses.
 #   make demo       run a real pool and watch a member fail and leave
-#   make test       run the test suite (PYTEST_ARGS)
-#   make test-fast  run the tests that need no cluster, browser or long simulation (PYTEST_ARGS)
-#   make test-slow  run the slow tests: real networks, and clusters of real programs such as Nomad and etcd (PYTEST_ARGS)
+#   make test       run the fast tests, in about two minutes (PYTEST_ARGS)
+#   make test-all   also run those with the marker `slow`, in about fifteen minutes (PYTEST_ARGS)
 #   make test-like-macos  on Linux, test the code for macOS in an imitation of it (PYTEST_ARGS)
 #   make lint       check style, layers and types
 #   make validate   check the workflow and the files for containers; needs actionlint, docker-compose and uv
@@ -18,17 +17,14 @@ PYTHON ?= python3
 VENV   ?= .venv
 UV     ?= $(shell command -v uv)
 BIN    := $(VENV)/bin
-# live tests mostly wait, so use more workers than cores
-TEST_JOBS ?= 6
-# test-fast also leaves out the browser and the longest simulations
-LONG_TESTS := lab/page http/browsers lab/runs/test_library.py lab/runs/test_planted_bugs.py \
-    lab/runs/test_pool_machine.py gossip/sim/test_pool.py
+# bytecode is cached even if the environment forbids that, because every worker and agent would compile it again
+PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --dist loadfile --no-loadscope-reorder
 EXPLORE_SEEDS ?= 450
 EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
 PROGRAMS ?= nomad consul alertmanager serf moot
 
-.PHONY: demo test test-fast test-slow test-like-macos lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs
+.PHONY: demo test test-all test-like-macos lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs
 
 ifeq ($(UV),)
 CREATE  = $(PYTHON) -m venv
@@ -64,24 +60,15 @@ demo: runtime
 	@echo "Now break a pool yourself, in the browser: $(BIN)/moot cluster up 5 --open"
 
 test: env
-	@# collect once to cache the bytecode, which every worker would otherwise compile
-	@PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --collect-only -qq $(PYTEST_ARGS) >/dev/null || true
-	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(TEST_JOBS) --dist loadfile --no-loadscope-reorder \
-	    -m "not slow" $(PYTEST_ARGS)
+	$(PYTEST) -n 3 -m "not slow" $(PYTEST_ARGS)
 
-test-fast: env
-	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n auto --dist loadfile --no-loadscope-reorder \
-	    -m "not slow and not live and not peer" $(addprefix --ignore=tests/,$(LONG_TESTS)) $(PYTEST_ARGS)
+# most slow tests wait for real processes, so use more workers than cores
+test-all: env
+	$(PYTEST) -n 5 $(PYTEST_ARGS)
 
-test-slow: env
-	$(BIN)/python -m pytest -n 4 --dist loadfile -m slow $(PYTEST_ARGS)
-
-# the files that reach the code which differs on macOS
-LIKE_MACOS = cli/lab/test_cluster.py cli/lab/test_chaos.py test_portable.py lab/programs/test_recipe_clusters.py \
-    lab/page/test_server.py gossip/library/test_lifetime.py agent/test_handlers.py
 test-like-macos: env
 	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m tests.support.like_macos $(BIN)/python -m pytest -n 3 --dist loadfile \
-	    -m "not slow" $(addprefix tests/,$(LIKE_MACOS)) $(PYTEST_ARGS)
+	    -m macos $(PYTEST_ARGS)
 
 lab: runtime
 	$(BIN)/moot lab run --all $(LAB_ARGS)
@@ -118,6 +105,7 @@ lint: env
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/lint-imports
+	$(BIN)/python -m pytest -q tests/style.py
 	$(BIN)/mypy
 	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 	$(BIN)/mypy tests bench examples/cache examples/shards examples/workers

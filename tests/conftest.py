@@ -29,10 +29,10 @@ settings.load_profile("moot")
 # Long files start first, so that all workers finish at about the same time. Files that mostly wait alternate with
 # files that compute, to keep the cores busy.
 LONG_FIRST = """
-    peers test_examples lab/runs/test_library interop/test_serf.py cli/lab/test_swim_page gossip/net/test_flood
-    gossip/sim/test_pool http/test_contract interop/matrix/test_gossip cli/lab/test_scenarios interop lab/runs
-    gossip/serf/test_machine gossip/swim/test_machine gossip/library cli agent lab/page http/browsers gossip/net
-    gossip/sim http
+    lab/planted lab/runs/test_library lab/programs/test_recipe_clusters lab/runs/test_planted_bugs peers test_examples
+    interop/test_serf.py cli/lab/test_swim_page gossip/net/test_flood gossip/sim/test_pool http/test_contract
+    interop/matrix/test_gossip cli/lab/test_scenarios networks interop lab/runs gossip/serf/test_machine
+    gossip/swim/test_machine gossip/library cli agent lab/page http/browsers gossip/net gossip/sim http
 """
 
 IS_LINUX = sys.platform == "linux"
@@ -68,6 +68,11 @@ def pytest_ignore_collect(collection_path: Path) -> bool | None:
         return None
     portable = tuple(str(Path(__file__).parent / prefix) for prefix in PORTABLE.split())
     return None if str(collection_path).startswith(portable) else True
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if "browser" in getattr(item, "fixturenames", ()):
+        item.add_marker(pytest.mark.live)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -204,8 +204,8 @@ def test_every_file_that_is_named_exists(page: Path) -> None:
 
 @every_page
 def test_every_make_target_that_is_named_exists(page: Path) -> None:
-    targets = set(re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
-    named = {target for snippet in snippets(page.read_text()) for target in re.findall(r"^make ([a-z]+)", snippet)}
+    targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
+    named = {target for snippet in snippets(page.read_text()) for target in re.findall(r"^make ([a-z-]+)", snippet)}
     assert named <= targets
 
 

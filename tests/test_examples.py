@@ -16,7 +16,7 @@ import pytest
 from tests.conftest import require_tool
 from tests.support.processes import TIMEOUT, Net
 
-pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 DOCS = Path(__file__).parents[1] / "docs"
 EXAMPLE_SERVICE = DOCS.parent / "examples" / "leader"
 EXAMPLE = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ |```).*\n)*)", re.MULTILINE)

@@ -16,6 +16,7 @@ import pytest
 
 from moot import __version__
 
+pytestmark = pytest.mark.slow
 ROOT = Path(__file__).parents[1]
 FOLDERS = ("agent", "cli", "gossip", "http", "lab")
 PIP = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")

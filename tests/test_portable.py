@@ -33,7 +33,7 @@ from tests.cli.commands import moot
 from tests.support.agents import KEY, do, reach, run_cluster
 from tests.support.processes import TIMEOUT, Net, is_running, ps, until
 
-pytestmark = pytest.mark.usefixtures("own_state_folder")
+pytestmark = [pytest.mark.usefixtures("own_state_folder"), pytest.mark.macos]
 only_macos = pytest.mark.skipif(sys.platform == "linux", reason="`make test-like-macos` runs this test")
 PORTS = {"http": 4646, "gossip": 4648}
 

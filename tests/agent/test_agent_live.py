@@ -31,6 +31,7 @@ def refused_start(*options: str) -> str:
 # ---- start
 
 
+@pytest.mark.slow
 def test_an_agent_prints_its_addresses_and_outlives_the_reader_of_its_output() -> None:
     with Piped(*MOOT, "agent", "--node", "a", *FREE_PORTS) as process:
         block = "".join(iter(process.stdout.readline, "==> moot agent started! Log data will stream in below:\n"))
@@ -182,6 +183,7 @@ def test_a_second_signal_cuts_the_leave_short() -> None:
         assert second.lines("Gracefully shutting down agent...")
 
 
+@pytest.mark.slow
 def test_a_signal_lets_a_leave_finish_that_a_client_requested() -> None:
     with run_pool(2, "--leave-on-terminate") as (first, second):
         host, _, port = second.started["http"].partition(":")
@@ -207,6 +209,7 @@ def test_a_signal_during_the_join_at_start_ends_it_without_an_error() -> None:
 # ---- restarts and names
 
 
+@pytest.mark.slow
 def test_a_killed_pool_forms_again_with_its_rotated_key(tmp_path: Path) -> None:
     def start(pool: Pool, number: int, *options: str) -> Agent:
         # the lan profile gives members twice as long to list their keys
@@ -234,6 +237,7 @@ def address_of(agent: Agent, name: str) -> str:
     return f"{member['Addr']}:{member['Port']}"
 
 
+@pytest.mark.slow
 def test_an_agent_with_a_duplicate_name_exits_or_causes_a_warning() -> None:
     with run_pool(3, *SERF) as agents:
         join = ("--node", "n2", *SERF, "--join", agents[0].started["gossip"])
@@ -248,6 +252,7 @@ def test_an_agent_with_a_duplicate_name_exits_or_causes_a_warning() -> None:
         until(lambda: all(address_of(agent, "n2") == agents[1].started["gossip"] for agent in agents), "the first n2")
 
 
+@pytest.mark.slow
 def test_a_failed_members_name_can_be_used_elsewhere_after_a_while() -> None:
     with run_pool(2, *SERF, "--reclaim-after", "1s") as (first, second):
         second.signal(signal.SIGKILL)

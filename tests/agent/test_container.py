@@ -13,7 +13,7 @@ from tests.conftest import require_tool
 from tests.support.agents import FREE_PORTS
 from tests.support.processes import MOOT, TIMEOUT, Piped, is_running, until
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 
 def children_of(pid: int) -> list[int]:

@@ -43,6 +43,7 @@ from tests.support.processes import MOOT, TIMEOUT, Net, is_running
 from tests.support.processes import until as wait_until
 from tests.support.rpc import query_event, serf_member, user_event
 
+pytestmark = pytest.mark.macos
 SOON = 20.0
 """Seconds within which a script surely runs."""
 POOL = ("--pool", "serf", "--profile", "local")
@@ -219,6 +220,7 @@ async def test_no_shell_reads_what_peers_send(harness: Harness, monkeypatch: pyt
     assert harness.read("joined").count(evil.replace("\n", r"\n")) == 3
 
 
+@pytest.mark.slow
 async def test_each_handler_runs_once_per_event_in_order(harness: Harness) -> None:
     same = 'echo "$SERF_USER_EVENT" >>$D/'
     await harness.start(f"{same}one", f"user,user:e1=sleep 0.01; {same}two", *[f"{same}three"] * 2)
@@ -276,6 +278,7 @@ async def test_endless_output_costs_little_time_and_is_ended(harness: Harness) -
     assert time.process_time() - begun < 0.7  # 0.1; all of it without a pause between reads
 
 
+@pytest.mark.slow
 async def test_a_script_that_takes_too_long_is_ended_with_all_its_processes(harness: Harness) -> None:
     stubborn = "trap '' TERM; echo $$ >>$D/pids; while :; do sleep 0.05; done"
     await harness.start(f"({stubborn}) & sleep 600 & echo $! >>$D/pids; {stubborn}", limit=5.0)
@@ -365,6 +368,7 @@ def test_the_agents_own_leave_is_the_last_event_of_a_handler(tmp_path: Path) -> 
         assert seen.read_text() == "a\n"
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_members_that_failed_or_left_disappear_after_their_timeouts(tmp_path: Path) -> None:
     file, seen = tmp_path / "a.json", tmp_path / "seen"
@@ -381,6 +385,7 @@ def test_members_that_failed_or_left_disappear_after_their_timeouts(tmp_path: Pa
         wait_until(lambda: seen.exists() and sorted(seen.read_text().split()) == ["b", "c"], "both at the handler")
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.parametrize("end", ["moot leave --address http://$http", "kill -TERM $pid", "kill -INT $pid"])
 def test_a_script_can_end_its_agent_and_then_start_the_next_one(end: str, tmp_path: Path) -> None:
@@ -408,6 +413,7 @@ echo said; echo complained >&2
 TAGS = {"role": "w\teb", "a-b.c": "1", "ü": "2"}
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.peer
 async def test_a_script_receives_the_same_from_our_agent_and_from_a_real_one(

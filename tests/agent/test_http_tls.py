@@ -80,6 +80,7 @@ async def ask(stream: trio.abc.Stream, request: bytes = GET) -> bytes:
     return (await exchange(stream, request)).body
 
 
+@pytest.mark.slow
 async def test_requests_and_responses_of_any_length_pass_and_the_end_is_announced(tmp_path: Path) -> None:
     body = bytes(range(256)) * 200
 
@@ -243,6 +244,7 @@ async def test_a_reload_changes_new_connections_and_interrupts_none(tmp_path: Pa
 # moot's client
 
 
+@pytest.mark.slow
 async def test_the_client_explains_certificate_errors(tmp_path: Path) -> None:
     async with serving_tls(tmp_path) as live:
         trusted = {"NOMAD_CACERT": live.authority.ca_file}

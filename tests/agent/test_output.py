@@ -97,6 +97,7 @@ def python(body: str, stall_timeout: float) -> list[str]:
     return [sys.executable, "-c", code]
 
 
+@pytest.mark.slow
 def test_queued_lines_are_written_before_the_process_exits(pipe: Pipe, tmp_path: Path) -> None:
     pipe.fill()
     done = tmp_path / "done"
@@ -129,6 +130,7 @@ def script(setup: str) -> tuple[str, ...]:
     return (sys.executable, "-c", f"{setup}\nfrom moot.cli.main import main\nmain()", "agent")
 
 
+@pytest.mark.slow
 def test_an_agent_with_a_full_pipe_serves_reports_dropped_lines_and_leaves(pipe: Pipe, tmp_path: Path) -> None:
     config = tmp_path / "agent.json"
     config.write_text('{"leave_on_terminate": true, "log_level": "debug"}')
@@ -162,6 +164,7 @@ sys.addaudithook(watch)
 """
 
 
+@pytest.mark.slow
 def test_a_running_agent_opens_no_file_on_its_event_loop(
     pipe: Pipe, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -13,6 +13,8 @@ from moot.lab.model.history import History
 from moot.lab.runs.simulated import run
 from tests.support.runs import life, saw
 
+pytestmark = pytest.mark.slow
+
 # the anomalies of the Lifeguard paper: members whose messages wait while their clocks go on
 
 SMALL = Anomalies(count=12, duration=16.0, interval=0.064, nodes=32, seconds=30.0)

@@ -106,6 +106,7 @@ def test_the_runs_of_a_hostile_network_keep_a_rare_failure() -> None:
     assert combined(runs) == Outcome(1, 6, 1, [Figure("healed", 2.0)])
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.peer
 def test_a_small_benchmark_runs(serf_binary: str) -> None:

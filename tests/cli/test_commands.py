@@ -41,6 +41,7 @@ def test_every_command_explains_itself() -> None:
     assert moot("--version").stdout == "moot 0.1.0\n"
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder")
 def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries() -> None:

@@ -16,7 +16,7 @@ from moot.lab.cluster.directory import Phase, clusters_in
 from tests.cli.commands import complete, moot
 from tests.support.processes import MOOT, is_running, until
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 GREEN = "\x1b[32m"
 
 

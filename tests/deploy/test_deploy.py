@@ -146,6 +146,7 @@ def test_every_alert_has_a_severity_and_names_its_instance() -> None:
             assert "$labels.instance" in alert["summary"], name
 
 
+@pytest.mark.slow
 def test_promtool_accepts_the_metrics_and_alerts_fire_only_when_they_should() -> None:
     tool = require_tool("promtool", "Debian's package prometheus")
     for args, stdin in (

@@ -11,6 +11,7 @@ from tests.fuzz import FOUND, NAMES, findings, load_target
 from tests.fuzz.sandbox import sandbox
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 def test_the_seeds_pass(name: str) -> None:
     target = load_target(name)

@@ -93,6 +93,7 @@ def test_any_expression_is_compiled_or_refused_and_any_text_can_be_searched(expr
     assert found(expression, text.decode("utf-8", "surrogateescape")) in (True, False, None)
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.peer
 def test_a_real_agent_finds_and_refuses_the_same(serf_binary: str) -> None:

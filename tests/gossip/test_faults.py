@@ -87,6 +87,7 @@ def test_heal_ends_the_faults_of_the_network_and_clear_also_those_of_members() -
     assert faults == Faults()
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(st.floats(0, 100), st.floats(-50, 50), st.floats(-0.5, 5), st.booleans()), min_size=1, max_size=20

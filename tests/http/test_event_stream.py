@@ -284,6 +284,7 @@ class Observer:
         return next(dict(member) for member in members if member["name"] == name)
 
 
+@pytest.mark.slow
 async def test_a_members_life_is_reported_from_its_join_until_it_is_forgotten() -> None:
     async with open_pool() as pool:
         observer = Observer("a")

@@ -38,6 +38,7 @@ def values_of(text: str) -> list[object]:
     return values
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_the_examples_work() -> None:
     require_tool("curl", "Debian's package curl")

@@ -154,6 +154,7 @@ def use_a_healthy_pool(api: CheckedApi, other: Agent) -> None:
     api.send("PUT", "/v1/moot/keys/remove", body={"key": OTHER_KEY, "force": True})
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_every_response_conforms_to_its_schema() -> None:
     with Pool() as pool:

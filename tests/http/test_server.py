@@ -210,6 +210,7 @@ async def test_an_idle_connection_is_closed_without_a_response(mock_clock: trio.
         assert await read_to_end(fresh) == await read_to_end(used) == b""
 
 
+@pytest.mark.slow
 async def test_slow_clients_share_one_body() -> None:
     body = b"x" * 8_000_000
 
@@ -477,6 +478,7 @@ async def talk(chunks: list[bytes]) -> bytes:
         return await read_to_end(stream)
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(st.lists(REQUESTS | REQUESTS | st.binary(max_size=8), max_size=5))
 def test_any_bytes_get_a_response_or_end_the_connection(chunks: list[bytes]) -> None:
@@ -484,6 +486,7 @@ def test_any_bytes_get_a_response_or_end_the_connection(chunks: list[bytes]) -> 
     assert received == b"" or re.match(rb"HTTP/1\.1 [1-5][0-9][0-9] ", received)
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(st.sampled_from(["GET", "PUT", "FOO"]), st.text(max_size=30), st.dictionaries(PARAMETERS, PARAMETERS))
 def test_any_path_and_query_get_a_response(method: str, path: str, query: dict[str, str]) -> None:

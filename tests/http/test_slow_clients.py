@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+import pytest
 import trio
 
 from moot.http.messages import Request, Response
@@ -17,6 +18,7 @@ from tests.http.servers import RunningServer, serving
 from tests.support.certificates import Authority
 from tests.support.pool import until
 
+pytestmark = pytest.mark.slow
 HALF = b"GET / HTTP/1.1\r\nHost: x\r\n"
 LIMITS = Limits(connections_max=50, connections_per_client_max=20, request_timeout=100)
 LATE_MAX = 0.05

@@ -14,7 +14,7 @@ from moot.agent.serf_rpc.client import RpcClient, RpcClosed, RpcError
 from tests.interop.pools import SerfAgent, SerfPool
 from tests.support.processes import SERF_RPC_PORT, until
 
-pytestmark = [pytest.mark.live, pytest.mark.peer]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.peer]
 
 
 def converse(address: str) -> list[Any]:

@@ -61,6 +61,7 @@ def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: S
         assert "failed" in [finding["situation"] for finding in json.loads(done.stdout)["findings"]]
 
 
+@pytest.mark.slow
 def test_serf_learns_from_moot_of_a_crash_that_the_host_confirms(pool: SerfPool) -> None:
     start_joined(pool, "m0 m1 m2")
     (serf,) = start_joined(pool, "s", "-profile=wan")  # serf alone would need more than half a minute
@@ -70,6 +71,7 @@ def test_serf_learns_from_moot_of_a_crash_that_the_host_confirms(pool: SerfPool)
     assert "Marking m2 as failed" not in serf.log_text()
 
 
+@pytest.mark.slow
 def test_a_member_that_real_agents_prune_while_it_is_alive_comes_back(pool: SerfPool) -> None:
     """Serf forgets the member although it refutes. The member notices at a push/pull, and announces itself."""
     config = pool.folder / "agent.json"  # by default, it can take minutes until the right peer is chosen
@@ -86,6 +88,7 @@ def test_a_member_that_real_agents_prune_while_it_is_alive_comes_back(pool: Serf
     assert moot_agent.process.poll() is None
 
 
+@pytest.mark.slow
 def test_a_name_that_is_too_long_for_moot_does_not_hide_the_state_of_a_real_agent(pool: SerfPool) -> None:
     serf_agent = pool.start("serf", "s")
     at = (serf_agent.host, GOSSIP_PORT)
@@ -104,6 +107,7 @@ def test_a_name_that_is_too_long_for_moot_does_not_hide_the_state_of_a_real_agen
     assert list(reply.state.status_ltimes) == ["s"]
 
 
+@pytest.mark.slow
 async def test_a_large_mixed_pool_agrees_after_all_have_joined_at_once(pool: SerfPool) -> None:
     names = [f"m{number}" for number in range(REGOSSIP_MAX + 4)]
     real = [pool.start("serf", name, "-profile=lan") for name in ("s0", "s1")]
@@ -126,6 +130,7 @@ async def test_a_large_mixed_pool_agrees_after_all_have_joined_at_once(pool: Ser
 # ---- keys
 
 
+@pytest.mark.slow
 def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool: SerfPool) -> None:
     # with the lan profile, serf retransmits twice as often and waits longer for responses
     moot_agent, _, serf_agent, forgetful = start_joined(pool, "m0 m1 s0 s1", "-profile=lan", f"-encrypt={OLD}")
@@ -149,6 +154,7 @@ def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool:
     pool.wait_for_view(pool.all_alive)
 
 
+@pytest.mark.slow
 def test_agents_with_other_keys_are_refused_with_a_reason(pool: SerfPool) -> None:
     moot_agent = pool.start("moot", "m", f"-encrypt={OLD}")
     plain, other = pool.start("serf", "p"), pool.start("serf", "o", f"-encrypt={NEW}")
@@ -185,6 +191,7 @@ def joins_seen(pool: SerfPool, observer: str, name: str) -> int:
     return text.count(f"member joined: name={name} ") + text.count(f"EventMemberJoin: {name} ")
 
 
+@pytest.mark.slow
 def test_a_running_pool_gets_a_key_and_a_label_one_agent_at_a_time(pool: SerfPool) -> None:
     start_joined(pool, "a b c")
     lenient = {"label_verify_incoming": False, "encrypt_verify_incoming": False}
@@ -201,6 +208,7 @@ def test_a_running_pool_gets_a_key_and_a_label_one_agent_at_a_time(pool: SerfPoo
     assert joined == 0
 
 
+@pytest.mark.slow
 def test_a_mixed_pool_is_encrypted_while_its_serf_agents_are_stopped(pool: SerfPool) -> None:
     *_, serf_agent = start_joined(pool, "a b s")
     restart(pool, "ab", {"encrypt_verify_incoming": False, "encrypt_verify_outgoing": False})

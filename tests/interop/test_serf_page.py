@@ -13,7 +13,7 @@ from tests.interop.pools import view_of
 from tests.support.agents import KEY
 from tests.support.processes import MOOT, Child, Net, start, until
 
-pytestmark = [pytest.mark.live, pytest.mark.peer]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.peer]
 PAGE = (Path(__file__).parents[2] / "docs" / "serf.md").read_text()
 
 

@@ -30,7 +30,7 @@ from moot.lab.session.session import Session
 from moot.lab.session.simulated import SimulatedSession
 from tests.support.processes import TIMEOUT
 
-pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 
 SPEC = build_spec(size=3, keys=("first",), snapshots=True)
 OPERATIONS = """

@@ -10,7 +10,7 @@ from tests.support.networks.hosts import Host
 from tests.support.networks.network import Network
 from tests.support.processes import TIMEOUT, until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 NOMAD_PORTS = (4646, 4647, 4648)
 

@@ -9,7 +9,7 @@ from tests.support.networks.hosts import Rule
 from tests.support.networks.network import Network
 from tests.support.processes import TIMEOUT
 
-pytestmark = [pytest.mark.slow, pytest.mark.peer, pytest.mark.usefixtures("serf_binary")]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.peer, pytest.mark.usefixtures("serf_binary")]
 
 
 @pytest.mark.parametrize("program", Program)

@@ -9,7 +9,7 @@ from tests.support.networks.agents import HostAgent, start_member, start_nomad_s
 from tests.support.networks.network import Network
 from tests.support.processes import MOOT, until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 ADDRESS_LOST = "no longer on this host"
 

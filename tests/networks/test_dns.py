@@ -8,7 +8,7 @@ from tests.support.networks.hosts import Rule
 from tests.support.networks.network import Network
 from tests.support.processes import until, within
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 JOIN_TIMEOUT = 10.0
 """Seconds that an agent waits for a name, or for a connection to one address."""

@@ -11,7 +11,7 @@ from tests.support.networks.hosts import Rule
 from tests.support.networks.network import Network
 from tests.support.processes import until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 
 def test_a_firewall_reload_fails_no_member(network: Network) -> None:

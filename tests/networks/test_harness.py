@@ -9,7 +9,7 @@ import pytest
 from tests.support.networks.network import Network
 from tests.support.processes import Piped, Process, identify, until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 OWNER = """
 import time

@@ -10,7 +10,7 @@ from tests.support.networks.hosts import Rule
 from tests.support.networks.network import Network
 from tests.support.processes import MOOT, until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 PUBLIC_IP = "198.51.100.2"
 

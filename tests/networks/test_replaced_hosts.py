@@ -9,7 +9,7 @@ from tests.support.networks.agents import start_member
 from tests.support.networks.network import Network
 from tests.support.processes import until, within
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 
 def test_a_replaced_pod_takes_over_its_name_once_the_old_entry_has_failed(network: Network) -> None:

@@ -9,7 +9,7 @@ import moot
 from tests.peers.programs import nomad, nomad_binary
 from tests.support.agents import Agent, Pool, wait_until_joined
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -19,7 +19,7 @@ from tests.peers.programs import Peer, Site, nomad
 from tests.support.agents import KEY, OTHER_KEY, run_agent, run_cluster
 from tests.support.processes import MOOT, TIMEOUT, until
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 SAFE_COMMANDS = "`moot members`, `moot why` or `moot ui`"
 
 
@@ -167,7 +167,6 @@ def test_nomad_cannot_join_an_agent(real: RealNomad, settings: dict[str, object]
         real.assert_unharmed()
 
 
-@pytest.mark.slow
 def test_moot_agents_do_not_count_towards_bootstrap_expect() -> None:
     with Site() as site:
         first = site.nomad_server(1, 3)

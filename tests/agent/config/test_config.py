@@ -441,6 +441,7 @@ def test_a_check_warns_and_fails_for_mistakes(tmp_path: Path, capsys: pytest.Cap
     assert "tls.http needs tls.cert_file and tls.key_file" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_the_grammar_of_hcl_is_loaded_for_hcl_only() -> None:
     code = "import sys, moot.agent.config.files as files; files.load(); sys.exit('lark' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

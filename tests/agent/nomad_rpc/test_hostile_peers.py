@@ -78,6 +78,7 @@ METHODS = st.sampled_from(["Status.Leader", "Status.Peers", "Status.Members", "R
 REQUESTS = st.builds(encode_request, METHODS, st.integers(0, 2**64 - 1), ARGUMENTS)
 
 
+@pytest.mark.slow
 @settings(max_examples=60)
 @given(st.lists(st.binary(max_size=60) | REQUESTS, max_size=5))
 def test_a_server_responds_to_any_bytes_or_disconnects(pieces: list[bytes]) -> None:

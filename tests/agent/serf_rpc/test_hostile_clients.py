@@ -40,6 +40,7 @@ REQUESTS = st.tuples(
 ).map(lambda parts: b"".join(map(msgpack.packb, parts)))
 
 
+@pytest.mark.slow
 @settings(max_examples=60)
 @given(st.lists(st.binary(max_size=30) | REQUESTS, max_size=6), st.booleans())
 def test_any_requests_get_headers_and_bodies_until_the_session_ends(junk: list[bytes], handshake: bool) -> None:

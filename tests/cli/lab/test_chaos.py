@@ -14,7 +14,7 @@ from tests.cli.commands import moot
 from tests.support.agents import KEY, do, reach, run_cluster
 from tests.support.processes import MOOT, Piped, until
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.macos]
 
 
 @pytest.fixture(scope="module")

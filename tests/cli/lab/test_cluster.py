@@ -33,7 +33,7 @@ from tests.cli.commands import moot
 from tests.support.agents import KEY, do, reach, run_agent, run_cluster
 from tests.support.processes import MOOT, TIMEOUT, Piped, is_running, until
 
-pytestmark = pytest.mark.usefixtures("own_state_folder")
+pytestmark = [pytest.mark.usefixtures("own_state_folder"), pytest.mark.macos]
 
 
 @pytest.fixture
@@ -167,6 +167,7 @@ def test_a_detached_cluster_serves_the_documented_endpoints_at_every_address() -
     assert not any(is_running(agent["pid"]) for agent in agents)
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("user_namespaces")
 def test_with_two_clusters_a_command_needs_a_name(serf_binary: str) -> None:
@@ -185,6 +186,7 @@ def test_with_two_clusters_a_command_needs_a_name(serf_binary: str) -> None:
     assert ended == ["cluster x: 3 agents ended", "cluster y: 1 agent ended"]
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("user_namespaces")
 def test_only_its_owner_can_use_an_encrypted_cluster(serf_binary: str) -> None:
@@ -208,6 +210,7 @@ def test_only_its_owner_can_use_an_encrypted_cluster(serf_binary: str) -> None:
         assert cluster_token(second.url) == cluster_token(f"{first.host}:1") == ""
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_commands_work_where_no_cluster_can_run(monkeypatch: pytest.MonkeyPatch) -> None:
     with run_agent() as agent:
@@ -216,6 +219,7 @@ def test_commands_work_where_no_cluster_can_run(monkeypatch: pytest.MonkeyPatch)
     assert "set XDG_STATE_HOME" in moot("cluster", "up", "1", XDG_STATE_HOME="/proc/none").stderr
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("serf_binary", "user_namespaces")
 def test_a_cluster_file_mixes_programs_and_configures_each_group(tmp_path: Path) -> None:
@@ -242,6 +246,7 @@ def attached() -> Iterator[Attached]:
         yield up, [int(line.split()[-1]) for line in lines[2:]]
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_a_cluster_reports_changes_until_a_signal_ends_it(attached: Attached) -> None:
     up, pids = attached
@@ -252,6 +257,7 @@ def test_a_cluster_reports_changes_until_a_signal_ends_it(attached: Attached) ->
     assert running_clusters() == []
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGHUP])
 def test_no_agent_outlives_the_command_that_started_it(attached: Attached, number: signal.Signals) -> None:
@@ -262,6 +268,7 @@ def test_no_agent_outlives_the_command_that_started_it(attached: Attached, numbe
     assert "has died, because the process that started it has ended" in moot("cluster", "status").stdout
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_a_saved_cluster_has_its_added_members_and_keys_but_no_clients() -> None:
     detached("2", "--name", "force", "--clients", "1", "--encrypt")
@@ -287,6 +294,7 @@ def sockets_of(agents: list[ClusterAgent]) -> set[str]:
     return {row[9] for row in rows if row[1].startswith(hosts)} - {"0"}
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.parametrize("victim", ["supervisor", "fork server"])
 @pytest.mark.linux
@@ -304,6 +312,7 @@ def test_no_process_and_no_port_remains_after_kill_9(victim: str, serf_binary: s
         assert clusters_in(Phase.ENDED) == ["moot"]
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("user_namespaces")
 def test_a_real_serf_agent_restarts_at_the_same_address(serf_binary: str) -> None:
@@ -312,6 +321,7 @@ def test_a_real_serf_agent_restarts_at_the_same_address(serf_binary: str) -> Non
         reach(cluster, "agreed")
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_a_signal_during_the_start_is_the_exit_code(hanging_serf: None) -> None:
     with Piped(*MOOT, "cluster", "up", "2", "--serf", "1") as up:
@@ -320,6 +330,7 @@ def test_a_signal_during_the_start_is_the_exit_code(hanging_serf: None) -> None:
     assert running_clusters() == []
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_a_cluster_that_does_not_become_ready_ends_and_says_why(hanging_serf: None) -> None:
     done = moot("cluster", "up", "2", "--serf", "1", "--timeout", "1")
@@ -334,6 +345,7 @@ def test_a_cluster_that_does_not_become_ready_ends_and_says_why(hanging_serf: No
 # a command with a cluster
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_a_command_gets_the_address_of_a_cluster_that_ends_with_it() -> None:
     script = 'echo "$NOMAD_ADDR $MOOT_ADDR"; exec sleep 600'
@@ -370,6 +382,7 @@ def test_no_proxy_is_extended_once_and_covers_later_members(monkeypatch: pytest.
     assert {"example.com", SHARED_HOST or "127.77.3.9"} <= set(os.environ["no_proxy"].split(","))
 
 
+@pytest.mark.slow
 def test_the_exit_code_of_a_command_is_what_a_shell_would_return() -> None:
     done = subprocess.run([sys.executable, "-c", EXIT_CODES], capture_output=True, text=True)
     assert done.stdout.split() == ["7", "137", "127", "126"]
@@ -397,6 +410,7 @@ def test_the_demo_passes_without_serf(own_state_folder: Path) -> None:
     assert list(own_state_folder.iterdir()) == []
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.peer
 def test_the_demo_passes_with_a_real_serf_agent(serf_binary: str) -> None:

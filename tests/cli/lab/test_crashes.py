@@ -18,7 +18,7 @@ from tests.cli.commands import moot
 from tests.support.processes import MOOT, TIMEOUT, Piped, is_running, until
 from tests.support.stopping import low_networks_taken
 
-pytestmark = [pytest.mark.live, pytest.mark.linux, pytest.mark.usefixtures("own_state_folder")]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.linux, pytest.mark.usefixtures("own_state_folder")]
 
 MEMBER = """
 hold() { until [ -e "$HERE/may-$1" ]; do sleep 0.05; done; }
@@ -85,7 +85,6 @@ VICTIMS: dict[str, Callable[[Piped], int]] = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("user_namespaces")
 @pytest.mark.parametrize("victim", VICTIMS)
 def test_a_kill_during_up_stop_or_start_loses_nothing(recipe: Path, victim: str) -> None:

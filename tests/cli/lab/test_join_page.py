@@ -13,7 +13,7 @@ from tests.cli.commands import moot
 from tests.conftest import require_tool
 from tests.support.processes import TIMEOUT, until, within
 
-pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 PAGE = Path(__file__).parents[3] / "docs" / "join.md"
 COMMAND = re.compile(r"^\$ (.*)\n((?:(?!```|\$ ).*\n)*)", re.MULTILINE)
 PAGE_NETWORK = "127.77.0."

@@ -19,7 +19,7 @@ from tests.cli.commands import moot
 from tests.support.agents import reach
 from tests.support.processes import MOOT, TIMEOUT, until
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 CONFIG = """
 name = "production-1"
 region = "eu"
@@ -101,7 +101,6 @@ def test_a_force_leave_that_has_no_effect_fails(shared: Cluster) -> None:
     reach(shared, "agreed")
 
 
-@pytest.mark.slow
 def test_a_force_leave_right_after_a_crash_waits_for_its_effect(shared: Cluster) -> None:
     moot("chaos", "kill", "2")
     done = moot("force-leave", "2")

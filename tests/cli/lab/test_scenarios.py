@@ -98,6 +98,7 @@ def test_a_check_reports_mistakes_with_line_and_key() -> None:
     assert "missing.toml: No such file" in done.stderr
 
 
+@pytest.mark.slow
 def test_expected_results_exit_with_0() -> None:
     printed = lab_prints(0, "run", "sound.toml", "--sim", "--repeat", "2", "--seed", "3")
     for expected in (
@@ -179,6 +180,7 @@ def test_a_built_in_scenario_mentions_the_file_that_it_hides() -> None:
     assert "to use your file, write tcp-cut.toml" in done.stderr
 
 
+@pytest.mark.slow
 def test_a_resized_run_is_repeated_from_its_report() -> None:
     done = moot("lab", "run", "partition-heals", "--sim", "--size", "8", "--report", "out")
     assert "partition-heals with 8 members (seed 1), simulator: passed" in done.stdout
@@ -294,6 +296,7 @@ def test_a_violation_is_found_shrunk_and_reproduced() -> None:
     lab_prints(1, "shrink", "dead-seed", "--jobs", "1")
 
 
+@pytest.mark.slow
 def test_generated_cases_find_a_planted_bug_which_is_then_known(monkeypatch: pytest.MonkeyPatch) -> None:
     options = ["explore", "--seeds", "12", "--jobs", "1"]
     assert lab_prints(0, *options) == "moot, simulated: 12 runs (12 held), 0 findings\n"
@@ -306,12 +309,14 @@ def test_generated_cases_find_a_planted_bug_which_is_then_known(monkeypatch: pyt
     assert "known: running-as-failed" in lab_prints(0, *options)
 
 
+@pytest.mark.slow
 def test_a_search_that_stops_early_cancels_its_remaining_runs() -> None:
     with workers(2) as executor:
         *_, last = [executor.submit(time.sleep, 0.1) for _ in range(200)]
     assert last.cancelled()
 
 
+@pytest.mark.slow
 def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
     printed = lab_prints(0, "explore", "dead-seed", "--seeds", "4", "--jobs", "1")
     assert printed == "moot, simulated: 4 runs (4 held), 0 findings\n"
@@ -335,6 +340,7 @@ def workers_of(pid: int) -> list[int]:
     return [int(child) for child in children if "spawn_main" in ps(int(child), "args")]
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.parametrize("target", ["interrupted search", "killed search", "killed worker"])
 def test_a_search_and_its_workers_end_together(target: str) -> None:
@@ -369,6 +375,7 @@ def dask(log: Path, module: str, *options: str) -> Iterator[Child]:
         process.wait()
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_a_killed_dask_worker_only_delays_the_result(tmp_path: Path) -> None:
     address_file, logs = tmp_path / "scheduler.json", [tmp_path / "1", tmp_path / "2"]
@@ -431,6 +438,7 @@ def test_an_interruption_ends_the_clusters_on_dask_workers(scheduler: str) -> No
     until(lambda: not running_clusters(), "the end of the clusters")
 
 
+@pytest.mark.slow
 def test_a_scheduler_that_does_not_answer_is_an_error() -> None:
     done = moot("lab", "explore", "dead-seed", "--dask", "nonsense://x")
     assert done.returncode == 1
@@ -440,6 +448,7 @@ def test_a_scheduler_that_does_not_answer_is_an_error() -> None:
 # traces
 
 
+@pytest.mark.slow
 def test_a_trace_shows_messages_between_members() -> None:
     history = run(library.scenario("zombie-after-prune"), 1).history
     partitioned = history.of(FaultBegan)[0].at

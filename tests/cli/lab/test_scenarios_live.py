@@ -20,7 +20,7 @@ from tests.cli.commands import moot
 from tests.support.agents import do, run_cluster
 from tests.support.processes import MOOT, Piped, is_running, until
 
-pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 QUICK = """
 name = "quick"
 [cluster]

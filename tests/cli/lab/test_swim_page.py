@@ -13,7 +13,7 @@ from tests.cli.test_terminal import on_terminal
 from tests.support.agents import do, reach
 from tests.support.processes import until
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 DOCS = Path(__file__).parents[3] / "docs"
 SIMULATED = re.compile(r"^\$ moot (lab (trace|sweep|new) .*)\n((?:(?!```|\$ ).*\n)*)", re.MULTILINE)
 """Commands whose output is always the same, and their output on the page."""

@@ -35,6 +35,7 @@ def served(*arguments: str, wanted: Callable[[dict[str, Any]], bool]) -> list[di
     return records
 
 
+@pytest.mark.slow
 def test_a_recorded_run(tmp_path: Path) -> None:
     file = tmp_path / "run.jsonl"
     file.write_text("\n".join(history().dump()))
@@ -42,6 +43,7 @@ def test_a_recorded_run(tmp_path: Path) -> None:
     assert (heading["scenario"], heading["runs"]) == ("by hand", ["run"])
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder")
 @pytest.mark.linux
@@ -61,6 +63,7 @@ def test_the_page_listens_on_another_address_and_still_needs_its_token() -> None
     refusal.value.close()
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder")
 def test_remote_agents() -> None:

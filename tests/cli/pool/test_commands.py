@@ -16,7 +16,7 @@ from tests.cli.commands import ask, moot
 from tests.support.agents import KEY, OTHER_KEY, Agent, Pool, run_agent, run_pool
 from tests.support.processes import MOOT, TIMEOUT, Piped, until
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 NAMES = ["n1.global", "n2.global", "n3.global"]
 
 

@@ -94,6 +94,7 @@ def test_keys_and_labels_keep_pools_apart() -> None:
             assert names(b.members()) == ["a", "b"]
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_a_snapshot_brings_a_restarted_member_back(tmp_path: Path) -> None:
     with local_member("a") as a:

@@ -10,7 +10,7 @@ from moot.testing import BlockingCluster
 from tests.conftest import require_tool
 from tests.support.processes import MOOT, TIMEOUT, until
 
-pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 needs_namespaces = pytest.mark.usefixtures("user_namespaces")
 EXAMPLES = Path(__file__).parents[3] / "examples"
 
@@ -61,7 +61,6 @@ def test_a_query_reaches_all_workers() -> None:
         until_workers_respond(cluster, 1, ["moot-1", "moot-2"], is_in_namespace=False)
 
 
-@pytest.mark.slow
 @needs_namespaces
 def test_keys_move_when_their_shard_crashes_and_return_with_it() -> None:
     with BlockingCluster(3, program=recipe("shards"), timeout=TIMEOUT) as cluster:
@@ -73,7 +72,6 @@ def test_keys_move_when_their_shard_crashes_and_return_with_it() -> None:
         cluster.until("3 left")
 
 
-@pytest.mark.slow
 @needs_namespaces
 def test_a_cache_that_was_cut_off_catches_up() -> None:
     with BlockingCluster(3, program=recipe("cache"), timeout=TIMEOUT) as cluster:
@@ -90,7 +88,6 @@ def test_a_cache_that_was_cut_off_catches_up() -> None:
         cluster.until("3 left")
 
 
-@pytest.mark.slow
 @needs_namespaces
 def test_a_query_reaches_the_workers_that_still_run() -> None:
     with BlockingCluster(4, program=recipe("workers"), timeout=TIMEOUT) as cluster:

@@ -20,6 +20,7 @@ def alone() -> Iterator[moot.BlockingHandle]:
         yield assert_type(me, moot.BlockingHandle)
 
 
+@pytest.mark.slow
 @both_libraries
 def test_two_async_members_work_together(library: str) -> None:
     async def answer(me: moot.AsyncHandle) -> None:
@@ -54,6 +55,7 @@ def test_two_async_members_work_together(library: str) -> None:
     anyio.run(within_timeout, backend=library)
 
 
+@pytest.mark.slow
 def test_a_crashed_member_fails_and_can_be_forced_to_leave() -> None:
     with local_member("a", profile="local") as a:
         changes = a.watch()

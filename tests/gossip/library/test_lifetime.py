@@ -22,7 +22,7 @@ from moot.testing import BlockingCluster
 from tests.gossip.library.members import both_libraries, local_member, names, read_until
 from tests.support.processes import TIMEOUT, Net, Piped, any_host, until
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.macos]
 
 
 @pytest.fixture
@@ -287,7 +287,6 @@ def test_a_forked_process_does_not_keep_the_port(peer: moot.BlockingHandle) -> N
     assert output == "the port is free\n"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("style", ["asyncio", "plain"])
 @pytest.mark.parametrize("work", ["time.sleep(10)", "any(time.monotonic() > end for _ in iter(int, 1))"])
 def test_a_program_that_is_busy_for_ten_seconds_stays_alive(peer: moot.BlockingHandle, style: str, work: str) -> None:

@@ -102,6 +102,7 @@ def test_a_member_whose_leave_intent_arrives_late_does_not_fail_first(view: View
     assert [event.change for event in stream] == ["left"]
 
 
+@pytest.mark.slow
 def test_a_watch_that_starts_amid_changes_misses_and_repeats_none(view: View) -> None:
     count = 3 * UNREAD_MAX
     view.record(changed("JOIN", "a", version="0"))

@@ -45,6 +45,7 @@ def test_a_failed_write_leaves_only_the_old_file(tmp_path: Path, monkeypatch: py
     assert os.listdir(tmp_path) == ["keyring"]
 
 
+@pytest.mark.slow
 def test_the_temporary_file_of_a_killed_process_is_removed_at_the_next_start(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     link = tmp_path / "link"

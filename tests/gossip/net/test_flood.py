@@ -48,6 +48,7 @@ def datagrams() -> Iterator[bytes]:
         yield from (compressed(compound(*map(encode, messages))) for messages in kinds)
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_no_member_is_declared_failed_while_one_is_flooded() -> None:
     with SerfPool("-profile=lan") as pool, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:

@@ -1,5 +1,7 @@
 """Push/pulls with more members than any pool has do not delay other work, and stay readable."""
 
+import pytest
+
 from moot.gossip.config import WireConfig
 from moot.gossip.messages.member import Member, Status
 from moot.gossip.messages.serf import SerfPushPull, UserEvent
@@ -56,6 +58,7 @@ def test_a_new_member_gossips_only_a_small_table_back_to_its_pool() -> None:
     assert large.serf.stats().swim_queue == before + 1
 
 
+@pytest.mark.slow
 def test_unknown_names_cost_little_and_the_others_are_merged() -> None:
     node = SerfDriver()
     node.in_status("failed", MemberStatus.FAILED)
@@ -106,6 +109,7 @@ def test_simulated_tables_are_merged_in_as_few_steps_as_real_ones() -> None:
     assert all(timer.kind is not Timer.MERGE for timer in node.timers)
 
 
+@pytest.mark.slow
 def test_a_peer_can_read_the_push_pull_of_an_agent_at_all_its_limits() -> None:
     wire, address = WireConfig(), Address(bytes(16), 65535)
     node = SerfDriver()

@@ -54,6 +54,7 @@ async def joined(*settings: NodeSettings) -> AsyncIterator[Pool]:
         yield pool
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options",
     [{"wire": WireConfig(label=b"blue", compress=True), "keys": [KEY]}, {"bind_host": "::1"}],
@@ -245,6 +246,7 @@ async def test_a_member_that_returns_with_an_old_key_is_noticed(how: str) -> Non
 # snapshots
 
 
+@pytest.mark.slow
 async def test_a_killed_node_rejoins_from_its_snapshot_without_past_events(tmp_path: Path) -> None:
     a = settings_of("a", snapshot=tmp_path / "snapshot")
     async with joined(*nodes("b"), a) as pool:
@@ -382,6 +384,7 @@ async def test_other_members_use_the_advertised_address() -> None:
 # work
 
 
+@pytest.mark.slow
 async def test_idle_nodes_wake_up_only_for_probes() -> None:
     def rounds() -> int:
         return sum(node.counters.gossip_rounds for node in pool.nodes.values())

@@ -257,6 +257,7 @@ async def test_the_stream_that_holds_most_memory_is_closed(monkeypatch: pytest.M
         assert server.counters.streams_refused == 2
 
 
+@pytest.mark.slow
 async def test_a_large_push_pull_leaves_time_for_other_tasks() -> None:
     members = [Member(f"node-{number}", Address(bytes(4), 1), 1, Status.ALIVE) for number in range(10_000)]
     data = frame(PushPull(False, members), WireConfig(compress=True), None, dialer=True)

@@ -3,6 +3,7 @@
 import math
 from random import Random
 
+import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
@@ -31,6 +32,7 @@ finite = coordinates(extreme.filter(math.isfinite), st.just(8))
 updates = st.lists(st.tuples(st.sampled_from("abc"), remotes, st.floats(0, 10) | extreme), max_size=60)
 
 
+@pytest.mark.slow
 @given(updates, st.integers(0, 3))
 def test_the_local_coordinate_is_bounded_reproducible_and_accepted_by_peers(
     acks: list[tuple[str, Coordinate, float]], seed: int
@@ -54,6 +56,7 @@ def test_the_local_coordinate_is_bounded_reproducible_and_accepted_by_peers(
         assert stored is None or 0.0 <= distance(local, stored) <= DURATION_MAX
 
 
+@pytest.mark.slow
 @given(coordinates(moderate, st.just(8)), coordinates(moderate, st.just(8)))
 def test_distance_is_the_same_both_ways(a: Coordinate, b: Coordinate) -> None:
     # The order of additions can change the result by a nanosecond, and its sign if it is close to zero.
@@ -62,6 +65,7 @@ def test_distance_is_the_same_both_ways(a: Coordinate, b: Coordinate) -> None:
     assert math.isclose(distance(a, b), distance(b, a), abs_tol=1.5 / NANO)
 
 
+@pytest.mark.slow
 @given(finite, finite)
 def test_distance_is_a_duration_for_any_points(a: Coordinate, b: Coordinate) -> None:
     assert 0.0 <= distance(a, b) <= DURATION_MAX

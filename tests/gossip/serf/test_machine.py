@@ -4,6 +4,7 @@ from collections import Counter
 from contextlib import suppress
 from functools import partial
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -42,6 +43,7 @@ from moot.gossip.wire.serf_codec import encode_filter
 from tests.support.serf import SERF_TIMERS, SerfDriver
 from tests.support.swim import address
 
+pytestmark = pytest.mark.slow
 NAMES = ("a", "b", "c", "me")
 names = st.sampled_from(NAMES)
 ltimes = st.one_of(

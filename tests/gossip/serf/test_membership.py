@@ -314,6 +314,7 @@ def test_names_take_a_limited_number_of_bytes(monkeypatch: pytest.MonkeyPatch) -
     assert (node.status(a), node.status(e)) == (None, FAILED)
 
 
+@pytest.mark.slow
 def test_push_pulls_stay_acceptable_when_members_with_long_names_fail(node: SerfDriver) -> None:
     for number in range(5000):
         name = f"{number:01000}"

@@ -2,6 +2,7 @@
 
 from typing import Literal
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -67,6 +68,7 @@ def play(recorder: SnapshotRecorder, history: list[tuple[Event | Literal["tick",
     return b"".join(written)
 
 
+@pytest.mark.slow
 @given(histories, histories, st.booleans())
 def test_compaction_at_any_point_restores_the_same_state(
     before: list[tuple[Event | Literal["tick", "leave"], int]],
@@ -87,6 +89,7 @@ def test_compaction_at_any_point_restores_the_same_state(
     assert state_of(replay([recorder.content()], rejoin_after_leave=rejoins)) == whole
 
 
+@pytest.mark.slow
 @given(files, histories)
 def test_a_recorder_continues_an_existing_file(
     content: bytes, history: list[tuple[Event | Literal["tick", "leave"], int]]
@@ -100,6 +103,7 @@ def test_a_recorder_continues_an_existing_file(
     assert after.torn_size == 0
 
 
+@pytest.mark.slow
 @given(files, st.integers(1, 50), st.booleans())
 def test_the_chunk_size_does_not_matter(content: bytes, size: int, rejoins: bool) -> None:
     chunks = [content[start : start + size] for start in range(0, len(content), size)]

@@ -1,5 +1,6 @@
 """Peers can read the push/pull of a member after any flood of user events."""
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -8,6 +9,8 @@ from moot.gossip.messages.swim import PushPull
 from moot.gossip.wire.stream import frame
 from tests.support.serf import SerfDriver
 from tests.support.wire import PLAIN, read
+
+pytestmark = pytest.mark.slow
 
 floods = st.lists(
     st.tuples(

@@ -100,6 +100,7 @@ def test_events_older_than_the_buffer_are_dropped(node: SerfDriver) -> None:
     assert [slot.ltime for slot in node.state().events if slot] == [1000, 1001]
 
 
+@pytest.mark.slow
 def test_events_that_a_push_pull_could_not_contain_are_dropped(node: SerfDriver) -> None:
     node.event(5, payload=bytes(SLOT_BUDGET_BYTES))
     assert node.gossip() == []
@@ -207,6 +208,7 @@ def test_gossiped_events_wait_for_the_reply_to_a_join(node: SerfDriver) -> None:
     assert len(events(node)) == WAITING_MAX
 
 
+@pytest.mark.slow
 def test_a_push_pull_delivers_a_limited_number_of_events() -> None:
     node = SerfDriver(config=SerfConfig(replay=True))
     slots = [EventSlot(ltime, [("", b"%d" % number) for number in range(900)]) for ltime in range(1, 101)]

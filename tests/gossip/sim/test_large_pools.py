@@ -13,6 +13,7 @@ from moot.gossip.swim.push_pull import REGOSSIP_MAX
 from moot.gossip.wire.codec import size_of
 
 
+@pytest.mark.slow
 def test_push_pulls_are_measured_as_if_they_were_encoded() -> None:
     cluster = VirtualPool(PAGE + 6, seed=1)
     cluster.boot_converged()

@@ -20,6 +20,7 @@ from tests.support.simulated import failures, joined, settled
 # joins and gossip
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("n", "spread", "seed"), [(100, 1.0, 1), (60, 0.2, 1), (99, 0.2, 3)])
 def test_members_that_join_together_find_each_other_before_the_first_periodic_push_pull(
     n: int, spread: float, seed: int
@@ -29,6 +30,7 @@ def test_members_that_join_together_find_each_other_before_the_first_periodic_pu
     cluster.run_until(cluster.converged, 5)
 
 
+@pytest.mark.slow
 def test_without_loss_each_message_reaches_all_members_promptly() -> None:
     cluster = settled(100)
     cluster.serf("n17").user_events.send(cluster.now, "hello")
@@ -62,6 +64,7 @@ def test_members_join_and_leave_a_pool_whose_lamport_clocks_were_advanced_by_an_
 # failures
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("n", "wait", "seed"), [(5, 0, 6), (5, 3, 26), (20, 45, 6), (20, 3, 8)])
 def test_a_member_that_left_and_returned_through_a_lossy_network_is_alive(n: int, wait: float, seed: int) -> None:
     # with Serf's rule about members that a peer lists as left, some members would list it as leaving
@@ -105,6 +108,7 @@ def test_a_member_that_missed_its_own_failure_returns(swim: SwimConfig, seed: in
     cluster.run_until(cluster.converged, 5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("swim", "stopped", "running"), [(LAN, 8.0, 0.064), (LOCAL, 16.0, 0.064), (LOCAL, 8.0, 1.0)])
 def test_members_that_pause_repeatedly_suspect_no_others(swim: SwimConfig, stopped: float, running: float) -> None:
     cluster = VirtualPool(64, seed=1, swim=swim, serf=None)
@@ -179,6 +183,7 @@ def refuse(cluster: VirtualPool, name: str, victim: str) -> None:
         host.process(host.core.on_refused, cluster.addresses[victim], transport)
 
 
+@pytest.mark.slow
 def test_a_crash_is_known_everywhere_within_seconds_unless_the_host_is_down() -> None:
     firsts, lasts = zip(*(detection(settled(100, seed), "n50") for seed in range(5)), strict=True)
     assert 3.0 < median(firsts) < 5.0
@@ -190,6 +195,7 @@ def test_a_crash_is_known_everywhere_within_seconds_unless_the_host_is_down() ->
     assert detection(settled(30, swim=replace(LAN, crash_evidence="off")), "n05")[0] > 6.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_member_that_restarts_quickly_has_not_failed(seed: int) -> None:
     cluster = settled(30, seed)

@@ -81,6 +81,7 @@ def test_a_running_member_that_agents_like_serf_have_pruned_makes_them_list_it_a
     assert last < cluster.now - 60.0
 
 
+@pytest.mark.slow
 def test_without_a_prune_no_member_announces_itself_again() -> None:
     cluster = joined(30, swim=LOCAL)
     cluster.faults.partition(cluster.names[:10])

@@ -30,6 +30,7 @@ def lossy(n: int, seed: int, **more: Any) -> VirtualPool:
     return cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("relay_factor", "least", "most"), [(2, 99, 100), (0, 85, 99)])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_query_reaches_all_members_and_relays_replace_lost_acks(
@@ -62,6 +63,7 @@ def rotate(cluster: VirtualPool) -> None:
             raise AssertionError(f"{operation} does not succeed")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_keys_are_rotated_under_load_and_no_member_is_lost(seed: int) -> None:
     cluster = lossy(40, seed, keys=(OLD,))
@@ -81,6 +83,7 @@ def test_keys_are_rotated_under_load_and_no_member_is_lost(seed: int) -> None:
     cluster.run_until(cluster.converged, 30)
 
 
+@pytest.mark.slow
 def test_queries_and_keys_give_the_same_history_as_objects_and_as_bytes() -> None:
     def history(wire: bool) -> str:
         cluster = lossy(12, 5, keys=(OLD,), wire=wire)

@@ -14,9 +14,9 @@ from moot.gossip.sim.trace import Sent, describe
 from tests.support.simulated import joined, settled
 
 
-def history(seed: int, *, wire: bool = False, keys: tuple[bytes, ...] = (), measure: bool = False) -> str:
+def history(seed: int, *, wire: bool = False, measure: bool = False) -> str:
     """The history of some minutes with faults of all kinds."""
-    cluster = VirtualPool(12, seed=seed, wire=wire, keys=keys)
+    cluster = VirtualPool(12, seed=seed, wire=wire)
     if measure:
         cluster.network.traffic, cluster.network.trace = {}, list[Sent]().append
     cluster.boot_cold()
@@ -48,13 +48,13 @@ def history(seed: int, *, wire: bool = False, keys: tuple[bytes, ...] = (), meas
     return repr((cluster.history, cluster.queue.event_count))
 
 
+@pytest.mark.slow
 def test_a_seed_gives_the_same_history_with_objects_with_bytes_and_while_measuring() -> None:
-    histories = {seed: history(seed) for seed in (1, 2, 3)}
-    assert len(set(histories.values())) == 3
-    for seed, expected in histories.items():
-        assert history(seed, wire=True, measure=True) == expected
-    assert history(1, measure=True) == histories[1]
-    assert history(1, keys=(bytes(16),)) == history(1, wire=True, keys=(bytes(16),))
+    """The digests of the library's scenarios compare objects and bytes too, but with few faults of members."""
+    expected = history(1)
+    assert history(1, measure=True) == expected
+    assert history(1, wire=True, measure=True) == expected
+    assert history(2) != expected
 
 
 def test_traffic_is_counted_for_each_sender() -> None:

@@ -207,6 +207,7 @@ def test_an_old_address_that_answers_keeps_the_name_only_by_refuting(node: Pool,
     assert (node.address(), len(node.take(NameConflict))) == ((OLD, 1) if refutes else (NEW, 0))
 
 
+@pytest.mark.slow
 def test_forged_messages_open_a_limited_number_of_connections(node: Pool) -> None:
     names = [f"n{number}" for number in range(2000)]
     node.receive(*(alive(name, at=OLD) for name in names))

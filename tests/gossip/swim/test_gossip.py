@@ -60,6 +60,7 @@ def test_pruning_drops_the_most_sent_first() -> None:
 PUTS = st.tuples(st.sampled_from(["a", "b", "c", None]), st.integers(1, 40))
 
 
+@pytest.mark.slow
 @given(st.lists(PUTS | st.integers(0, 90), max_size=60), st.integers(1, 200))
 def test_messages_end_once_and_within_the_limit(steps: list[tuple[str | None, int] | int], members: int) -> None:
     queue: BroadcastQueue[tuple[int, int]] = BroadcastQueue(2, lambda: members)

@@ -17,6 +17,7 @@ from tests.support.swim import ME, PEER, Sent, SwimDriver, address, alive, membe
 A = Status.ALIVE
 
 
+@pytest.mark.slow
 def test_a_full_table_accepts_no_large_member_until_others_are_removed() -> None:
     node = SwimDriver()
     meta = bytes(512)
@@ -65,6 +66,7 @@ def test_removed_members_are_no_longer_gossiped() -> None:
     assert len(node.swim.gossip.queue) <= 1
 
 
+@pytest.mark.slow
 def test_a_flood_of_names_leaves_no_rows_behind() -> None:
     node = SwimDriver()
     names = [f"n{number}" for number in range(5000)]

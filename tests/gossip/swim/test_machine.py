@@ -25,6 +25,7 @@ from moot.gossip.record import Address, Ticket
 from moot.gossip.swim.events import JoinDone, MemberGone, MemberJoined
 from tests.support.swim import BroadcastFinished, SwimDriver
 
+pytestmark = pytest.mark.slow
 NAMES = ("me", "b", "c", "d", "")
 names = st.sampled_from(NAMES)
 incarnations = st.one_of(st.integers(0, 6), st.sampled_from([0xFFFF_FFFE, 0xFFFF_FFFF]))

@@ -26,6 +26,7 @@ def table_of(*names: str, index: NameIndex | None = None) -> MemberTable:
     return table
 
 
+@pytest.mark.slow
 @given(PUTS, PUTS, PUTS)
 def test_copies_of_pages_are_independent_and_report_their_differences(
     before: Puts, first_puts: Puts, second_puts: Puts
@@ -113,6 +114,7 @@ def test_random_choices_are_distinct_and_find_the_only_candidate_of_a_small_tabl
         assert len(set(large.choose(Random(seed), 4, lambda peer: peer.name != "7"))) == 4
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from("abcde"), st.sampled_from([*Status, None])), max_size=40))
 def test_counts_follow_the_rows(changes: list[tuple[str, Status | None]]) -> None:
     table = MemberTable(NameIndex())

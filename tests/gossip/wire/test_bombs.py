@@ -130,6 +130,7 @@ def test_a_packet_has_a_limited_number_of_requests_errors_messages_and_layers() 
 # compression
 
 
+@pytest.mark.slow
 def test_decompression_stops_at_its_limit() -> None:
     bomb = lzw.compress(bytes(MIB))
     with memory_below(3 * MIB), pytest.raises(LimitExceeded):
@@ -149,6 +150,7 @@ def test_the_table_is_not_cleared_more_often_than_by_a_real_sender(codes: list[i
         lzw.decompress(bits.to_bytes(23_000, "little"), MIB)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_streams")
 def test_the_size_of_a_decompressed_stream_is_limited() -> None:
     bomb = compressed(push_pull(0, 2 * MIB) + bytes(2 * MIB))
@@ -224,6 +226,7 @@ def test_only_the_first_errors_of_a_stream_are_listed() -> None:
 # Serf's state in a push/pull
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "tail",
     [

@@ -59,6 +59,7 @@ def test_any_bytes_are_a_message_or_a_wire_error(data: bytes) -> None:
     assert again == message or isinstance(message, User)
 
 
+@pytest.mark.slow
 @given(wire.messages_of_serf, st.data())
 def test_a_damaged_serf_message_is_another_one_or_a_wire_error(message: SerfMessage, data: st.DataObject) -> None:
     encoded = bytearray(encode_serf(message))

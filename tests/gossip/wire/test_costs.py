@@ -25,6 +25,7 @@ from moot.gossip.wire.stream import StreamReader, frame, member_cache
 from tests.support.serf import SerfDriver
 from tests.support.swim import member
 
+pytestmark = pytest.mark.slow
 WIRE = WireConfig()
 RUNS = 3
 RATIO = 25

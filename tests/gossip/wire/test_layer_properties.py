@@ -27,6 +27,7 @@ keyrings = st.none() | st.permutations(KEYS).map(lambda keys: Keyring(keys, lamb
 plain_configs = st.builds(WireConfig, compress=st.booleans(), label=st.sampled_from([b"", b"blue"]))
 
 
+@pytest.mark.slow
 @given(configs, keyrings, st.lists(wire.packet_messages, min_size=1, max_size=5), st.booleans())
 def test_a_packet_survives_a_round_trip_within_its_size_budget(
     config: WireConfig, keyring: Keyring | None, messages: list[PacketMessage], crc: bool
@@ -47,6 +48,7 @@ def test_any_packet_gives_messages_or_one_wire_error(config: WireConfig, data: b
         assert len(decoded.messages) + len(decoded.errors) <= len(data) + 1
 
 
+@pytest.mark.slow
 @given(configs, keyrings, st.lists(wire.packet_messages, min_size=1, max_size=3), st.booleans(), st.data())
 def test_a_damaged_packet_gives_messages_or_one_wire_error(
     config: WireConfig, keyring: Keyring | None, messages: list[PacketMessage], crc: bool, data: st.DataObject
@@ -65,6 +67,7 @@ def test_a_damaged_packet_gives_messages_or_one_wire_error(
             codec.decode(bytes(packet))
 
 
+@pytest.mark.slow
 @given(configs, keyrings, wire.stream_messages, st.booleans(), st.data())
 def test_a_stream_reads_the_same_however_it_is_cut(
     config: WireConfig, keyring: Keyring | None, message: StreamMessage, dialer: bool, data: st.DataObject

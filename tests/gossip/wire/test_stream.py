@@ -75,6 +75,7 @@ def test_a_user_message_may_be_unknown_but_not_empty_or_too_long() -> None:
         read(b"\x08" + pack({"UserMsgLen": USER_MAX + 1}))
 
 
+@pytest.mark.slow
 def test_a_large_push_pull_is_read_in_slices() -> None:
     members = [Member(f"node-{number}", MEMBER.address, 1, Status.ALIVE, bytes(50)) for number in range(5000)]
     state = SerfPushPull(5, {member.name: 1 for member in members}, [member.name for member in members], 2, [], 1)

@@ -1,11 +1,14 @@
 """A browser's EventSource follows the event stream, and resumes it after a disconnect."""
 
+import pytest
+
 from tests.http.fakes import three_servers
 from tests.http.servers import serving_api
 from tests.lab.page import pages
 from tests.support.chromium import Chromium
 from tests.support.pool import until
 
+pytestmark = pytest.mark.slow
 FOLLOW = """
 window.received = [];
 window.source = new EventSource('/v1/moot/events?kind=suspected&kind=failed&kind=joined');

@@ -18,6 +18,7 @@ from tests.http.fakes import FakeApiAgent, fake_member, identity, server_tags
 from tests.support.agents import Pool
 from tests.support.chromium import EVIL, EVIL_IP, Chromium
 
+pytestmark = pytest.mark.slow
 AGENT = "127.41.3.1"
 ELSEWHERE = "127.41.3.2"
 SECRET = "s2-of-the-secret-pool.global"

@@ -11,6 +11,7 @@ from tests.http.clients.conftest import Federation
 from tests.support.processes import TIMEOUT
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.parametrize("program", python_examples("docs/http-api.md"), ids=["python-nomad", "nomadpy"])
 def test_an_example_runs_and_finds_the_pool(federation: Federation, program: str) -> None:

@@ -9,7 +9,7 @@ from tests.interop.pools import SerfPool
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    for mark in (pytest.mark.live, pytest.mark.peer):
+    for mark in (pytest.mark.slow, pytest.mark.live, pytest.mark.peer):
         item.add_marker(mark)
 
 

@@ -429,6 +429,7 @@ def records() -> st.SearchStrategy[Record]:
     )
 
 
+@pytest.mark.slow
 @given(st.lists(records(), max_size=40), st.floats(0, 50), st.sampled_from(["partition a", "cut b", "slow c 1s"]))
 def test_every_checker_has_a_verdict_on_any_history(found: list[Record], at: float, operation: str) -> None:
     run = history(found, fault(at, at + 20, operation))
@@ -441,6 +442,7 @@ def test_every_checker_has_a_verdict_on_any_history(found: list[Record], at: flo
     assert {outcome(History([]), name) for name in CHECKERS} == {UNKNOWN}
 
 
+@pytest.mark.slow
 def test_a_fault_may_name_hundreds_of_members() -> None:
     names = [f"moot-{number}" for number in range(1, 481)]
     split = fault(10, 20, f"partition {','.join(names[:240])} {','.join(names[240:])}")

@@ -34,6 +34,7 @@ def test_a_drop_in_the_simulator() -> None:
         leave_unannounced(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder")
 def test_a_drop_on_the_loopback_network() -> None:
@@ -41,6 +42,7 @@ def test_a_drop_on_the_loopback_network() -> None:
         leave_unannounced(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder", "user_namespaces")
 def test_a_drop_in_namespaces() -> None:
@@ -48,6 +50,7 @@ def test_a_drop_in_namespaces() -> None:
         leave_unannounced(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder", "user_namespaces", "serf_binary")
 def test_a_key_that_the_lab_does_not_know_is_an_error(tmp_path: Path) -> None:

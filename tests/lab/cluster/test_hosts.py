@@ -19,7 +19,7 @@ from tests.cli.commands import moot
 from tests.support.agents import do
 from tests.support.processes import MOOT, TIMEOUT, Piped, until
 
-pytestmark = [pytest.mark.live, pytest.mark.usefixtures("user_namespaces", "own_state_folder")]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("user_namespaces", "own_state_folder")]
 
 LOOK = """
 import os, socket

@@ -57,6 +57,7 @@ def test_a_snapshot_keeps_its_clocks_and_the_members_of_others(tmp_path: Path) -
     assert (left.alive, left.failed, left.clock) == ({"other": Address.parse("127.0.0.1", 2)}, {}, 7)
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_a_cluster_starts_from_a_list_again_after_a_stop() -> None:
     with low_networks_taken(100):

@@ -36,6 +36,7 @@ def test_other_faults_are_accepted(text: str) -> None:
     check(text)
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder", "serf_binary")
 def test_another_program_is_added_only_if_no_active_fault_involves_it() -> None:

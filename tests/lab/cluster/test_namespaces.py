@@ -26,7 +26,7 @@ from tests.support.agents import do, reach, run_cluster
 from tests.support.namespaces import HostSockets
 from tests.support.processes import MOOT, TIMEOUT, Piped, until
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 SILENCE = 0.3
 """How long to wait for something that must not happen, in seconds."""
 UDP_HEADERS = 28
@@ -199,7 +199,6 @@ def test_exec_runs_without_capabilities_and_passes_on_signals(pair: Pair) -> Non
     assert "all selects 2 agents; choose one" in moot("cluster", "exec", "all", "--", "true").stderr
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("user_namespaces", "own_state_folder")
 def test_a_dead_switch_ends_the_cluster_and_its_commands() -> None:
     script = "setsid sleep 600 & echo started; sleep 600"
@@ -257,7 +256,6 @@ def test_a_capture_has_every_packet_and_marks_the_dropped_ones(tmp_path: Path) -
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
-@pytest.mark.slow
 def test_tshark_reads_a_capture_and_finds_the_dropped_packets(tmp_path: Path) -> None:
     tshark = require_tool("tshark", "Debian's package tshark")
     packet = bytes.fromhex("4500001e 00004000 40113c32 7f4d0001 7f4d0002 30393039 000a0000 6869")

@@ -68,6 +68,7 @@ def stopped(pid: int) -> Iterator[None]:
         os.kill(pid, signal.SIGCONT)
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder")
 def test_the_history_has_a_stall_as_soon_as_it_is_over() -> None:
@@ -79,6 +80,7 @@ def test_the_history_has_a_stall_as_soon_as_it_is_over() -> None:
         assert any(stall.part == "machine" and stall.seconds > STALL / 2 for stall in stalls)
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("user_namespaces", "own_state_folder")
 def test_the_switch_reports_only_the_drops_that_are_its_own_fault() -> None:

@@ -19,7 +19,7 @@ from tests.support.agents import do
 from tests.support.namespaces import HostSockets, children_of
 from tests.support.processes import is_running, until
 
-pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 
 RECIPE = """
 command = ["sh", "-c", "{prefix} sleep 600 & sleep 601 & touch started; wait"]

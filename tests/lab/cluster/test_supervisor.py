@@ -24,6 +24,7 @@ from tests.support.processes import Piped, until
 pytestmark = pytest.mark.usefixtures("own_state_folder")
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_simultaneous_operations_on_one_member_run_one_after_another() -> None:
     with run_cluster(size=3) as cluster, ThreadPoolExecutor(6) as threads:
@@ -33,6 +34,7 @@ def test_simultaneous_operations_on_one_member_run_one_after_another() -> None:
         assert lives == ["started", *["killed", "started"] * 6]
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_a_start_that_waited_for_a_leave_takes_its_turn_again() -> None:
     def attempt(text: str) -> None:
@@ -49,6 +51,7 @@ def test_a_start_that_waited_for_a_leave_takes_its_turn_again() -> None:
         assert "new" not in [agent.state for agent in cluster.status().agents]
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.linux
 def test_a_member_whose_name_is_not_utf_8_is_shown_and_recorded(serf_binary: str) -> None:
@@ -66,6 +69,7 @@ def test_a_member_whose_name_is_not_utf_8_is_shown_and_recorded(serf_binary: str
         assert cluster.history().of(Command)[-1].error == ""
 
 
+@pytest.mark.slow
 @pytest.mark.live
 def test_failed_requests_do_not_end_the_cluster() -> None:
     with run_cluster(size=2) as cluster:
@@ -84,6 +88,7 @@ def test_failed_requests_do_not_end_the_cluster() -> None:
         assert [bool(command.error) for command in cluster.commands()] == [True, False]
 
 
+@pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("user_namespaces")
 def test_a_failed_start_holds_up_no_other_agent() -> None:

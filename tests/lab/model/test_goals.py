@@ -24,6 +24,7 @@ def view(alive: str, **others: str) -> View:
     return dict.fromkeys(alive, Status.ALIVE) | {name: Status(status) for name, status in others.items()}
 
 
+@pytest.mark.slow
 @given(goals)
 def test_parsing_is_the_inverse_of_formatting(goal: Goal) -> None:
     assert parse_goal(format_goal(goal)) == goal

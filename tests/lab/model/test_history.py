@@ -20,6 +20,7 @@ from tests.lab.model.strategies import records
 FIXTURES = Path(__file__).parents[2] / "fixtures"
 
 
+@pytest.mark.slow
 @given(records)
 def test_a_record_is_read_as_it_was_written(record: Record) -> None:
     line = encode_record(record)

@@ -44,6 +44,7 @@ def test_text_is_parsed_into_an_operation(text: str, operation: Operation) -> No
     assert parse_operation(text) == operation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("verb", VERBS)
 @given(data=st.data())
 def test_parsing_is_the_inverse_of_formatting(verb: str, data: st.DataObject) -> None:

@@ -42,6 +42,7 @@ def test_an_empty_report_is_small_enough_to_attach_to_a_ticket() -> None:
     assert len(one_file(History(names=["a"]).dump()).encode()) <= 400_000
 
 
+@pytest.mark.slow
 async def test_markup_in_a_report_cannot_run_scripts(browser: Chromium, tmp_path: Path) -> None:
     """Even if a mistake in escaping lets it in, and it has the nonce of the same report without that markup."""
     lines = list(History(names=["a"]).dump())

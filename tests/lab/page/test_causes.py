@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from pathlib import Path
 
+import pytest
+
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, Overload, Record, Seen, Sockets
 from moot.lab.model.operations.syntax import parse_operation
@@ -13,6 +15,7 @@ from tests.lab.page.pages import recorded, shows, text, until
 from tests.support.chromium import Chromium
 from tests.support.runs import crash, fault, history, life, saw
 
+pytestmark = pytest.mark.slow
 SECTIONS = """
 const { sectionsOf } = await import("moot/model/sections.js");
 const { STATUSES } = await import("moot/model/state.js");

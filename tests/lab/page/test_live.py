@@ -18,7 +18,7 @@ from tests.support.agents import run_cluster
 from tests.support.chromium import Chromium
 from tests.support.processes import is_running
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 
 
 @pytest.fixture
@@ -83,7 +83,6 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
     assert "3 alive, dash-3 failed" in await text(browser, ".verdict")
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("own_state_folder")
 async def test_keys_join_separate_agents_and_a_running_member_refutes_a_force_leave(browser: Chromium) -> None:
     with run_cluster(size=1, name="dash") as cluster:

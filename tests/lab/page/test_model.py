@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from random import Random
 
+import pytest
 from msgspec.structs import replace
 
 from moot.lab.checks.timeline import Timeline
@@ -19,6 +20,7 @@ from moot.lab.runs import library, simulated
 from tests.support.chromium import Chromium
 from tests.support.runs import life, saw
 
+pytestmark = pytest.mark.slow
 STATUSES = ("none", "alive", "suspect", "leaving", "left", "failed")
 NEXT = {
     "started": ("paused", "leaving", "left", "killed", "ended"),

@@ -39,6 +39,7 @@ def began(at: float, text: str) -> FaultBegan:
     return FaultBegan(at, operation)
 
 
+@pytest.mark.slow
 async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium, tmp_path: Path) -> None:
     scenario = library.scenario("partition-heals")
     file = write_report([simulated.run(scenario, 1)], tmp_path)
@@ -80,6 +81,7 @@ async def test_the_verdict_is_the_headline_even_if_the_agents_agree(browser: Chr
     assert "✓" not in header
 
 
+@pytest.mark.slow
 async def test_a_folder_of_runs_is_served_and_news_replays_slowly(browser: Chromium, tmp_path: Path) -> None:
     noticed = [saw(11, "a", "c", "failed"), saw(11.004, "b", "c", "failed")]
     unrelated = did(9.9, "heal")
@@ -100,6 +102,7 @@ async def test_a_folder_of_runs_is_served_and_news_replays_slowly(browser: Chrom
         await shows(browser, ".verdict", "All 4 agents agree")
 
 
+@pytest.mark.slow
 async def test_commands_are_shown_with_their_effects(browser: Chromium, tmp_path: Path) -> None:
     run = history(
         [began(5, "loss 7% a,b,d>c"), did(5, "loss 7% a,b,d>c"), began(6, "cut a>all"), did(6, "cut a>all")],
@@ -120,6 +123,7 @@ async def test_commands_are_shown_with_their_effects(browser: Chromium, tmp_path
         assert {"loss 7% b", "slow b 500ms"} <= {action["operation"] for action in actions}
 
 
+@pytest.mark.slow
 async def test_requests_go_to_agents_that_can_carry_them_out(browser: Chromium, tmp_path: Path) -> None:
     """a and b are a pool that lists c as failed, and d has joined nothing."""
     apart = [saw(5, one, other, "none") for name in "abc" for one, other in ((name, "d"), ("d", name))]
@@ -140,6 +144,7 @@ async def test_requests_go_to_agents_that_can_carry_them_out(browser: Chromium, 
         ]
 
 
+@pytest.mark.slow
 async def test_an_agreement_names_the_differences_that_remain(browser: Chromium, tmp_path: Path) -> None:
     gone = [saw(11, "a", "d", "failed"), saw(11, "b", "d", "left"), saw(11, "c", "d", "none")]
     run = history(crash(10, "d"), gone, saw(20, "a", "b", "suspect"), names=NAMES)
@@ -150,6 +155,7 @@ async def test_an_agreement_names_the_differences_that_remain(browser: Chromium,
         await shows(browser, ".verdict", "4 alive (d was killed just now)")
 
 
+@pytest.mark.slow
 async def test_a_split_has_the_statuses_of_the_views_and_news_its_delay(browser: Chromium, tmp_path: Path) -> None:
     split = [saw(12, one, "c", "left") for one in "ab"] + [saw(13, "c", other, "failed") for other in "ab"]
     back = [saw(47.5, "a", "c", "alive"), saw(49, "b", "c", "alive")]
@@ -159,6 +165,7 @@ async def test_a_split_has_the_statuses_of_the_views_and_news_its_delay(browser:
         await shows(browser, ".verdict", "each sees the other as failed or left")
 
 
+@pytest.mark.slow
 async def test_without_member_lists_the_page_has_values_and_failovers(browser: Chromium, tmp_path: Path) -> None:
     ids = [Value(1, name, "id", f"{name}{name}") for name in "abc"]
     votes = [Value(2, name, "leader", "aa") for name in "abc"] + [Value(13, name, "leader", "bb") for name in "bc"]
@@ -175,6 +182,7 @@ async def test_without_member_lists_the_page_has_values_and_failovers(browser: C
         assert failover in await text(browser, "#news")
 
 
+@pytest.mark.slow
 async def test_no_force_leave_is_advised_for_a_client_with_heartbeats(browser: Chromium, tmp_path: Path) -> None:
     run = covered(history(crash(90, "c"), FAILED, names=NAMES), Coverage("nomad", (), sends_heartbeats=True), ["c"])
     async with recorded(browser, tmp_path, run=run):
@@ -183,6 +191,7 @@ async def test_no_force_leave_is_advised_for_a_client_with_heartbeats(browser: C
         assert "left" not in await text(browser, "#member")
 
 
+@pytest.mark.slow
 async def test_log_lines_follow_the_cursor_and_appear_in_the_story(browser: Chromium, tmp_path: Path) -> None:
     log = "1970-01-01T00:00:21Z <img src=x> removing c\nno time\n1970-01-01T00:00:25Z compacting\n"
     await browser.open(write_report([with_logs(violated(), tmp_path, a=log)], tmp_path).as_uri())
@@ -193,6 +202,7 @@ async def test_log_lines_follow_the_cursor_and_appear_in_the_story(browser: Chro
     assert await text(browser, "#logs ol") == "a no time 0:21.0 a <img src=x> removing c"
 
 
+@pytest.mark.slow
 async def test_names_from_the_network_do_no_harm(browser: Chromium, tmp_path: Path) -> None:
     run = history(crash(10, HOSTILE[0]), saw(11, HOSTILE[1], HOSTILE[0], "failed"), names=HOSTILE)
     run.scenario = HOSTILE[0]
@@ -271,6 +281,7 @@ def facts_of(records: Sequence[Record]) -> Facts:
     return Facts(observer="b", members=members, ports=ports, events=events)
 
 
+@pytest.mark.slow
 async def test_each_situation_has_its_explanation(browser: Chromium, tmp_path: Path) -> None:
     runs = {name: history(records, names=NAMES) for name, (records, _) in SITUATIONS.items()}
     async with recorded(browser, tmp_path, **runs):
@@ -287,6 +298,7 @@ def test_the_command_finds_the_same_situations(name: str) -> None:
     assert found == ([] if name == "forced" else [name])  # after a refutation, no problem remains
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dark", [False, True])
 async def test_everything_has_a_name_for_screen_readers(browser: Chromium, tmp_path: Path, dark: bool) -> None:
     async with recorded(browser, tmp_path, run=history(crash(10, "c"), saw(11, "a", "c", "failed"))):
@@ -301,6 +313,7 @@ async def test_everything_has_a_name_for_screen_readers(browser: Chromium, tmp_p
         assert status["ignored"] is False
 
 
+@pytest.mark.slow
 async def test_members_jump_to_their_places_with_reduced_motion(browser: Chromium, tmp_path: Path) -> None:
     async with recorded(browser, tmp_path, run=history(began(10, "partition c"))):
         await until(browser, "page.pool.spots.size")
@@ -312,6 +325,7 @@ async def test_members_jump_to_their_places_with_reduced_motion(browser: Chromiu
         assert not await browser.run(seek.format(15))
 
 
+@pytest.mark.slow
 async def test_programs_values_and_members_without_a_view(browser: Chromium, tmp_path: Path) -> None:
     hidden = Coverage("hidden", ())
     values = [Value(2, "a", "leader", "<b>"), Value(2, "b", "leader", ""), Value(50, "b", "leader")]

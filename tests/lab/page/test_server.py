@@ -10,6 +10,7 @@ from moot.lab.page.recorded import RecordedRuns, find_histories
 from moot.lab.page.server import Page
 from tests.support.runs import history
 
+pytestmark = pytest.mark.macos
 OWN = {"host": "127.0.0.1:4640"}
 
 

@@ -55,6 +55,7 @@ def history_of(vector: Vector) -> History:
     return history
 
 
+@pytest.mark.slow
 async def test_the_page(browser: Chromium, tmp_path: Path) -> None:
     async with recorded(browser, tmp_path, run=history_of(VECTORS[0])):
         for vector in VECTORS:

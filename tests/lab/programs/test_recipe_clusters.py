@@ -18,7 +18,7 @@ from moot.testing import BlockingCluster
 from tests.cli.commands import moot
 from tests.conftest import require_tool
 
-pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
+pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder"), pytest.mark.macos]
 SERVICE = """
 command = "$python -S $here/service.py $name $host $http $peer"
 ports = { http = 8080 }
@@ -104,6 +104,7 @@ def test_a_service_is_observed_and_takes_operations(tmp_path: Path) -> None:
                 cluster.do(operation)
 
 
+@pytest.mark.slow
 def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
     recipe = write_service(tmp_path, WITH_CLIENTS)
     (tmp_path / "clients").mkdir()
@@ -130,6 +131,7 @@ def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
         moot("cluster", "down")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("recipe", "timeout", "message"),
     [
@@ -139,7 +141,7 @@ def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
             r"(?s)code 3\n  command: \S*sh -c .* 1\n.* 5\n +\.{3}.* 99",
         ),
         ('command = "sleep 60"\nports = { http = 8080 }', 2, "moot-1 is not ready after 2 s.*: .* listen on .host"),
-        pytest.param('command = "sleep 60"\nvalues.v.run = "false"', 5, "v: `false` exited", marks=pytest.mark.slow),
+        ('command = "sleep 60"\nvalues.v.run = "false"', 5, "v: `false` exited"),
         (SERVICE.replace("py $name", "py n$number"), 60, "members: moot-1 lists 'n1', which is not the name"),
     ],
     ids=["exits", "never listens", "no value", "other names"],
@@ -291,6 +293,7 @@ def test_alertmanager_notices_a_crash_and_gossips_silences() -> None:
         cluster.until("agreed")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("user_namespaces")
 def test_the_list_shows_what_applies_to_a_service_without_udp(tmp_path: Path) -> None:
     done = moot("lab", "list", "--json", "--program", write_service(tmp_path))
@@ -306,6 +309,7 @@ def test_the_list_shows_what_applies_to_a_service_without_udp(tmp_path: Path) ->
         assert reason in reasons[name]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("user_namespaces")
 def test_scenarios_that_do_not_apply_are_skipped_and_optional_steps_are_omitted(tmp_path: Path) -> None:
     head = 'cluster = { size = 2 }\nexpect = [{ check = "reached" }]\n'
@@ -322,6 +326,7 @@ def test_scenarios_that_do_not_apply_are_skipped_and_optional_steps_are_omitted(
     assert [record.transports for record in sockets] == [("stream",), ("stream",)]
 
 
+@pytest.mark.slow
 def test_a_missing_executable_is_an_error_even_if_the_scenario_does_not_apply(tmp_path: Path) -> None:
     recipe = write_service(tmp_path, SERVICE.replace("$python", "no-such-python"))
     done = moot("lab", "run", "key-rotation", "--network", "loopback", "--program", recipe)
@@ -348,6 +353,7 @@ prune = { run = ["sh", "-c", "echo prune $member_id >> $here/calls"] }
 """
 
 
+@pytest.mark.slow
 def test_a_store_is_set_up_once_and_its_members_are_selected_by_value(tmp_path: Path) -> None:
     with cluster_of(tmp_path, STORE, size=2) as cluster:
         cluster.until("1 role=boss")
@@ -364,6 +370,7 @@ def test_a_store_is_set_up_once_and_its_members_are_selected_by_value(tmp_path: 
         assert (tmp_path / "calls").read_text().splitlines() == ["setup", "prune id1", "before moot-3", "after id3"]
 
 
+@pytest.mark.slow
 def test_a_store_is_set_up_again_only_if_all_members_lose_their_files(tmp_path: Path) -> None:
     with cluster_of(tmp_path, STORE, size=2) as cluster:
         cluster.do("restart all")
@@ -372,18 +379,21 @@ def test_a_store_is_set_up_again_only_if_all_members_lose_their_files(tmp_path: 
         assert (tmp_path / "calls").read_text().splitlines() == ["setup", "setup", "before moot-1", "after id1"]
 
 
+@pytest.mark.slow
 def test_a_member_that_refuses_to_start_again_is_not_taken_for_a_daemon(tmp_path: Path) -> None:
     recipe = 'command = ["sh", "-c", "echo hello; mkdir once && exec sleep 600; exit 0"]'
     with cluster_of(tmp_path, recipe) as cluster, pytest.raises(ClusterError, match="code 0\n"):
         cluster.do("restart 1")
 
 
+@pytest.mark.slow
 def test_a_member_that_dies_at_once_is_not_reported_as_added(tmp_path: Path) -> None:
     recipe = 'command = ["sh", "-c", "[ $number = 1 ] && exec sleep 600; sleep 0.1; exit 3"]\nready.run = "true"'
     with cluster_of(tmp_path, recipe) as cluster, pytest.raises(ClusterError, match=r"moot-2 .* code 3"):
         cluster.do("add 1")
 
 
+@pytest.mark.slow
 def test_peers_never_run_an_unrelated_program(tmp_path: Path) -> None:
     service = write_service(tmp_path)
     database = tmp_path / "database.toml"

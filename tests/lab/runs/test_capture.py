@@ -151,6 +151,7 @@ def damaged_packets(draw: st.DrawFn) -> bytes:
     return bytes(packet[: draw(st.none() | positions)])
 
 
+@pytest.mark.slow
 @given(packets=st.lists(damaged_packets(), max_size=20))
 def test_damaged_packets_are_no_error(packets: list[bytes], tmp_path_factory: pytest.TempPathFactory) -> None:
     traced(write_run(tmp_path_factory.getbasetemp(), [from_client(0, SYN), *packets]))

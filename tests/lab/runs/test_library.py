@@ -1,26 +1,41 @@
 """The library of scenarios: each passes in the simulator, over several seeds."""
 
 import json
+from functools import cache
 
 import pytest
 
 from moot.gossip.errors import ConfigError
 from moot.lab.runs import library
-from moot.lab.runs.results import Conclusion
+from moot.lab.runs.results import Conclusion, Result
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulated import run
 from tests.support import digests
+from tests.support.same_run import check_same_run
+
+FIRST_SEED, *LATER_SEEDS = digests.SEEDS
 
 
-@pytest.mark.parametrize("seed", digests.SEEDS)
+@cache
+def simulated(name: str, seed: int) -> Result:
+    """With the last seed, messages travel as bytes."""
+    return run(library.scenario(name), seed, wire=seed == LATER_SEEDS[-1])
+
+
+@pytest.mark.parametrize("seed", [FIRST_SEED, *(pytest.param(seed, marks=pytest.mark.slow) for seed in LATER_SEEDS)])
 @pytest.mark.parametrize("name", library.names())
 def test_a_scenario_passes_and_has_its_digest(name: str, seed: int) -> None:
     """The digest is the same in every process and Python, and whether messages travel as objects or as bytes."""
-    result = run(library.scenario(name), seed, wire=seed == 3)
+    result = simulated(name, seed)
     assert {expect.check: verdict for expect, verdict in result.verdicts if not verdict} == {}
     assert result.conclusion is Conclusion.PASSED
     recorded = json.loads(digests.FILE.read_text())
     assert result.digest == recorded.get(f"{name} {seed}"), digests.__doc__
+
+
+@pytest.mark.parametrize("name", library.names())
+def test_neither_polling_nor_a_blip_turns_a_verdict_around(name: str) -> None:
+    check_same_run(simulated(name, FIRST_SEED))
 
 
 def test_every_scenario_has_its_name_a_story_and_a_source_and_can_be_written() -> None:

@@ -11,6 +11,7 @@ from moot.lab.runs import library
 from moot.lab.runs.simulated import run
 from tests.support.digests import SEEDS
 from tests.support.engine_bugs import ENGINE_BUGS, push_pull_ignores_the_dead
+from tests.support.same_run import check_same_run
 from tests.support.simulated import do, scenario_of
 
 
@@ -18,12 +19,13 @@ from tests.support.simulated import do, scenario_of
 def test_checkers_notice_a_planted_bug(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
     plant, scenario, checkers = ENGINE_BUGS[bug]
     plant(monkeypatch)
-
-    def violated(seed: int) -> set[str]:
-        verdicts = run(library.scenario(scenario), seed).verdicts
-        return {expect.check for expect, verdict in verdicts if verdict.outcome is Outcome.VIOLATED}
-
-    assert any(violated(seed).issuperset(checkers) for seed in SEEDS)
+    for seed in SEEDS:
+        result = run(library.scenario(scenario), seed)
+        check_same_run(result)
+        violated = {expect.check for expect, verdict in result.verdicts if verdict.outcome is Outcome.VIOLATED}
+        if violated.issuperset(checkers):
+            return
+    pytest.fail(f"{scenario} violated {', '.join(checkers)} with none of the seeds")
 
 
 @pytest.mark.parametrize(

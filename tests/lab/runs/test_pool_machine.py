@@ -5,6 +5,7 @@ A failure prints the scenario as a file, and the command that plays it. `make ex
 
 import os
 
+import pytest
 from hypothesis import note, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
@@ -22,6 +23,7 @@ from moot.lab.runs.results import judge
 from moot.lab.runs.scenario_file import dump
 from moot.lab.session.simulated import SimulatedSession
 
+pytestmark = pytest.mark.slow
 EXAMPLES = int(os.environ.get("MOOT_EXAMPLES", "75"))
 SIZE_MAX = 5
 STEPS = 20

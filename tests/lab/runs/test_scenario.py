@@ -20,6 +20,7 @@ from tests.support.simulated import do, scenario_of, wait
 UNDOABLE = tuple(kind for kind in KINDS if kind not in ("join", "force-leave", "prune", "move", "fresh", "clone"))
 
 
+@pytest.mark.slow
 def test_random_faults_overlap_and_can_all_run() -> None:
     kinds = tuple(kind for kind in KINDS if kind != "clone")
     history = run(scenario_of(RandomFaults(faults=kinds, lasts=300.0), size=4), 1).history
@@ -147,6 +148,7 @@ def test_expectations_of_the_other_driver_are_not_checked() -> None:
     assert [verdict.outcome for _, verdict in verdicts] == [Outcome.UNKNOWN, Outcome.HOLDS]
 
 
+@pytest.mark.slow
 def test_random_faults_end_with_their_time_and_leave_other_faults_alone() -> None:
     random = RandomFaults(faults=UNDOABLE, lasts=60.0, every=3.0)
     result = run(scenario_of(do("delay 1ms"), random, wait("agreed"), size=6), 3)
@@ -215,11 +217,13 @@ def test_a_dark_host_that_is_pruned_before_it_is_suspected_stays_gone() -> None:
     assert set(outcomes(*steps, checks=["zombie", "convergence"], size=5, profile="wan")) == {Outcome.HOLDS}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lasting", ["delay 40ms±5ms 1-4<>5-8", "delay 1ms", "loss 1%", "slow 2 50ms", "cut 2 udp"])
 def test_convergence_is_judged_during_a_lasting_fault(lasting: str) -> None:
     assert outcomes(do(lasting), do("kill 3", after=5.0), checks=["convergence"], size=8) == [Outcome.HOLDS]
 
 
+@pytest.mark.slow
 def test_adding_a_member_is_a_disturbance() -> None:
     assert outcomes(do("add 1"), checks=["convergence"]) == [Outcome.HOLDS]
 

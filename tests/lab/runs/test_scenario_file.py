@@ -152,6 +152,7 @@ def test_errors_name_the_line_and_the_key(old: str, new: str, error: str) -> Non
         load(WHOLE.replace(old, new), "file.toml")
 
 
+@pytest.mark.slow
 @given(st.text(max_size=200))
 def test_any_text_is_a_scenario_or_a_config_error(text: str) -> None:
     for attempt in (text, WHOLE.replace("kill", text), WHOLE.replace("3 failed", text), WHOLE + text):

@@ -46,6 +46,7 @@ def topic(message: Message) -> str:
     return ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
 def test_each_sender_sent_a_message_that_arrived_at_that_moment(seed: int) -> None:
     scenario = load(SCENARIO)

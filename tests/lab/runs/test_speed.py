@@ -56,6 +56,7 @@ def test_only_a_faster_clock_needs_a_certain_machine(monkeypatch: pytest.MonkeyP
         check_speed(scenario_of("serf"), 5)
 
 
+@pytest.mark.slow
 @needs_loader
 def test_the_loader_needs_a_compiler_only_once(monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as patch:
@@ -68,6 +69,7 @@ def test_the_loader_needs_a_compiler_only_once(monkeypatch: pytest.MonkeyPatch) 
     assert Loader().path == path
 
 
+@pytest.mark.slow
 @needs_loader
 @pytest.mark.usefixtures("serf_binary")
 def test_all_members_must_be_go_programs(tmp_path: Path) -> None:

@@ -123,6 +123,7 @@ def test_a_search_ends_if_no_cluster_starts() -> None:
         searched(lambda trial: Result(trial.scenario, History(), error="no ports"), *[long_case()] * 20)
 
 
+@pytest.mark.slow
 def test_cases_are_valid_files_that_end_by_undoing_their_faults() -> None:
     drawn = set()
     for seed in range(100):

@@ -85,6 +85,7 @@ def test_added_members_stay_after_the_others_and_keep_the_step_that_adds_them() 
     assert operations_of(found) == ["add 1", "kill 2"]
 
 
+@pytest.mark.slow
 def test_a_failed_wait_keeps_the_operations_that_its_goal_depends_on() -> None:
     def fails(trial: Trial) -> bool:
         return any(before.is_like(other) for other in failures_of(run_trial(trial)))
@@ -110,6 +111,7 @@ def test_operations_on_removed_members_are_removed() -> None:
     assert [format_goal(step.until) for step in fewer.steps if isinstance(step, Wait)] == ["agreed"]
 
 
+@pytest.mark.slow
 def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
     many = Scenario(
         name="many", cluster=build_spec(size=2000), steps=(RandomFaults(faults=("partition",), lasts=20.0),)
@@ -132,6 +134,7 @@ def test_a_seed_always_gives_the_same_variation() -> None:
         assert load(dump(variant)) == variant
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "timed",
     [

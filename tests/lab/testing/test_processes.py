@@ -16,7 +16,7 @@ from moot.lab.model.history import load
 from moot.testing import BlockingCluster, ClusterError, ConfigError, LocalCluster, NotReached
 from tests.conftest import python_examples
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.slow, pytest.mark.live]
 PAGE = Path(__file__).parents[3] / "docs" / "testing.md"
 (JOB,) = re.findall(r"^```yaml\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
 

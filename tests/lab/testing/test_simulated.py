@@ -49,6 +49,7 @@ def test_a_cluster_works_only_inside_its_block() -> None:
         SimulatedCluster().views()
 
 
+@pytest.mark.slow
 def test_a_start_that_times_out_names_the_obstacle() -> None:
     with pytest.raises(ClusterError, match=r"do not agree after 0 s\n  moot-\d+ is running, but"):
         SimulatedCluster(30, timeout=0).__enter__()

@@ -4,11 +4,9 @@ from collections.abc import Iterator
 from math import floor, inf
 from random import Random
 
-import pytest
 from msgspec.structs import replace
 
 from moot.lab.checks.accuracy import Accuracy
-from moot.lab.checks.checker import Checker
 from moot.lab.checks.registry import CHECKERS, checker_for
 from moot.lab.checks.timeline import Lifetime, Timeline
 from moot.lab.checks.verdicts import Evidence, Outcome
@@ -17,9 +15,7 @@ from moot.lab.model.history import History
 from moot.lab.model.history.records import Life, Record, Refuted, Seen
 from moot.lab.model.symptoms import Claim
 from moot.lab.model.views import Status
-from moot.lab.runs import library
-from moot.lab.runs.simulated import run as simulate
-from tests.support.engine_bugs import ENGINE_BUGS
+from moot.lab.runs.results import Result
 from tests.support.runs import fault, pause
 
 INTERVAL = 0.2
@@ -27,7 +23,6 @@ SEVERAL_POLLS = 3 * INTERVAL
 COVERAGE = Coverage("polled", (Observable.MEMBERS,), INTERVAL, is_exact=False)
 BLIP = 0.05
 ON_VIEWS = ["accuracy", "convergence", "detection", "left-stays-left", "resurrection", "zombie"]
-CASES = [(name, None) for name in library.names()] + [(name, bug) for bug, (_, name, _) in ENGINE_BUGS.items()]
 
 
 def polled(history: History) -> History:
@@ -74,7 +69,10 @@ def with_blips(history: History, moments: list[float]) -> Iterator[History]:
                 yield replace(history, records=sorted([*history.records, *blip], key=lambda record: record.at))
 
 
-def check_same_run(history: History, checkers: list[Checker]) -> None:
+def check_same_run(result: Result) -> None:
+    """Assert that neither polling nor a blip turns a verdict around."""
+    history = result.history
+    checkers = [checker_for(expect) for expect in result.scenario.expects] + [CHECKERS[check]() for check in ON_VIEWS]
     full = Timeline(history)
     reduced = Timeline(polled(history))
     for checker in checkers:
@@ -91,14 +89,3 @@ def check_same_run(history: History, checkers: list[Checker]) -> None:
         for seen_as, before in ((history, verdict), (reduced.history, less)):
             for changed in with_blips(seen_as, [first - 1, first - BLIP / 2]) if before.evidence else ():
                 assert checker.verdict(Timeline(changed)).outcome is not Outcome.HOLDS, (checker, before)
-
-
-@pytest.mark.parametrize(("name", "bug"), CASES)
-def test_neither_polling_nor_a_blip_turns_a_verdict_around(
-    name: str, bug: str | None, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    if bug is not None:
-        ENGINE_BUGS[bug][0](monkeypatch)
-    scenario = library.scenario(name)
-    checkers = [checker_for(expect) for expect in scenario.expects] + [CHECKERS[check]() for check in ON_VIEWS]
-    check_same_run(simulate(scenario, 1).history, checkers)

@@ -1,4 +1,4 @@
-"""Rules for layout and style. import-linter checks the layers; see pyproject.toml."""
+"""Rules for layout and style that ruff and import-linter cannot express. `make lint` runs this file."""
 
 import ast
 import re
