@@ -14,11 +14,11 @@ import click
 
 from bench.sections import Table, write_option
 from moot.lab.model.history import History
-from moot.lab.model.history.observer import CurrentViews
-from moot.lab.model.history.records import EXITS, FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen, Waited
+from moot.lab.model.history.records import FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen, Waited
 from moot.lab.model.operations import Partition
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.views import Status, Views, agreed, groups
+from moot.lab.model.world import World
 from moot.lab.runs.processes import RunOptions, run_on_agents
 from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.scenario_file import load
@@ -42,15 +42,10 @@ def scenarios(names: Sequence[str]) -> list[Scenario]:
 
 def replayed(history: History) -> Iterator[tuple[Record, Views]]:
     """Yield each record, and the views of the running members after it. Later records change these views."""
-    current = CurrentViews()
-    running: set[str] = set()
+    world = World(history.names, keeps_past=False)
     for record in history.records:
-        current.apply(record)
-        if isinstance(record, Life) and record.what is LifeEvent.STARTED:
-            running.add(record.agent)
-        elif isinstance(record, Life) and record.what in EXITS:
-            running.discard(record.agent)
-        yield record, {name: current.view(name) for name in running}
+        world.apply(record)
+        yield record, {name: world.claims.current(name) for name, each in world.latest.items() if each.exit is None}
 
 
 def first(history: History, since: float, condition: Callable[[Views], bool]) -> float | None:

@@ -5,11 +5,11 @@ from itertools import permutations
 from typing import Final, NamedTuple
 
 from moot.lab.checks.run import Run
-from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.model.history.records import Life, LifeEvent
 from moot.lab.model.selectors import original_of
 from moot.lab.model.views import Status, agreed, alive_in
+from moot.lab.model.world import World
 from moot.lab.runs.results import Result
 
 # The roles in the scenario `zombie-after-prune`.
@@ -73,8 +73,8 @@ def _lists_forgotten_member_again(run: Run) -> bool:
 
 
 def _ends_with_all_out_of_touch(run: Run) -> bool:
-    timeline = Timeline(run.history)
-    views = [timeline.view(observer, subject, run.end) for observer, subject in permutations(run.members, 2)]
+    world = World.of(run.history)
+    views = [world.view(observer, subject, run.end) for observer, subject in permutations(run.members, 2)]
     return all(seen.suspected or seen.status is not Status.ALIVE for seen in views)
 
 

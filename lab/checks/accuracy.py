@@ -1,7 +1,7 @@
 """The checker for accuracy, which is the second property of a failure detector: running members are not accused."""
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator, Set
 from dataclasses import dataclass, field
 from math import inf
 
@@ -10,16 +10,28 @@ from msgspec.structs import replace
 from moot.gossip.faults.model import FORGED_NAMES
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
-from moot.lab.checks.excuses import Excuse, Excuses, by_cause
 from moot.lab.checks.gaps import describe_outsiders
-from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated, wrong_view
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import (
+    Evidence,
+    Verdict,
+    by_cause,
+    holds,
+    not_yet_due,
+    nothing_to_judge,
+    took,
+    violated,
+    wrong_view,
+)
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
-from moot.lab.model.history.records import Seen
+from moot.lab.model.history.records import RESOLUTION, Refuted, Seen
 from moot.lab.model.operations import Flood
 from moot.lab.model.symptoms import Truth
 from moot.lab.model.views import Status
+from moot.lab.model.world import World
+from moot.lab.model.world.processes import Span
+from moot.lab.model.world.rumours import Doubt, Rumour
 
 
 @dataclass
@@ -28,7 +40,8 @@ class _Accusations:
 
     false: list[Seen] = field(default_factory=list)
     excused: Counter[str] = field(default_factory=Counter)
-    accuser_unknown: int = 0
+    second_hand: int = 0
+    """How many of the excused ones repeat what a third member may have said."""
     after_cause: dict[tuple[str, str], list[float]] = field(default_factory=dict)
     """The times of the excused accusations whose causes had already ended, for each observer and member."""
 
@@ -39,12 +52,10 @@ class Accuracy(Checker):
     A false failure is a change from alive to failed, left, leaving or unlisted. `most` limits them in all, `per-view`
     limits them for each observer and member, and `suspicions` limits false suspicions.
 
-    An accusation is excused if, in the last `grace` seconds, the member restarted, was paused or was cut off from the
-    observer, or if the observer was paused. A force-leave, prune or clone excuses its removal. Unless `direct-only`
-    is set, a third member is an excuse too, if a pause or cut has misled it and it has had a path to the observer
-    since. A pause or cut must last `shortest` seconds, by default 1 s times the program's pace. If `healthy-only` is
-    set, members that are slow or have a clock fault may be accused too. A drop that blocks a suspicion or its
-    refutation excuses a failure, but not the suspicion.
+    An accusation is excused if the observer can have heard a rumour whose cause ended at most `grace` seconds ago.
+    With `direct-only`, the cause must have affected the observer or the accused member. A pause or cut must last
+    `shortest` seconds, by default 1 s times the program's pace. If `healthy-only` is set, members that are slow or
+    have a clock fault may be accused too.
     """
 
     most: Count = 0
@@ -58,42 +69,77 @@ class Accuracy(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS] if self.suspicions is None else [Observable.MEMBERS, Observable.SUSPICIONS]
 
-    def judge(self, run: Timeline) -> Verdict:
-        watched = run.view_count()
+    def judge(self, review: Review) -> Verdict:
+        world = review.world
+        watched = _count_views(review)
         if not watched:
-            return unknown("no agent observed another one")
+            return nothing_to_judge("no agent observed another one")
         if self.shortest is not None:
-            run = run.with_shortest(self.shortest)
-        excuses = Excuses(run, self.grace, unhealthy=self.healthy_only)
-        find_excuse = excuses.find_direct if self.direct_only else excuses.find
-        failures = _sort(run, run.accusations, find_excuse)
-        suspicions = _sort(run, (seen for spans in run.suspicions.values() for _, seen in spans), find_excuse)
-        phantoms = list(_phantoms(run))
+            review = review.with_shortest(self.shortest)
+        if self.healthy_only:
+            review = review.also_excusing(Doubt.AILMENT)
+        failures = self._sort(review, _failures(review))
+        suspicions = self._sort(review, _suspicions(review))
+        phantoms = list(_phantoms(review))
         figures = {
             "false_failures": len(failures.false),
             "false_suspicions": len(suspicions.false),
             "excused": failures.excused.total(),
-            "accuser_unknown": failures.accuser_unknown,
-            "longest": max((_lasted(run, seen) for seen in failures.false), default=0.0),
+            "second_hand": failures.second_hand,
+            "longest": max((_lasted(world, seen) for seen in failures.false), default=0.0),
             "watched": watched,
         }
-        if not any(Observable.SUSPICIONS in run.coverage[agent].observables for agent in run.observers):
+        if not any(Observable.SUSPICIONS in world.coverage[agent].observables for agent in review.observers):
             del figures["false_suspicions"]
         parts = [f"{count(len(failures.false), 'false failure')} in {count(watched, 'view')}"]
         if suspicions.false:
             parts.append(count(len(suspicions.false), "false suspicion"))
         if phantoms:
             parts.append(f"{count(len(phantoms), 'view')} of a member that never existed")
-        evidence = [_evidence(run, seen) for seen in self._too_many(failures.false, suspicions.false)] + phantoms
+        refutations = review.history.of(Refuted)
+        too_many = self._too_many(failures.false, suspicions.false)
+        evidence = [*(_evidence(world, seen, refutations) for seen in too_many), *phantoms]
         summary = ", ".join(parts)
         calm_at = self._calm_at(failures)
         if evidence:
             verdict = violated(summary, evidence, **figures)
-        elif calm_at > run.end:
-            verdict = too_early(f"{summary}, but the run ended while a view was still flapping", calm_at, **figures)
+        elif calm_at > world.end:
+            verdict = not_yet_due(f"{summary}, but the run ended while a view was still flapping", calm_at, **figures)
         else:
             verdict = holds(summary, **figures)
-        return verdict.noting(*self._remarks(run, failures, suspicions))
+        return verdict.noting(*self._remarks(review, failures, suspicions))
+
+    def _sort(self, review: Review, accusations: Iterable[Seen]) -> _Accusations:
+        found = _Accusations()
+        for seen in accusations:
+            if not _is_untrue(review, seen):
+                continue
+            rumour = self._excuse(review, seen)
+            if rumour is None:
+                found.false.append(seen)
+                continue
+            found.excused[rumour.cause] += 1
+            found.second_hand += seen.observer not in rumour.origin
+            if rumour.span.ended < seen.at:
+                found.after_cause.setdefault((seen.observer, seen.subject), []).append(seen.at)
+        return found
+
+    def _excuse(self, review: Review, seen: Seen) -> Rumour | None:
+        """A rumour that explains an accusation. One that the observer has at first hand comes first."""
+        since = seen.at - self.grace
+        doubts = _explaining(review, seen)
+        rumours = [rumour for rumour in review.rumours_during(seen.subject, since, seen.at) if rumour.doubt in doubts]
+        for rumour in rumours:
+            if seen.observer in rumour.origin:
+                return rumour
+        for rumour in () if self.direct_only else rumours:
+            believed = Span(min(since, rumour.span.began), seen.at)
+            has_heard = review.rumours.has_heard(seen.observer, rumour, seen.at)
+            if has_heard and any(
+                _may_have_accused(review.world, each, seen.subject, believed) for each in rumour.origin
+            ):
+                return rumour
+        return None
 
     def _calm_at(self, failures: _Accusations) -> float:
         """The time at which each view that keeps accusing a member has been quiet for twice its last interval.
@@ -110,65 +156,99 @@ class Accuracy(Checker):
             failures = [seen for seen in failures if exceeds(by_view[seen.observer, seen.subject], self.per_view)]
         return failures + suspicions if exceeds(len(suspicions), self.suspicions) else failures
 
-    def _remarks(self, run: Timeline, failures: _Accusations, suspicions: _Accusations) -> Iterator[str]:
+    def _remarks(self, review: Review, failures: _Accusations, suspicions: _Accusations) -> Iterator[str]:
         yield from by_cause(failures.excused, "excused by")
-        if failures.accuser_unknown:
-            yield f"{failures.accuser_unknown} excused, accuser unknown"
-        if self.suspicions is not None and (excused := suspicions.excused.total() + suspicions.accuser_unknown):
-            yield f"{count(excused, 'suspicion')} excused"
-        if forged := _forged(run):
+        if self.suspicions is not None and suspicions.excused:
+            yield f"{count(suspicions.excused.total(), 'suspicion')} excused"
+        if forged := _forged(review.world):
             yield f"{count(len(forged), 'member')} forged by a flood"
-        yield describe_outsiders(run)
+        yield describe_outsiders(review)
 
 
-def _sort(run: Timeline, accusations: Iterable[Seen], find_excuse: Callable[[Seen], Excuse | None]) -> _Accusations:
-    found = _Accusations()
-    for seen in accusations:
-        if not _is_untrue(run, seen):
-            continue
-        excuse = find_excuse(seen)
-        if excuse is None:
-            found.false.append(seen)
-            continue
-        if excuse.is_certain:
-            found.excused[excuse.cause.text] += 1
-        else:
-            found.accuser_unknown += 1
-        if excuse.cause.span.ended < seen.at:
-            found.after_cause.setdefault((seen.observer, seen.subject), []).append(seen.at)
-    return found
+def _count_views(review: Review) -> int:
+    """The number of pairs of an observer and another member that it has listed."""
+    claims = review.world.claims
+    total = 0
+    for observer in review.observers:
+        introduced = claims.introduced_to(observer)
+        later = sum(member != observer and member not in introduced for member in claims.changed_in(observer))
+        total += later + len(introduced) - (observer in introduced)
+    return total
 
 
-def _is_untrue(run: Timeline, seen: Seen) -> bool:
-    """Whether an observer that is not on its way out accuses a process that is not on its way out either."""
-    observer = run.life_at(seen.observer, seen.at)
-    if observer is None or observer.leaving_at <= seen.at or run.is_old_address(seen.subject, seen.address, seen.at):
+def _failures(review: Review) -> Iterator[Seen]:
+    """Yield the changes from `alive` to any other status, except for the empty list of a new process."""
+    world = review.world
+    for observer in review.observers:
+        starts = {process.began for process in world.by_agent[observer]}
+        for before, seen in world.claims.transitions(observer):
+            if before.status is Status.ALIVE and seen.status is not Status.ALIVE and seen.at not in starts:
+                yield seen
+
+
+def _suspicions(review: Review) -> Iterator[Seen]:
+    observers = set(review.observers)
+    for (observer, _), suspicions in review.world.claims.suspicions.items():
+        if observer in observers:
+            yield from (seen for _, seen in suspicions)
+
+
+def _is_untrue(review: Review, seen: Seen) -> bool:
+    """Whether an observer in a cluster that has formed accuses a process, although neither is on its way out."""
+    world = review.world
+    if seen.at <= (world.formed_at or 0.0) + review.polling:
         return False
-    lives = [life for life in run.lives_by_member.get(seen.subject, ()) if life.covers(seen.at)]
-    return bool(lives) and all(seen.at < life.leaving_at for life in lives)
+    observer = world.process_at(seen.observer, seen.at)
+    if observer is None or observer.is_leaving(seen.at) or world.is_old_address(seen.subject, seen.address, seen.at):
+        return False
+    processes = [process for process in world.by_member.get(seen.subject, ()) if process.covers(seen.at)]
+    return bool(processes) and not any(process.is_leaving(seen.at) for process in processes)
 
 
-def _forged(run: Timeline) -> set[str]:
-    has_flood = any(isinstance(fault, Flood) for _, fault in run.faults)
-    return run.subjects().intersection(FORGED_NAMES) if has_flood else set()
+def _explaining(review: Review, seen: Seen) -> Set[Doubt]:
+    """The kinds of rumours that can explain an accusation."""
+    coverage = review.world.coverage[seen.observer]
+    doubts = set(review.excusing)
+    if seen.status in (Status.FAILED, coverage.missing):
+        doubts.add(Doubt.LOST_REFUTATION)
+    shows_removal_as_failure = coverage.missing is Status.FAILED or not coverage.has_left
+    if seen.status is not Status.ALIVE and (seen.status is not Status.FAILED or shows_removal_as_failure):
+        doubts.add(Doubt.REMOVAL)
+    return doubts
 
 
-def _phantoms(run: Timeline) -> Iterator[Evidence]:
+def _may_have_accused(world: World, agent: str, member: str, span: Span) -> bool:
+    """Whether an agent suspected or accused a member during an interval, or does not reveal its suspicions."""
+    if Observable.SUSPICIONS not in world.coverage[agent].observables:
+        return True
+    course = world.claims.course(agent, member, Span(span.began, span.ended + RESOLUTION))
+    return any(seen.suspected or seen.status is not Status.ALIVE for _, seen in course)
+
+
+def _forged(world: World) -> set[str]:
+    has_flood = any(isinstance(fault, Flood) for _, fault in world.faults)
+    return world.claims.listed.intersection(FORGED_NAMES) if has_flood else set()
+
+
+def _phantoms(review: Review) -> Iterator[Evidence]:
     """Yield evidence for each view that lists a member as alive that never existed."""
-    invented = run.subjects().difference(run.lives_by_member, run.history.names, run.outsiders, _forged(run))
-    for (_, subject), changes in run.views.items() if invented else ():
-        if subject in invented and (alive := [seen for seen in changes if seen.status is Status.ALIVE]):
-            yield wrong_view(alive[0].at, alive[0], Truth.NONEXISTENT)
+    world = review.world
+    for member in sorted(
+        world.claims.listed.difference(world.by_member, world.names, world.outsiders, _forged(world))
+    ):
+        for observer in review.observers:
+            if alive := [seen for seen in world.claims.changes(observer, member) if seen.status is Status.ALIVE]:
+                yield wrong_view(alive[0].at, alive[0], Truth.NONEXISTENT)
 
 
-def _lasted(run: Timeline, accusation: Seen) -> float:
+def _lasted(world: World, accusation: Seen) -> float:
     """For how many seconds a view kept up an accusation."""
-    course = run.course(accusation.observer, accusation.subject, accusation.at, inf)
+    course = world.claims.course(accusation.observer, accusation.subject, Span(accusation.at, inf))
     cleared = (span.began for span, seen in course if seen.status is Status.ALIVE and not seen.suspected)
     return next(cleared, inf) - accusation.at
 
 
-def _evidence(run: Timeline, seen: Seen) -> Evidence:
+def _evidence(world: World, seen: Seen, refutations: Iterable[Refuted]) -> Evidence:
     evidence = wrong_view(seen.at, seen, Truth.RUNNING)
     parts = [evidence.text]
     if seen.accuser:
@@ -177,13 +257,13 @@ def _evidence(run: Timeline, seen: Seen) -> Evidence:
         parts.append(f"confirmed by {count(seen.confirmed, 'other')}")
     refuted_at = [
         refuted.at
-        for refuted in run.refutations.get(seen.subject, [])
-        if refuted.at >= seen.at and refuted.incarnation > (seen.incarnation or 0)
+        for refuted in refutations
+        if refuted.agent == seen.subject and refuted.at >= seen.at and refuted.incarnation > (seen.incarnation or 0)
     ]
     if refuted_at:
         parts.append(f"refuted after {took(refuted_at[0] - seen.at)}")
-    elif seen.subject in run.coverage and Observable.INCARNATIONS in run.coverage[seen.subject].observables:
+    elif seen.subject in world.coverage and Observable.INCARNATIONS in world.coverage[seen.subject].observables:
         parts.append("never refuted")
-    lasted = _lasted(run, seen)
+    lasted = _lasted(world, seen)
     parts.append(f"alive again after {took(lasted)}" if lasted < inf else "never alive again")
     return replace(evidence, text=", ".join(parts))

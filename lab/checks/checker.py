@@ -17,10 +17,11 @@ from moot.lab.checks.gaps import (
     explained,
     unreadable_list,
 )
-from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, took
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
+from moot.lab.model.world.rumours import Doubt
 
 Count: TypeAlias = Annotated[int, Meta(ge=0)]
 _POLLED: Final = frozenset({Observable.MEMBERS, Observable.VALUES})
@@ -40,18 +41,18 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
         """The observables that an agent must supply in order to be one of the `observers` that `judge` gets."""
         return []
 
-    def judge(self, run: Timeline) -> Verdict:
+    def judge(self, review: Review) -> Verdict:
         """Judge a run as if every change had been recorded at once. May raise NotApplicable."""
         raise NotImplementedError
 
-    def verdict(self, run: Timeline) -> Verdict:
+    def verdict(self, review: Review) -> Verdict:
         """Judge a run by the agents that supply what this checker needs, and allow for the lab's own limits.
 
         A violation that polling, a stall or lost packets could explain is unknown. So is a success while a member
         list was unreadable.
         """
         try:
-            observed = run.observed_by(self.needs())
+            observed = review.observed_by(self.needs())
             verdict = self.judge(observed)
         except NotApplicable as reason:
             return reason.verdict
@@ -59,35 +60,36 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
             verdict = self._beyond_doubt(observed, verdict)
         if Observable.MEMBERS in self.needs():
             verdict = doubted(verdict, unreadable_list(observed)).noting(describe_brief_gaps(observed))
-        if ignored := len(set(run.observers).difference(observed.observers, run.heartbeat_clients)):
+        unobserved = set(review.observers).difference(observed.observers)
+        if ignored := sum(not review.world.coverage[agent].sends_heartbeats for agent in unobserved):
             needs = " and ".join(need.noun for need in self.needs())
             verdict = verdict.noting(f"not judged: {count(ignored, 'member')} whose {needs} the lab cannot observe")
         if verdict.outcome is Outcome.HOLDS:
-            verdict = verdict.noting(describe_overloads(run.serious_overloads()))
+            verdict = verdict.noting(describe_overloads(review.serious_overloads))
         return verdict
 
-    def _beyond_doubt(self, run: Timeline, violation: Verdict) -> Verdict:
+    def _beyond_doubt(self, review: Review, violation: Verdict) -> Verdict:
         """Judge a run again in the program's favour, and return the violation only if it remains."""
-        if run.overloads:
-            run = run.blaming_lab()
-            excused = self.judge(run)
+        if review.overloads:
+            review = review.also_excusing(Doubt.OVERLOAD)
+            excused = self.judge(review)
             if excused.outcome is not Outcome.VIOLATED:
-                return explained(violation, describe_overloads(run.overloads), excused.decided_at)
+                return explained(violation, describe_overloads(review.overloads), excused.decided_at)
             violation = excused
         delays = {}
-        serious = run.serious_overloads()
-        if stalls := [each for each in run.overloads if each not in serious]:
+        serious = review.serious_overloads
+        if stalls := [each for each in review.overloads if each not in serious]:
             delays[describe_overloads(stalls)] = sum(stall.seconds for stall in stalls)
-        if run.polling and not _POLLED.isdisjoint(self.needs()):
-            delays[f"the lab polls only every {took(run.polling)}"] = run.polling
-            if all_in_gaps(run, violation.evidence):
+        if review.polling and not _POLLED.isdisjoint(self.needs()):
+            delays[f"the lab polls only every {took(review.polling)}"] = review.polling
+            if all_in_gaps(review, violation.evidence):
                 delays["a poll timed out"] = 2 * BRIEF_GAP
         limits = {name: seconds for name, seconds in self.durations().items() if name in _LIMITS}
         if not delays or not limits:
             return violation
         cause = max(delays, key=delays.__getitem__)
         slack = sum(delays.values())
-        lenient = replace(self, **{name: seconds + slack for name, seconds in limits.items()}).judge(run)
+        lenient = replace(self, **{name: seconds + slack for name, seconds in limits.items()}).judge(review)
         return violation if lenient.outcome is Outcome.VIOLATED else explained(violation, cause, lenient.decided_at)
 
     def durations(self) -> dict[str, float]:

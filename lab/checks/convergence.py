@@ -1,200 +1,174 @@
 """The checker for the convergence of views."""
 
 from collections import Counter
-from collections.abc import Iterator, Set
+from collections.abc import Callable, Iterable, Iterator, Set
+from functools import cache, cached_property, partial
 from math import inf
 
 from msgspec.structs import replace
 
-from moot.lab.checks.agreement import AgreementChecker, Dispute, Examination
-from moot.lab.checks.gaps import describe_outsiders, list_gaps
-from moot.lab.checks.heartbeats import Servers
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.detection import MarkedAsGone
+from moot.lab.checks.gaps import describe_outsiders
+from moot.lab.checks.promises import Hindrance, Mistake, Premise, Term, ViewPromise, kept
+from moot.lab.checks.review import Review
 from moot.lab.checks.splits import sides_of
-from moot.lab.checks.timeline import Span, Timeline
-from moot.lab.checks.verdicts import Verdict, wrong_view
-from moot.lab.model.connectivity import Connectivity
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, wrong_view
+from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
+from moot.lab.model.history.records import Seen
+from moot.lab.model.pools import Pools
 from moot.lab.model.symptoms import Claim, Truth
-from moot.lab.model.views import GONE, IP_ADDRESS, SUSPICION_MAX, Status, host_of
+from moot.lab.model.views import GONE, Status
+from moot.lab.model.world.epochs import Disturbance, Epoch
+from moot.lab.model.world.processes import Process, Span
+from moot.lab.model.world.rumours import Doubt, Rumour
 
 
-class Convergence(AgreementChecker):
+class Convergence(Checker):
     """At most `within` seconds after a disturbance, views list exactly the running members of their pool as alive.
 
     They must stay that way until the next disturbance. A member counts as alive only at its current address, and
     until a view has suspected it for 30 s (times the program's pace). If `listed` is set, views must also agree
     about the status of members that are gone. With `excuse-splits`, parts of a pool are judged separately if
     operations have left them no way to find each other, as when they have forced each other out.
-
-    While links are cut, each set of members that all reach each other is judged by itself. A member is left out if an
-    agent that it is cut off from can still talk to that set, because accusations spread by gossip. Paused agents
-    are left out too, and so are members that the cluster did not start.
-
-    A client that sends heartbeats is judged only in the views of a connected majority of its servers. It must be
-    alive if it reaches them, and gone if it is down or has no path to them, except in the failover after an election.
     """
 
+    within: Seconds = 150.0
     listed: bool = False
-    excuse_splits: bool = False
+    excuse_splits: bool = True
 
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
 
-    def judge(self, run: Timeline) -> Verdict:
-        return self._judge_agreement(run, "views").noting(describe_outsiders(run))
+    def judge(self, review: Review) -> Verdict:
+        alive = RunningIsAlive(review, self.within, excuses_splits=self.excuse_splits)
+        gone = DownIsListedAlike(review) if self.listed else DownIsGone(review)
+        tally = kept(review, [alive, gone], self.within)
+        success = holds(f"views agreed at most {took(tally.slowest)} after a disturbance", slowest=tally.slowest)
+        verdict = tally.agreement(success, failure=f"views did not converge within {took(self.within)}")
+        return verdict.noting(describe_outsiders(review))
 
-    def _examine(self, run: Timeline, window: Span) -> Examination:
-        at = window.began
-        member_of = {life.agent: life.member for life in run.lifetimes if life.covers(at)}
-        listed = run.subjects()
-        down = listed.difference(member_of.values(), run.outsiders, run.heartbeat_clients)
-        links = run.links(run.lasting_faults_at(at))
-        gaps = list_gaps(run)
-        unreadable = {agent for agent in gaps if any(self._hides_outcome(run, gap, window) for gap in gaps[agent])}
-        readable = set(run.observers) - unreadable
-        awake = run.awake(at)
-        found = Examination(is_partial=len(awake) < len(member_of) or bool(unreadable))
-        pools = run.pools_before(window.ended).split(sorted(awake - run.heartbeat_clients))
-        if self.excuse_splits:
-            sides = [side for members in pools for side in sides_of(run, members, *window)]
-            found.is_partial |= len(sides) > len(pools)
-            pools = sides
-        for members in pools:
-            pool = frozenset(members)
-            for clique in _cliques(links, pool):
-                found.is_partial |= clique != pool
-                observers = clique & readable
-                if not observers or len(clique) == 1 < len(pool):
-                    continue
-                # a member without a view need not be part of the pool
-                running = {
-                    member_of[agent]
-                    for agent in _undisputed(links, clique, pool)
-                    if agent in readable or member_of[agent] in listed
-                }
-                # a small minority would have to probe many unreachable members before it gets to a dead one
-                gone = down if 2 * len(clique) >= len(pool) else set()
-                found.is_empty &= not (running or gone)
-                found.disputes += _missing(run, window, observers, running)
-                for member in sorted(gone):
-                    found.disputes += self._lingering(run, window, observers, member, run.truth(member, at))
-                self._add_suspicions(found, run, window, observers, running)
-        for client in sorted(run.heartbeat_clients & run.lives_by_member.keys()):
-            self._add_client(found, run, window, readable, client)
-        return found
 
-    def _add_client(self, found: Examination, run: Timeline, window: Span, readable: Set[str], client: str) -> None:
-        at = window.began
-        servers = Servers(run, client)
-        quorum = servers.quorum(at)
-        faults = run.lasting_faults_at(at)
-        truth = run.truth(client, at)
-        if truth is Truth.RUNNING and servers.are_out_of_reach(at):
-            truth = Truth.UNREACHABLE
-        is_hindered = not quorum.isdisjoint(run.links(faults, any_block=True).cuts(client).either_way)
-        if not quorum or truth is Truth.PAUSED or (truth is Truth.RUNNING and is_hindered):
-            found.is_partial = True
-            return
-        if truth is Truth.RUNNING:
-            found.disputes += _missing(run, window, quorum & readable, {client})
-            return
-        failover_ends = max((span.ended for span, _ in servers.failovers() if span.began <= at), default=-inf)
-        for dispute in self._lingering(run, window, quorum & readable, client, truth):
-            wrong_until = min(dispute.span.ended, window.ended, run.end)
-            if not at + self.within < wrong_until <= failover_ends + self.within:
-                found.disputes.append(dispute)
+class RunningIsAlive(ViewPromise):
+    """A running member of the observer's pool is alive, unless the observer keeps hearing that it is not."""
+
+    def __init__(self, review: Review, within: float, *, excuses_splits: bool) -> None:
+        super().__init__(review)
+        self._within = within
+        self._excuses_splits = excuses_splits
+        self._silences: Callable[[Epoch, str], list[Rumour]] = cache(self._find_silences)
+        self._sides: Callable[[Epoch], Pools] = cache(partial(sides_of, self.world))
+        self._first_refutation: Callable[[Epoch], float] = cache(self._find_first_refutation)
+
+    def subjects(self, observer: str) -> Iterable[str]:
+        # An entry that is still as it was introduced is right, unless its member has had another process since.
+        claims = self.world.claims
+        changed = claims.changed_in(observer) | self._restarted | {self.world.latest[observer].member}
+        return sorted((self._listable & changed) | (self._listable - claims.introduced_to(observer)))
+
+    @cached_property
+    def _restarted(self) -> set[str]:
+        return {member for member, processes in self.world.by_member.items() if len(processes) > 1}
+
+    @cached_property
+    def _listable(self) -> set[str]:
+        """A member of a program without a member list need not be part of the pool, unless another one lists it."""
+        coverage = self.world.coverage
+        with_lists = (
+            each
+            for each in coverage
+            if coverage[each].sends_heartbeats or Observable.MEMBERS in coverage[each].observables
+        )
+        return self.world.by_member.keys() & {*self.world.claims.listed, *with_lists}
+
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+        pool = epoch.pool_of(observer.agent)
+        processes = [process for process in epoch.processes_of(member) if process.agent in pool]
+        if not processes:
+            return None
+        for rumour in self._silences(epoch, member):
+            if self.review.rumours.has_heard(observer.agent, rumour, epoch.began):
+                return Hindrance(rumour.cause)
+        if epoch.is_isolated(observer.agent):
+            return Hindrance(self.world.name_of(epoch.cut_of(observer.agent)))
+        if self._excuses_splits and not any(
+            each.agent in self._sides(epoch).of(observer.agent) for each in processes
+        ):
+            return Hindrance("a split that no member can repair")
+        return epoch.disturbance
+
+    def _find_silences(self, epoch: Epoch, member: str) -> list[Rumour]:
+        rumours = self.review.rumours.about(member)
+        return [rumour for rumour in rumours if rumour.doubt is Doubt.SILENCE and rumour.span.covers(epoch.began)]
+
+    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+        if seen.status is not Status.ALIVE:
+            return Claim.of(seen.status)
+        return self.world.misplacement(seen, term.epoch.began)
+
+    def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:
+        yield from super().mistakes(term, subject)
+        for span, seen in self.world.claims.suspicions.get((term.observer.agent, subject), ()):
+            overdue_at = self.world.overdue_at(seen, term.epoch.began)
+            if span.ended <= max(overdue_at, term.span.began):
                 continue
-            found.is_partial = True
-            if dispute.span.ended == window.ended == inf:
-                found.decided_at = max(failover_ends + self.within, found.decided_at or 0.0)
+            # On a lossy network, some suspicion is always open. So do not wait for those that follow a refuted one.
+            if overdue_at < self.world.end or span.began < self._first_refutation(term.epoch):
+                describe = partial(
+                    wrong_view, overdue_at, seen, Truth.RUNNING, f"without a break since {span.began:.1f}s"
+                )
+                yield Mistake(Span(overdue_at, span.ended if span.ended < term.span.ended else inf), describe)
 
-    def _lingering(
-        self, run: Timeline, window: Span, observers: Set[str], member: str, truth: Truth
-    ) -> Iterator[Dispute]:
-        """Yield the last time at which each view was wrong about a member that should be gone."""
-        courses = {observer: run.course(observer, member, *window) for observer in sorted(observers)}
-        final = Counter(course[-1][1].status for course in courses.values())
-        usual = max(sorted(GONE), key=lambda status: (final[status] and status is not Status.NONE, final[status]))
-        for observer, course in courses.items():
-            coverage = run.coverage[observer]
-            expected = GONE
-            if self.listed and coverage.is_exact:
-                expected = frozenset({usual})
-            elif self.listed and usual is not Status.NONE and final[usual]:
-                expected = coverage.unlisted | {usual}
-            if wrong := [(span, seen) for span, seen in course if seen.status not in expected]:
-                span, seen = wrong[-1]
-                evidence = wrong_view(span.began, seen, truth)
-                if seen.status in GONE:
-                    others = Claim.of(usual).sentence("others", "it", plural=True)
-                    evidence = replace(
-                        evidence, text=f"{Claim.of(seen.status).sentence(observer, member)}, but {others}"
-                    )
-                yield Dispute(span, evidence)
-
-    def _add_suspicions(
-        self, found: Examination, run: Timeline, window: Span, observers: Set[str], running: Set[str]
-    ) -> None:
-        """A suspicion of a running member is a dispute once it has lasted too long, and undecided until then."""
-        suspicions = [
-            (span, seen)
-            for (observer, member), spans in run.suspicions.items()
-            if observer in observers and member in running
-            for span, seen in spans
-            if span.ended > window.began
-        ]
-        # On a lossy network, some suspicion is always open. So do not wait for those that follow a refuted one.
-        deadline = window.began + self.within
-        refuted_at = min((span.ended for span, _ in suspicions if span.began > deadline), default=inf)
-        for span, seen in suspicions:
-            started_at = max(life.began for life in run.lives_by_member[seen.subject] if life.covers(window.began))
-            too_long_at = max(span.began, started_at) + SUSPICION_MAX * run.pace
-            if too_long_at < min(span.ended, window.ended, run.end):
-                ended = span.ended if span.ended < window.ended else inf
-                evidence = wrong_view(too_long_at, seen, Truth.RUNNING, f"without a break since {span.began:.1f}s")
-                found.disputes.append(Dispute(Span(too_long_at, ended), evidence))
-            elif span.ended == window.ended == inf and span.began < refuted_at:
-                found.decided_at = max(too_long_at, found.decided_at or 0.0)
+    def _find_first_refutation(self, epoch: Epoch) -> float:
+        """The first end of a suspicion that began after an epoch's deadline."""
+        spans = (span for suspicions in self.world.claims.suspicions.values() for span, _ in suspicions)
+        return min((span.ended for span in spans if span.began > epoch.began + self._within), default=inf)
 
 
-def _cliques(links: Connectivity, pool: Set[str]) -> Iterator[set[str]]:
-    """Divide a pool into sets of agents that all reach each other."""
-    rest = set(pool)
-    while rest:
-        clique = links.clique(rest)
-        yield clique
-        rest -= clique
+class DownIsGone(MarkedAsGone):
+    """A member without a process is failed, left or unlisted. That includes one that never existed."""
+
+    def subjects(self, observer: str) -> Iterable[str]:
+        return self._ever_down
+
+    @cached_property
+    def _ever_down(self) -> list[str]:
+        listed = self.world.claims.listed - self.world.outsiders
+        return sorted(member for member in listed if any(self.loss(epoch, member) for epoch in self.review.epochs))
+
+    def loss(self, epoch: Epoch, member: str) -> Disturbance | None:
+        return None if epoch.processes_of(member) else epoch.disturbance
 
 
-def _undisputed(links: Connectivity, clique: Set[str], pool: Set[str]) -> Set[str]:
-    """The agents of a clique that no misled agent can accuse there."""
-    others = pool - clique
-    heard = [agent for agent in others if not clique.isdisjoint(links.reached_from([agent], pool))]
-    return {agent for agent in clique if links.cuts(agent).either_way.isdisjoint(heard)}
+class DownIsListedAlike(DownIsGone):
+    """Observers that reach each other also give such a member the same status."""
 
+    def __init__(self, review: Review) -> None:
+        super().__init__(review)
+        self._usual: Callable[[Epoch, frozenset[str], str], Status] = cache(self._find_usual)
 
-def _missing(run: Timeline, window: Span, observers: Set[str], running: Set[str]) -> Iterator[Dispute]:
-    """Yield the last time at which each view did not have a running member as alive, at its current address."""
-    in_order = sorted(observers)
-    for member in sorted(running - run.always_alive(observers)):
-        lives = run.lives_by_member[member]
-        old = {life.address for life in lives if run.is_old_address(member, life.address, window.began)}
-        hosts = {host_of(life.address) for life in lives}
-        for observer in in_order:
-            for span, seen in reversed(run.course(observer, member, *window)):
-                if seen.status is not Status.ALIVE:
-                    claim = Claim.of(seen.status)
-                elif seen.address in old:
-                    claim = Claim.OLD_ADDRESS
-                elif observer != member and _is_elsewhere(seen.address, hosts):
-                    claim = Claim.WRONG_ADDRESS
-                else:
-                    continue
-                yield Dispute(span, wrong_view(span.began, seen, Truth.RUNNING, claim=claim))
-                break
+    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+        return None if seen.status in self._expected(seen, term) else Claim.of(seen.status)
 
+    def describe(self, seen: Seen, term: Term, claim: Claim) -> Evidence:
+        evidence = super().describe(seen, term, claim)
+        if seen.status not in GONE:
+            return evidence
+        usual = self._usual(term.epoch, term.epoch.side_of(seen.observer), seen.subject)
+        others = Claim.of(usual).sentence("others", "it", plural=True)
+        return replace(evidence, text=f"{claim.sentence(seen.observer, seen.subject)}, but {others}")
 
-def _is_elsewhere(address: str, hosts: Set[str]) -> bool:
-    """Whether an address has an IP address that is none of these. Programs may also list host names, or nothing."""
-    match = IP_ADDRESS.search(address)
-    return match is not None and match[0] not in hosts and match[0] != "0.0.0.0"
+    def _expected(self, seen: Seen, term: Term) -> Set[Status]:
+        usual = self._usual(term.epoch, term.epoch.side_of(seen.observer), seen.subject)
+        coverage = self.world.coverage[seen.observer]
+        if coverage.is_exact:
+            return {usual}
+        return GONE if usual is Status.NONE else coverage.unlisted | {usual}  # it may forget the member at any time
+
+    def _find_usual(self, epoch: Epoch, side: frozenset[str], member: str) -> Status:
+        """The kind of gone that most lists have at the end of an epoch. It is NONE only if none has another."""
+        observers = side.intersection(self.review.observers)
+        final = Counter(self.world.claims.course(each, member, epoch.span)[-1][1].status for each in observers)
+        listed = [status for status in (Status.FAILED, Status.LEFT) if final[status]]
+        return max(listed, key=final.__getitem__, default=Status.NONE)

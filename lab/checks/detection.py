@@ -1,62 +1,136 @@
 """The checker for completeness, which is the first property of a failure detector: every crash is detected."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache, cached_property
+from itertools import pairwise, takewhile
+from math import inf
 from statistics import median
 
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.excuses import Deadlines
-from moot.lab.checks.gaps import list_gaps
-from moot.lab.checks.heartbeats import Servers
-from moot.lab.checks.timeline import Lifetime, Timeline
-from moot.lab.checks.verdicts import Verdict, holds, took, wrong_view
+from moot.lab.checks.promises import Hindrance, Mistake, Premise, Reaction, Term, ViewPromise, kept
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Verdict, holds, nothing_to_judge, took
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
-from moot.lab.model.symptoms import Truth
+from moot.lab.model.history.records import Seen
+from moot.lab.model.symptoms import Claim, Truth
 from moot.lab.model.views import GONE
+from moot.lab.model.world.epochs import Disturbance, Epoch
+from moot.lab.model.world.processes import Process, Span
 
 
 class Detection(Checker):
-    """Every observer marks a crashed member as failed or left, or removes it, in at most `within` seconds.
+    """Every observer marks a member that has crashed, or that nobody can hear, as gone in at most `within` seconds.
 
-    Until then, agents keep sending requests to the dead member. An observer's time starts again after it was paused
-    or isolated. The figures are the minimum, median, 99th percentile and maximum latency in seconds. If there are
-    several crashes, each figure is the highest of them.
+    Gone means failed, left or unlisted. Nobody can hear a member that is paused, or whose messages to all others are
+    blocked. The figures are the minimum, median, 99th percentile and maximum latency in seconds. If several members
+    are lost, each figure is the highest of them.
     """
 
-    within: Seconds = 60.0
+    within: Seconds = 45.0
 
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
 
-    def judge(self, run: Timeline) -> Verdict:
-        deadlines = Deadlines(run, self.within, list_gaps(run))
+    def judge(self, review: Review) -> Verdict:
+        tally = kept(review, [LossIsNoticed(review)], self.within)
         figures = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
-        for crash in run.crashes():
-            if latencies := sorted(self._latencies(run, crash, deadlines)):
-                figures = {name: max(figures[name], value) for name, value in _statistics(latencies).items()}
+        for latencies in _latencies(review, tally.reactions):
+            figures = {name: max(figures[name], value) for name, value in _statistics(latencies).items()}
         success = holds(f"detected after {took(figures['first'])}, by all after {took(figures['last'])}", **figures)
-        failure = f"{count(len(deadlines.evidence), 'view')} did not show a crash within {took(self.within)}"
-        return deadlines.verdict(success, failure=failure, subject="crash")
+        if not tally.reactions:  # a view that never listed the member is right, but proves nothing
+            success = nothing_to_judge("there was no crash to judge")
+        failure = f"{count(len(tally.late), 'view')} did not show within {took(self.within)} that a member was lost"
+        return tally.verdict(success, failure=failure, subject="crash")
 
-    def _latencies(self, run: Timeline, crash: Lifetime, deadlines: Deadlines) -> Iterator[float]:
-        """Yield how long each observer took, which is `inf` if it never detected the crash."""
-        until = run.absent_until(crash.member, crash.ended)
-        servers = Servers(run, crash.agent) if crash.agent in run.heartbeat_clients else None
-        for observer in run.observers:
-            life = run.life_at(observer, crash.ended)
-            if life is None or observer == crash.agent or run.status(observer, crash.member, crash.ended) in GONE:
-                continue
-            seen_at = run.first_seen(observer, crash.member, GONE, crash.ended, life.ended)
-            hindrances = servers.hindrances(observer) if servers else ()
-            deadline = deadlines.judge(observer, crash.ended, seen_at, until=until, hindrances=hindrances)
-            if deadline is None:
-                continue
-            if seen_at > deadline:
-                seen = run.view(observer, crash.member, deadline)
-                when = f"{took(deadline - crash.ended)} after the crash"
-                deadlines.evidence.append(wrong_view(deadline, seen, Truth.DEAD, when))
-            yield seen_at - crash.ended
+
+class MarkedAsGone(ViewPromise):
+    """The base of the promises that a member is failed, left or unlisted. An observer needs no news for that."""
+
+    def __init__(self, review: Review) -> None:
+        super().__init__(review)
+        self._failover: Callable[[Epoch, str], Disturbance] = cache(self._find_failover)
+
+    def loss(self, epoch: Epoch, member: str) -> Disturbance | None:
+        """Since when the member has to be marked as gone, if it has to."""
+        raise NotImplementedError
+
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+        loss = self.loss(epoch, member)
+        if loss is None or observer.member == member:
+            return None
+        side, peers = epoch.side_of(observer.agent), epoch.peers_of(observer.agent)
+        # a small minority would have to probe many unreachable members before it gets to this one
+        if 2 * len(side) < len(peers) or epoch.is_isolated(observer.agent):
+            return Hindrance(self.world.name_of(epoch.cut_of(observer.agent)))
+        return max(loss, self._failover(epoch, member))
+
+    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+        return None if seen.status in GONE else Claim.of(seen.status)
+
+    def _find_failover(self, epoch: Epoch, member: str) -> Disturbance:
+        """A new leader has seen no heartbeat yet, so it keeps all clients for a while."""
+        coverage = self.world.coverage.get(member)
+        if coverage is not None and coverage.failover:
+            for after, before in pairwise(reversed(self.review.epochs.during(Span(-inf, epoch.began)))):
+                old, new = before.electorate_of(member).quorum, after.electorate_of(member).quorum
+                if new and (old - new or not old):
+                    return Disturbance(after.began + coverage.failover, "the failover of a possible election")
+        return Disturbance(-inf, "")
+
+
+class LossIsNoticed(MarkedAsGone):
+    """It is enough to notice once. Whether the member may then return is the concern of `resurrection`."""
+
+    def __init__(self, review: Review) -> None:
+        super().__init__(review)
+        self._loss: Callable[[Epoch, str], Disturbance | None] = cache(self._find_loss)
+
+    def subjects(self, observer: str) -> Iterable[str]:
+        return self._ever_lost
+
+    @cached_property
+    def _ever_lost(self) -> list[str]:
+        epochs = self.review.epochs
+        return [member for member in self.world.by_member if any(self._find_loss(each, member) for each in epochs)]
+
+    def loss(self, epoch: Epoch, member: str) -> Disturbance | None:
+        return self._loss(epoch, member)
+
+    def _find_loss(self, epoch: Epoch, member: str) -> Disturbance | None:
+        if last := epoch.last_exit(member):
+            return None if last.has_left else Disturbance(last.ended, "the crash")
+        silences = [self._silence(epoch, process) for process in epoch.processes_of(member)]
+        return max(filter(None, silences)) if silences and all(silences) else None
+
+    def _silence(self, epoch: Epoch, process: Process) -> Disturbance | None:
+        agent = process.agent
+        if pause := epoch.pause_of(process):
+            return Disturbance(pause.began, f"{agent} was paused")
+        if not epoch.is_unheard(agent):
+            return None
+        fault = epoch.cut_of(agent)
+        return Disturbance(epoch.faults[fault], f"`{self.world.name_of(fault)}` began")
+
+    def truth(self, term: Term, member: str) -> Truth:
+        truth = term.epoch.truth(member)
+        return Truth.UNREACHABLE if truth is Truth.RUNNING else truth
+
+    def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:
+        noticed_at = self.world.claims.first_time(term.observer.agent, subject, GONE, term.span)
+        return takewhile(lambda mistake: mistake.span.began < noticed_at, super().mistakes(term, subject))
+
+
+def _latencies(review: Review, reactions: Sequence[Reaction]) -> Iterator[list[float]]:
+    """Yield how many seconds each observer took, in ascending order, for each loss."""
+    promise = LossIsNoticed(review)
+    by_loss: dict[tuple[object, Disturbance], dict[Process, float]] = {}
+    for at, term, member in reactions:
+        if loss := promise.loss(term.epoch, str(member)):
+            by_loss.setdefault((member, loss), {}).setdefault(term.observer, at - loss.at)
+    for latencies in by_loss.values():
+        yield sorted(latencies.values())
 
 
 def _statistics(ordered: Sequence[float]) -> dict[str, float]:

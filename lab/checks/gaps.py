@@ -4,13 +4,17 @@ A checker that missed something does not hold, and a violation that the lab may 
 """
 
 from collections.abc import Iterator, Sequence
+from itertools import dropwhile
 from math import inf
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from moot.gossip.text import count
-from moot.lab.checks.timeline import Lifetime, Span, Timeline
+from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, too_early, took, unknown
-from moot.lab.model.history.records import Listing, Overload, Value
+from moot.lab.model.history.records import Overload, Value
+from moot.lab.model.world.processes import Process, Span
 
 BRIEF_GAP: Final = 3.0
 """For how many seconds, plus the polling interval, a list or value may be unreadable. One slow poll takes less."""
@@ -31,7 +35,7 @@ def doubted(verdict: Verdict, doubt: Verdict | None) -> Verdict:
         return verdict
     if verdict.outcome is Outcome.HOLDS:
         return doubt.noting(f"apart from that, {verdict.summary}")
-    return verdict.noting(doubt.summary)
+    return replace(verdict, is_vacuous=False).noting(doubt.summary)
 
 
 def explained(violation: Verdict, cause: str, decided_at: float | None = None) -> Verdict:
@@ -47,100 +51,90 @@ def describe_overloads(overloads: Sequence[Overload]) -> str:
     return str(worst) if len(overloads) == 1 else f"{worst}, the worst of {len(overloads)} overloads"
 
 
-def list_gaps(run: Timeline) -> dict[str, list[Span]]:
-    """The intervals in which each observer's member list was unreadable for more than a moment."""
-    gaps: dict[str, list[Span]] = {}
-    for agent, gap in _list_gaps(run):
-        if gap.seconds > BRIEF_GAP + run.polling:
-            gaps.setdefault(agent, []).append(gap)
-    return gaps
+def describe_outsiders(review: Review) -> str:
+    """A remark about the real members that the lab cannot observe, or an empty string if there are none."""
+    outsiders = review.world.outsiders
+    return f"not judged: {count(len(outsiders), 'member')} that the cluster did not start" if outsiders else ""
 
 
-def all_in_gaps(run: Timeline, evidence: Sequence[Evidence]) -> bool:
+def all_in_gaps(review: Review, evidence: Sequence[Evidence]) -> bool:
     """Whether the observer of each piece of evidence can have had an outdated list or value at that time."""
-    gaps = [*_list_gaps(run), *(gap for name in run.value_names for gap in _value_gaps(run, name))]
 
     def is_in_gap(piece: Evidence) -> bool:
-        observer = piece.symptom.observer if piece.symptom else ""
+        processes = review.world.by_agent.get(piece.symptom.observer, ()) if piece.symptom else ()
+        gaps = [gap for process in processes for gap in list_gaps(review, process, longer_than=-inf)]
+        gaps += [gap for each in processes for name in each.values for gap in value_gaps(review, each, name, -inf)]
         # a gap is recorded only once its first poll has timed out
-        return any(agent == observer and gap.overlaps(piece.at, piece.at + BRIEF_GAP) for agent, gap in gaps)
+        return any(gap.overlaps(piece.at, piece.at + BRIEF_GAP) for gap in gaps)
 
     return all(map(is_in_gap, evidence))
 
 
-def describe_outsiders(run: Timeline) -> str:
-    """A remark about the real members that the lab cannot observe, or an empty string if there are none."""
-    if not run.outsiders:
-        return ""
-    return f"not judged: {count(len(run.outsiders), 'member')} that the cluster did not start"
+# member lists
 
 
-def describe_brief_gaps(run: Timeline) -> str:
+def list_gaps(review: Review, process: Process, longer_than: float = BRIEF_GAP) -> list[Span]:
+    """The intervals in which a running process's member list was unreadable for too long."""
+    readings = [_Reading(listing.at, listing.is_readable) for listing in process.listings]
+    return [gap for gap in _gaps(review, process, readings) if gap.seconds > longer_than + review.polling]
+
+
+def describe_brief_gaps(review: Review) -> str:
     """A remark about the brief gaps in member lists, or an empty string if there are none."""
-    gaps = [gap.seconds for _, gap in _list_gaps(run) if gap.seconds <= BRIEF_GAP + run.polling]
-    return f"a member list was unreadable {count(len(gaps), 'time')}, for {took(sum(gaps))} in all" if gaps else ""
+    seconds = [gap.seconds for process in _observed(review) for gap in list_gaps(review, process, longer_than=-inf)]
+    brief = [each for each in seconds if each <= BRIEF_GAP + review.polling]
+    return f"a member list was unreadable {count(len(brief), 'time')}, for {took(sum(brief))} in all" if brief else ""
 
 
-def _list_gaps(run: Timeline) -> Iterator[tuple[str, Span]]:
-    listings = run.history.of(Listing)
-    for agent in dict.fromkeys(listing.agent for listing in listings if listing.agent in run.observers):
-        readings = [_Reading(listing.at, listing.is_readable) for listing in listings if listing.agent == agent]
-        for life in run.lives[agent]:
-            yield from ((agent, gap) for gap in _gaps(run, life, readings))
-
-
-def unreadable_list(run: Timeline) -> Verdict | None:
+def unreadable_list(review: Review) -> Verdict | None:
     """An unknown verdict if an observer's member list was unreadable for more than a moment, and otherwise None."""
-    for agent, gaps in list_gaps(run).items():
-        return _unknown(f"the member list of {agent}", gaps[0])
+    for process in _observed(review):
+        for gap in list_gaps(review, process):
+            return _unknown(f"the member list of {process.agent}", gap)
     return None
 
 
-def reporters(run: Timeline, name: str) -> list[str]:
-    """The observers whose programs have a value with this name."""
-    agents = {value.agent for value in run.history.of(Value) if value.name == name and value.agent in run.coverage}
-    programs = {run.coverage[agent].program for agent in agents}
-    return [agent for agent in run.observers if run.coverage[agent].program in programs]
+# values
 
 
-def value_gaps(run: Timeline, name: str, longer_than: float = BRIEF_GAP) -> list[tuple[str, Span]]:
-    """The intervals in which a value that an agent had reported before was unreadable for too long."""
-    return [(agent, gap) for agent, gap in _value_gaps(run, name) if gap.seconds > longer_than + run.polling]
+def reporters(review: Review, name: str) -> list[Process]:
+    """The processes of the observers whose programs have a value with this name."""
+    names = review.world.value_names
+    return [process for process in _observed(review) if name in names.get(process.start.coverage.program, ())]
 
 
-def _value_gaps(run: Timeline, name: str) -> Iterator[tuple[str, Span]]:
-    for life, readings in _value_readings(run, name):
-        yield from ((life.agent, gap) for gap in _gaps(run, life, readings))
+def value_gaps(review: Review, process: Process, name: str, longer_than: float = BRIEF_GAP) -> list[Span]:
+    """The intervals in which a value that a running process had reported before was unreadable for too long."""
+    gaps = _gaps(review, process, _value_readings(process, name))
+    return [gap for gap in gaps if gap.seconds > longer_than + review.polling]
 
 
-def _value_readings(run: Timeline, name: str) -> Iterator[tuple[Lifetime, list[_Reading]]]:
-    """Yield each process that should report a value, and its readings from the first successful one on."""
-    values = [value for value in run.history.of(Value) if value.name == name]
-    for agent in reporters(run, name):
-        readings = [_Reading(value.at, value.value is not None) for value in values if value.agent == agent]
-        for life in run.lives[agent]:
-            first = next((at for at, is_readable in readings if is_readable and life.covers(at)), inf)
-            yield life, [reading for reading in readings if reading.at >= first]
+def _value_readings(process: Process, name: str) -> list[_Reading]:
+    """The readings from the first successful one on."""
+    readings = (_Reading(value.at, value.value is not None) for value in process.values.get(name, ()))
+    return list(dropwhile(lambda reading: not reading.is_readable, readings))
 
 
-def unreadable_value(run: Timeline, name: str, longer_than: float = BRIEF_GAP) -> Verdict | None:
+def unreadable_value(review: Review, name: str, longer_than: float = BRIEF_GAP) -> Verdict | None:
     """An unknown verdict if a problem of `longer_than` seconds could hide in a gap of a value, and otherwise None."""
-    for agent, gap in value_gaps(run, name, longer_than):
-        return _unknown(f"`{name}` of {agent}", gap)
+    end = review.world.end
     undecided = None
-    for life, readings in _value_readings(run, name):
-        subject = f"`{name}` of {life.agent}"
-        for start in while_running(run, life, Span(life.began, readings[0].at if readings else inf)):
-            if start.seconds > max(START_ALLOWANCE, longer_than + run.polling):
+    for process in reporters(review, name):
+        subject = f"`{name}` of {process.agent}"
+        for gap in value_gaps(review, process, name, longer_than):
+            return _unknown(subject, gap)
+        readings = _value_readings(process, name)
+        for start in while_running(review, process, Span(process.began, readings[0].at if readings else inf)):
+            if start.seconds > max(START_ALLOWANCE, longer_than + review.polling):
                 return _unknown(subject, start)
-            if not readings and start.ended == run.end:
-                undecided = too_early(f"{subject} has not been readable since its start", run.end + START_ALLOWANCE)
+            if not readings and start.ended == end:
+                undecided = too_early(f"{subject} has not been readable since its start", end + START_ALLOWANCE)
     return undecided
 
 
-def only_default(run: Timeline, name: str) -> Verdict | None:
+def only_default(review: Review, name: str) -> Verdict | None:
     """An unknown verdict if a value was never anything but its recipe's `default`, and otherwise None."""
-    values = [value for value in run.history.of(Value) if value.name == name and value.value is not None]
+    values = [value for value in review.history.of(Value) if value.name == name and value.value is not None]
     if not values or not all(value.is_default for value in values):
         return None
     return unknown(
@@ -149,32 +143,37 @@ def only_default(run: Timeline, name: str) -> Verdict | None:
     )
 
 
+# both
+
+
+def _observed(review: Review) -> list[Process]:
+    return [process for observer in review.observers for process in review.world.by_agent[observer]]
+
+
 def _unknown(subject: str, gap: Span) -> Verdict:
     return unknown(f"{subject} could not be read for {took(gap.seconds)}, from {gap.began:.1f}s")
 
 
-def _gaps(run: Timeline, life: Lifetime, readings: Sequence[_Reading]) -> Iterator[Span]:
+def _gaps(review: Review, process: Process, readings: Sequence[_Reading]) -> Iterator[Span]:
     """Yield the intervals from a failed reading to the next successful one, in which the process was running."""
     began = inf
     for at, is_readable in readings:
-        if not life.covers(at):
-            continue
         if is_readable:
-            yield from while_running(run, life, Span(began, at))
+            yield from while_running(review, process, Span(began, at))
             began = inf
         else:
             began = min(began, at)
-    yield from while_running(run, life, Span(began, inf))
+    yield from while_running(review, process, Span(began, inf))
 
 
-def while_running(run: Timeline, life: Lifetime, span: Span) -> Iterator[Span]:
+def while_running(review: Review, process: Process, span: Span) -> Iterator[Span]:
     """Yield the parts of an interval in which a process was neither paused, nor leaving, nor gone."""
     began = span.began
-    ended = min(span.ended, life.leaving_at, life.ended, run.end)
-    for pause in run.pauses[life.agent]:
+    ended = min(span.ended, process.stopped_at, review.world.end)
+    for pause in process.pauses:
         if began < pause.began < ended:
             yield Span(began, pause.began)
         if pause.began < ended:
-            began = max(began, pause.ended + run.polling)  # it is polled again only after an interval
+            began = max(began, pause.ended + review.polling)  # it is polled again only after an interval
     if began < ended:
         yield Span(began, ended)

@@ -4,7 +4,7 @@ from typing import Final
 
 import msgspec
 
-from moot.lab.checks import accuracy, convergence, detection, membership, services, traffic, values
+from moot.lab.checks import accuracy, convergence, detection, membership, removals, services, traffic, values
 from moot.lab.checks.checker import Checker
 from moot.lab.model.amounts import decode_seconds
 from moot.lab.model.scenario import Expect
@@ -13,10 +13,10 @@ _BUILT_IN: Final[tuple[type[Checker], ...]] = (
     detection.Detection,
     accuracy.Accuracy,
     convergence.Convergence,
-    membership.Zombie,
-    membership.StaysOut,
+    removals.Zombie,
+    removals.StaysOut,
     membership.Resurrection,
-    membership.LeftStaysLeft,
+    removals.LeftStaysLeft,
     membership.NeverFalls,
     values.SameValue,
     values.AtMost,

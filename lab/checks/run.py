@@ -16,26 +16,15 @@ from moot.lab.checks.gaps import (
     unreadable_list,
     unreadable_value,
 )
-from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, too_early, took, unknown, violated
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history import History
-from moot.lab.model.history.records import (
-    EXITS,
-    RESOLUTION,
-    Command,
-    FaultBegan,
-    FaultEnded,
-    Introduced,
-    Life,
-    LifeEvent,
-    Record,
-    Seen,
-    Value,
-    Waited,
-)
+from moot.lab.model.history.records import FaultBegan, FaultEnded, Introduced, Life, Seen, Value
 from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.views import Status, Views
+from moot.lab.model.views import Views
+from moot.lab.model.world import World
+from moot.lab.model.world.rumours import Doubt
 
 
 @dataclass
@@ -56,20 +45,20 @@ class State:
     """The members that are running and not paused."""
     paused: list[str]
     _views: Views = field(repr=False)
-    _values: Mapping[str, Mapping[str, str]] = field(repr=False)
-    _timeline: Timeline = field(repr=False)
+    _values: Mapping[str, Mapping[str, str | None]] = field(repr=False)
+    _review: Review = field(repr=False)
     _usage: _Usage = field(repr=False, compare=False)
 
     @property
     def faults(self) -> list[str]:
         """The active faults, written as operations, such as `cut moot-3`."""
-        return [format_operation(fault) for fault in self._timeline.faults_at(self.began)]
+        return [format_operation(fault) for fault in self._review.world.faults_at(self.began)]
 
     @property
     def views(self) -> Views:
         """The running members' views. `views[observer][member]` is `alive`, `leaving`, `left` or `failed`."""
         self._usage.views = True
-        return {name: self._views.get(name, {}) for name in self._reporting(Observable.MEMBERS)}
+        return {name: self._views[name] for name in self._reporting(Observable.MEMBERS)}
 
     def values(self, name: str) -> dict[str, str]:
         """Each running member's value with this name, such as `leader`. Values that cannot be read are omitted.
@@ -77,18 +66,20 @@ class State:
         Raises ConfigError if no member ever reports a value with this name.
         """
         reporting = self._reporting(Observable.VALUES)
-        if name not in self._timeline.value_names:
-            known = ", ".join(self._timeline.value_names) or "none"
+        if name not in self._review.value_names:
+            known = ", ".join(self._review.value_names) or "none"
             raise ConfigError(f"no member reported a value `{name}`; the values are: {known}")
         self._usage.values.add(name)
-        return {agent: self._values[agent][name] for agent in reporting if name in self._values.get(agent, {})}
+        values = {agent: self._values[agent].get(name) for agent in reporting}
+        return {agent: value for agent, value in values.items() if value is not None}
 
     def connected(self, one: str, other: str) -> bool:
         """Whether the faults let UDP or TCP through between two members, in both directions."""
-        return other not in self._timeline.links_at(self.began).cuts(one).either_way
+        links = self._review.with_shortest(0.0).epochs.at(self.began).links
+        return other not in links.cuts(one).either_way
 
     def _reporting(self, needed: Observable) -> list[str]:
-        observers = self._timeline.supplying([needed])
+        observers = self._review.supplying([needed])
         return [name for name in self.running if name in observers]
 
 
@@ -114,27 +105,35 @@ class Run:
     """
 
     def __init__(self, history: History, needs: Sequence[Observable] = ()) -> None:
-        self._timeline = Timeline(history).observed_by(needs)
+        self._review = Review(history).observed_by(needs)
         self._usage = _Usage(views=Observable.MEMBERS in needs)
         self.history = history
-        self.ready = ready_at(history)
-        self.end = self._timeline.end
-        self.members = self._timeline.observers
-        self.polling = self._timeline.polling
+        self.ready = self._review.world.ready_at
+        self.end = self._review.world.end
+        self.members = self._review.observers
+        self.polling = self._review.polling
 
     def states(self) -> Iterator[State]:
         """Yield all states in order. A new one begins whenever a process, view, value or fault changes."""
-        tracker = _Tracker(self._timeline, self._usage)
+        world = World(self.history.names, keeps_past=False)
         kinds = (Life, Introduced, Seen, Value, FaultBegan, FaultEnded)
         changes = (record for record in self.history.records if isinstance(record, kinds))
         began = self.ready
         for at, records in groupby(changes, key=attrgetter("at")):
             if at > began:
-                yield tracker.state(began, at)
+                yield self._state(world, began, at)
                 began = at
             for record in records:
-                tracker.apply(record)
-        yield tracker.state(began, self.end)
+                world.apply(record)
+        yield self._state(world, began, self.end)
+
+    def _state(self, world: World, began: float, ended: float) -> State:
+        up = [world.latest[agent] for agent in world.by_agent if world.latest[agent].exit is None]
+        paused = [process.agent for process in up if process.is_paused(began)]
+        running = [process.agent for process in up if not process.is_paused(began)]
+        views = {agent: world.claims.snapshot(agent) for agent in running}
+        values = {agent: world.reporter(agent).values for agent in running}
+        return State(began, ended, running, paused, views, values, self._review, self._usage)
 
     def at(self, time: float) -> State:
         """The state at a time, such as `run.end`. Before `ready`, this is the first state."""
@@ -178,10 +177,10 @@ class Run:
         if evidence:
             verdict = violated(evidence[0].text, evidence, longest=longest)
             if all(span.seconds - self.polling - self._stalled_for(span) <= longer_than for span in spans):
-                return explained(verdict, describe_overloads(self._timeline.overloads))
+                return explained(verdict, describe_overloads(self._review.overloads))
             return self.qualify(verdict)
         for name in sorted(self._usage.values):
-            if (doubt := unreadable_value(self._timeline, name, longer_than)) is not None:
+            if (doubt := unreadable_value(self._review, name, longer_than)) is not None:
                 return doubt
         if not spans:
             return self.qualify(holds("the problem never occurred", longest=longest))
@@ -195,7 +194,7 @@ class Run:
         return self.qualify(holds(f"{summary}; {took(longer_than)} is allowed", longest=longest))
 
     def _stalled_for(self, span: StateSpan) -> float:
-        overlaps = (min(span.ended, each.at) - max(span.began, each.began) for each in self._timeline.overloads)
+        overlaps = (min(span.ended, each.at) - max(span.began, each.began) for each in self._review.overloads)
         return sum(seconds for seconds in overlaps if seconds > 0)
 
     def qualify(self, verdict: Verdict) -> Verdict:
@@ -206,64 +205,15 @@ class Run:
         `checker` call this.
         """
         if verdict.outcome is Outcome.VIOLATED:
-            run = self._timeline.blaming_lab()
-            times = [(piece.at - AFTERMATH * run.pace, piece.at) for piece in verdict.evidence] or [(0.0, self.end)]
-            causes = [run.excusing_overloads(since, until) for since, until in times]
+            review = self._review.also_excusing(Doubt.OVERLOAD)
+            times = [(piece.at - AFTERMATH * review.world.pace, piece.at) for piece in verdict.evidence] or [
+                (0.0, self.end)
+            ]
+            causes = [review.excusing_overloads(since, until) for since, until in times]
             return explained(verdict, describe_overloads(causes[0])) if all(causes) else verdict
         if not verdict:
             return verdict
-        doubts = [only_default(self._timeline, name) for name in sorted(self._usage.values)]
+        doubts = [only_default(self._review, name) for name in sorted(self._usage.values)]
         if self._usage.views:
-            doubts.append(unreadable_list(self._timeline))
+            doubts.append(unreadable_list(self._review))
         return doubted(verdict, next((doubt for doubt in doubts if doubt is not None), None))
-
-
-def ready_at(history: History) -> float:
-    """When the cluster had formed. Only scenarios record that, so other runs count from their first operation."""
-    formed = [wait.at for wait in history.of(Waited) if wait.is_startup]
-    operations = [command.began - RESOLUTION for command in history.of(Command)]
-    return min([*formed, *operations], default=0.0)
-
-
-class _Tracker:
-    """Follows records. It replaces an agent's view or values when they change, so that states can share them."""
-
-    def __init__(self, timeline: Timeline, usage: _Usage) -> None:
-        self._timeline = timeline
-        self._usage = usage
-        self._up: set[str] = set()
-        self._paused: set[str] = set()
-        self._views: dict[str, dict[str, Status]] = {}
-        self._values: dict[str, dict[str, str]] = {}
-
-    def state(self, began: float, ended: float) -> State:
-        up = [name for name in self._timeline.lives if name in self._up]
-        running = [name for name in up if name not in self._paused]
-        paused = [name for name in up if name in self._paused]
-        return State(
-            began, ended, running, paused, dict(self._views), dict(self._values), self._timeline, self._usage
-        )
-
-    def apply(self, record: Record) -> None:
-        match record:
-            case Seen(observer=observer):
-                self._views[observer] = {**self._views.get(observer, {}), record.subject: record.status}
-                if record.status is Status.NONE:
-                    del self._views[observer][record.subject]
-            case Introduced(members=members):
-                self._views |= dict.fromkeys(members, dict.fromkeys(members, Status.ALIVE))
-            case Value(agent=agent):
-                self._values[agent] = {**self._values.get(agent, {}), record.name: record.value or ""}
-                if record.value is None:
-                    del self._values[agent][record.name]
-            case Life(agent=agent, what=LifeEvent.STARTED):
-                self._up.add(agent)
-                self._views.pop(agent, None)
-                self._values.pop(agent, None)
-            case Life(agent=agent, what=LifeEvent.PAUSED):
-                self._paused.add(agent)
-            case Life(agent=agent, what=LifeEvent.RESUMED):
-                self._paused.discard(agent)
-            case Life(agent=agent, what=what) if what in EXITS:
-                self._up.discard(agent)
-                self._paused.discard(agent)

@@ -1,17 +1,20 @@
 """Checkers for user events, keys, the HTTP API, commands, exits and scenario goals."""
 
+import signal
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from functools import cache
+from functools import partial
 from math import inf
+from typing import NamedTuple
 
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
-from moot.lab.checks.excuses import Deadlines
 from moot.lab.checks.gaps import AFTERMATH, doubted, list_gaps, unreadable_list
-from moot.lab.checks.timeline import Span, Timeline
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
+from moot.lab.checks.news import News
+from moot.lab.checks.promises import Hindrance, Mistake, Premise, Promise, Term, kept
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, nothing_to_judge, too_early, took, unknown, violated
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.goals import format_goal
@@ -26,18 +29,21 @@ from moot.lab.model.history.records import (
     Value,
     Waited,
 )
-from moot.lab.model.operations import Add, ForceLeave, Prune, StartOperation
+from moot.lab.model.operations import Add, StartOperation
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import original_of
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import GONE, Status
+from moot.lab.model.world import World
+from moot.lab.model.world.epochs import Disturbance, Epoch
+from moot.lab.model.world.processes import Process, Span
 
 
 class Delivery(Checker):
     """Every agent that keeps running receives each user event exactly once, in at most `within` seconds.
 
     Events trigger handler scripts, so a lost or repeated event means a lost or repeated action. Only the sender's
-    pool is judged. An agent's time starts again after it was paused, or cut off from the sender.
+    pool is judged.
     """
 
     within: Seconds = 30.0
@@ -45,31 +51,18 @@ class Delivery(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.EVENTS]
 
-    def judge(self, run: Timeline) -> Verdict:
-        deadlines = Deadlines(run, self.within, {})
-        pools_before = cache(run.pools_before)
-        for agent, sends, deliveries in _events_by_agent(run):
-            deadlines.evidence += _repeats(run, agent, sends, deliveries)
-            expected = [sent for sent in sends if run.life_at(agent, sent.at)]
-            for sent, delivery in zip(expected, self._matched(expected, deliveries), strict=True):
-                if agent not in pools_before(sent.at).of(sent.agent):
-                    continue
-                if delivery is None and not _has_joined(run, agent, sent):
-                    deadlines.skip(f"the start of {agent}")
-                    continue
-                deadline = deadlines.judge(agent, sent.at, delivery.at if delivery else inf, source=sent.agent)
-                missing = f"{agent} did not get {sent.name}"
-                if deadline is not None and delivery is None:
-                    symptom = Symptom(agent, sent.name, Truth.SENT, Claim.MISSING)
-                    text = f"{missing} within {took(deadline - sent.at)}"
-                    deadlines.evidence.append(Evidence(deadline, text, sent, symptom))
-                elif deadline is not None and delivery is not None and delivery.at > deadline:
-                    symptom = Symptom(agent, sent.name, Truth.SENT, Claim.LATE)
-                    text = f"{missing} until {took(delivery.at - sent.at)} after it was sent"
-                    deadlines.evidence.append(Evidence(delivery.at, text, delivery, symptom))
-        success = holds(f"every event was delivered within {took(self.within)}", judged=deadlines.judged)
-        failure = f"events were missing, late or repeated {count(len(deadlines.evidence), 'time')}"
-        return deadlines.verdict(success, failure=failure, subject="event")
+    def judge(self, review: Review) -> Verdict:
+        repeats: list[Evidence] = []
+        dues: dict[str, list[_Due]] = {}
+        for agent, sends, deliveries in _events_by_agent(review):
+            repeats += _repeats(review.world, agent, sends, deliveries)
+            expected = [sent for sent in sends if review.world.process_at(agent, sent.at)]
+            dues.setdefault(agent, []).extend(map(_Due, expected, self._matched(expected, deliveries)))
+        tally = kept(review, [EventArrives(review, dues)], self.within)
+        tally.late += repeats
+        success = holds(f"every event was delivered within {took(self.within)}", judged=tally.kept)
+        failure = f"events were missing, late or repeated {count(len(tally.late), 'time')}"
+        return tally.verdict(success, failure=failure, subject="event")
 
     def _matched(
         self, sends: Sequence[EventSent], deliveries: Sequence[EventDelivered]
@@ -86,34 +79,78 @@ class Delivery(Checker):
         return [matches.get(index) for index in range(len(sends))]
 
 
-def _has_joined(run: Timeline, agent: str, sent: EventSent) -> bool:
-    """Whether an agent's process had listed the sender of an event. A join skips the events from before it."""
-    life = run.life_at(agent, sent.at)
-    return (
-        life is not None and run.first_seen(agent, original_of(sent.agent), [Status.ALIVE], life.began, sent.at) < inf
-    )
+class _Due(NamedTuple):
+    """An event that was sent while an agent was up, and its delivery there."""
+
+    sent: EventSent
+    delivery: EventDelivered | None
 
 
-def _events_by_agent(run: Timeline) -> Iterator[tuple[str, list[EventSent], list[EventDelivered]]]:
+class EventArrives(Promise[_Due]):
+    """`dues` are the subjects of each observer."""
+
+    def __init__(self, review: Review, dues: dict[str, list[_Due]]) -> None:
+        super().__init__(review)
+        self._dues = dues
+        delivered_at: dict[EventSent, dict[Process, float]] = {}
+        for agent, own in dues.items():
+            for sent, delivery in own:
+                times = delivered_at.setdefault(sent, {})
+                if delivery and (process := self.world.process_at(agent, delivery.at)):
+                    times[process] = delivery.at
+        self._news = {sent: self._news_of(sent, times) for sent, times in delivered_at.items()}
+
+    def _news_of(self, sent: EventSent, delivered_at: dict[Process, float]) -> News:
+        sender = self.world.process_at(sent.agent, sent.at)
+        return News(self.world, Disturbance(sent.at, "it was sent"), [sender] if sender else [], delivered_at)
+
+    def subjects(self, observer: str) -> Sequence[_Due]:
+        return self._dues.get(observer, ())
+
+    def premise(self, epoch: Epoch, observer: Process, subject: _Due) -> Premise:
+        sent = subject.sent
+        if epoch.ended <= sent.at or not observer.covers(sent.at):
+            return None
+        if sent.agent not in self.review.epochs.at(sent.at).pool_of(observer.agent):
+            return None
+        before = Span(observer.began, sent.at)
+        has_joined = (
+            self.world.claims.first_time(observer.agent, original_of(sent.agent), [Status.ALIVE], before) < inf
+        )
+        if not (has_joined or subject.delivery):  # a join skips the events from before it
+            return Hindrance(f"the start of {observer.agent}")
+        return self._news[sent].premise(epoch, observer.agent)
+
+    def mistakes(self, term: Term, subject: _Due) -> Iterator[Mistake]:
+        sent, delivery = subject
+        delivered_at = delivery.at if delivery else inf
+        if delivered_at > term.span.began:
+            agent = term.observer.agent
+            symptom = Symptom(agent, sent.name, Truth.SENT, Claim.LATE if delivery else Claim.MISSING)
+            describe = partial(Evidence, sent.at, f"{agent} lacks {sent.name}", delivery or sent, symptom)
+            yield Mistake(Span(sent.at, delivered_at if delivered_at < term.span.ended else inf), describe)
+
+
+def _events_by_agent(review: Review) -> Iterator[tuple[str, list[EventSent], list[EventDelivered]]]:
     """For each distinct event and each agent, yield the agent, the event's sends, and its deliveries there."""
     sends: dict[tuple[str, str], list[EventSent]] = {}
-    for sent in run.history.of(EventSent):
+    for sent in review.history.of(EventSent):
         sends.setdefault((sent.name, sent.payload), []).append(sent)
     deliveries: dict[tuple[str, str, str], list[EventDelivered]] = {}
-    for delivery in run.history.of(EventDelivered):
+    for delivery in review.history.of(EventDelivered):
         deliveries.setdefault((delivery.name, delivery.payload, delivery.agent), []).append(delivery)
     for name, payload in sends:
-        for agent in run.observers:
+        for agent in review.observers:
             yield agent, sends[name, payload], deliveries.get((name, payload, agent), [])
 
 
 def _repeats(
-    run: Timeline, agent: str, sends: Sequence[EventSent], deliveries: Sequence[EventDelivered]
+    world: World, agent: str, sends: Sequence[EventSent], deliveries: Sequence[EventDelivered]
 ) -> Iterator[Evidence]:
     """Yield evidence for each of an agent's processes that delivered an event more often than it had been sent."""
     sent_at = [sent.at for sent in sends]
-    for life in run.lives[agent]:
-        own = [delivery for delivery in deliveries if life.began <= delivery.at <= life.ended]
+    for process in world.by_agent[agent]:
+        own = [delivery for delivery in deliveries if process.began <= delivery.at <= process.ended]
         for number, delivery in enumerate(own, 1):
             if number > bisect_right(sent_at, delivery.at):
                 symptom = Symptom(agent, delivery.name, Truth.SENT, Claim.REPEATED)
@@ -130,15 +167,15 @@ class KeyCoverage(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.KEYS]
 
-    def judge(self, run: Timeline) -> Verdict:
-        last = {state.agent: state for state in run.history.of(KeyState)}
-        states = [last[agent] for agent in run.observers if agent in last and run.life_at(agent, run.end)]
+    def judge(self, review: Review) -> Verdict:
+        last = {state.agent: state for state in review.history.of(KeyState)}
+        states = [last[agent] for agent in review.observers if agent in last and agent in review.epochs.last.up]
         if not states:
             return unknown("no agent reported its keys")
         by_agent = {state.agent: state for state in states}
         others = []
         keyrings = []
-        for pool in run.pools_before(inf).split(list(by_agent)):
+        for pool in review.world.pools.split(list(by_agent)):
             [(common, same)] = Counter(_keyring(by_agent[agent]) for agent in pool).most_common(1)
             keyrings.append(f"{count(same, 'agent')} with {_listed(common)}")
             for state in (by_agent[agent] for agent in pool if _keyring(by_agent[agent]) != common):
@@ -171,9 +208,9 @@ class Answered(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.HTTP]
 
-    def judge(self, run: Timeline) -> Verdict:
-        sent = [probe for probe in run.history.of(HttpProbe) if probe.agent in run.observers]
-        probes = [probe for probe in sent if not self._was_held_up(run, probe)]
+    def judge(self, review: Review) -> Verdict:
+        sent = [probe for probe in review.history.of(HttpProbe) if probe.agent in review.observers]
+        probes = [probe for probe in sent if not self._was_held_up(review, probe)]
         if not probes:
             return unknown("no HTTP response times were measured")
         late = []
@@ -193,11 +230,11 @@ class Answered(Checker):
         ignored = len(sent) - len(probes)
         return verdict.noting(f"{ignored} not judged, because the agent was paused or down" if ignored else "")
 
-    def _was_held_up(self, run: Timeline, probe: HttpProbe) -> bool:
+    def _was_held_up(self, review: Review, probe: HttpProbe) -> bool:
         """Whether the agent exited, or was paused for half of the time limit, before its answer was due."""
-        run = run.with_shortest(min(run.shortest, self.within / 2))
+        review = review.with_shortest(min(review.shortest, self.within / 2))
         due = probe.at + min(self.within, inf if probe.seconds is None else probe.seconds)
-        return not run.runs(probe.agent, probe.at, due) or bool(run.excusing_overloads(probe.at, due))
+        return not review.runs(probe.agent, Span(probe.at, due)) or bool(review.excusing_overloads(probe.at, due))
 
 
 class Commands(Checker):
@@ -211,11 +248,11 @@ class Commands(Checker):
     within: Seconds | None = None
     strict_only: bool = False
 
-    def judge(self, run: Timeline) -> Verdict:
-        commands = run.history.of(Command)
+    def judge(self, review: Review) -> Verdict:
+        commands = review.history.of(Command)
         if not commands:
             return unknown("no command was run")
-        commands = [command for command in commands if not run.excusing_overloads(command.began, command.at)]
+        commands = [command for command in commands if not review.excusing_overloads(command.began, command.at)]
         failures = [
             command for command in commands if command.error and not (self.strict_only and command.is_excused)
         ]
@@ -227,7 +264,7 @@ class Commands(Checker):
                 symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.FAILED)
                 evidence.append(Evidence(command.at, f"{text}: {command.error}", command, symptom))
             # a process starts no sooner on a faster clock, so its start counts in the machine's seconds
-            speed = run.history.speed if isinstance(command.operation, StartOperation | Add) else 1.0
+            speed = review.history.speed if isinstance(command.operation, StartOperation | Add) else 1.0
             if exceeds(command.seconds / speed, self.within):
                 symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.LATE)
                 evidence.append(Evidence(command.at, f"{text} took {took(command.seconds)}", command, symptom))
@@ -244,106 +281,130 @@ class Commands(Checker):
 
 
 class Exits(Checker):
-    """At most `most` processes exit although no operation asked them to. With `clones`, any clone may exit.
+    """At most `most` processes exit although no operation asked them to.
 
-    `call` does not count as asking. A member of a program with a recipe may also exit within 30 s (times the
-    program's pace) of learning that it was removed.
+    A process that crashes while it leaves counts too, and `call` does not count as asking. With `clones`, a clone may
+    exit, and with `twins`, so may the member whose name it has taken. A member of a program with a recipe may also
+    exit within 30 s (times the program's pace) of learning that it was removed.
     """
 
     most: Count = 0
-    clones: bool = False
+    clones: bool = True
+    twins: bool = True
 
-    def judge(self, run: Timeline) -> Verdict:
-        if not run.lives:
-            return unknown("no member was started")
-        exits = [life for life in run.history.of(Life) if life.what is LifeEvent.ENDED or life.is_unasked]
+    def judge(self, review: Review) -> Verdict:
+        world = review.world
+        if not world.processes:
+            return nothing_to_judge("no member was started")
+        exits = [life for life in review.history.of(Life) if life.what is LifeEvent.ENDED or life.is_unasked]
         evidence = []
+        allowed = []
         for life in exits:
-            symptom = Symptom("", life.agent, Truth.RUNNING, Claim.EXITED)
-            if life.is_unasked:
-                text = f"{life.agent} died of a signal that no operation sent"
-                evidence.append(Evidence(life.at, text, life, symptom))
-            elif (self.clones and life.agent != original_of(life.agent)) or _follows_removal(run, life):
-                continue
-            elif not run.excusing_overloads(life.at - AFTERMATH * run.pace, life.at):
-                evidence.append(Evidence(life.at, f"{life.agent} exited by itself; see its log", life, symptom))
+            if not life.is_unasked and (reason := self._reason_to_exit(review, life)):
+                allowed.append(f"{life.agent} after {reason}")
+            else:
+                symptom = Symptom("", life.agent, Truth.RUNNING, Claim.EXITED)
+                evidence.append(Evidence(life.at, _describe_exit(life), life, symptom))
         summary = f"{count(len(exits), 'exit')} that no operation caused"
         if len(evidence) > self.most:
             return violated(summary, evidence, exits=len(exits))
-        allowed = ", ".join(
-            life.agent + (" after its removal" if _follows_removal(run, life) else "") for life in exits
-        )
-        return holds(summary, exits=len(exits)).noting(f"allowed: {allowed}" if allowed else "")
+        allowed += [piece.symptom.subject for piece in evidence if piece.symptom]
+        return holds(summary, exits=len(exits)).noting(f"allowed: {', '.join(allowed)}" if allowed else "")
+
+    def _reason_to_exit(self, review: Review, ended: Life) -> str:
+        """What allows a process to exit by itself, or an empty string."""
+        world = review.world
+        aftermath = Span(ended.at - AFTERMATH * world.pace, ended.at)
+        if ended.agent != original_of(ended.agent):
+            has_conflict = self.clones
+        else:
+            clones = [process for process in world.by_member.get(ended.agent, ()) if process.agent != ended.agent]
+            has_conflict = self.twins and any(aftermath.overlaps(clone.began, clone.ended) for clone in clones)
+        if has_conflict:
+            return "a name conflict"
+        if _follows_removal(review, ended):
+            return "its removal"
+        return "an overload of the lab" if review.excusing_overloads(*aftermath) else ""
 
 
-def _follows_removal(run: Timeline, ended: Life) -> bool:
+def _describe_exit(life: Life) -> str:
+    if life.is_unasked:
+        is_known = life.exit_code is not None and -life.exit_code in set(signal.Signals)
+        name = signal.Signals(-life.exit_code).name if life.exit_code and is_known else "a signal"
+        return f"{life.agent} died of {name}, which no operation sent"
+    code = "" if life.exit_code is None else f" with code {life.exit_code}"
+    return f"{life.agent} exited by itself{code}; see its log"
+
+
+def _follows_removal(review: Review, ended: Life) -> bool:
     """Whether a process exited soon after it could learn of a force-leave or prune of its member."""
-    if ended.agent not in run.coverage or run.coverage[ended.agent].is_exact:  # such a member refutes its removal
+    world, agent = review.world, ended.agent
+    if agent not in world.coverage or world.coverage[agent].is_exact:  # such a member refutes its removal
         return False
-    removals = [
-        (command.began, command.operation.by[0])
-        for command in run.history.of(Command)
-        if isinstance(command.operation, ForceLeave | Prune)
-        and ended.agent in command.operation.member
-        and command.began <= ended.at
-        and not command.error
-    ]
+    removals = [removal for removal in world.removals if removal.member == agent and removal.at <= ended.at]
     if not removals:
         return False
-    removed_at, sender = max(removals)
-    if _has_returned(run, ended.agent, sender, Span(removed_at, ended.at)):
+    removal = max(removals)
+    since_removal = Span(removal.at, ended.at)
+    if _has_returned(world, agent, removal.sender, since_removal):
         return False
-    cuts = [span for span, fault in run.faults if run.links([fault], any_block=True).cuts(ended.agent).either_way]
-    holdups = [*cuts, *run.pauses[ended.agent]]
-    delays = [span.ended for span in holdups if span.covers(removed_at) and run.is_lasting(span)]
-    if run.life_at(ended.agent, removed_at) is None:
-        delays.append(run.absent_until(ended.agent, removed_at))
-    return ended.at <= max([removed_at, *delays]) + AFTERMATH * run.pace
+    in_touch = (
+        epoch
+        for epoch in review.epochs.during(since_removal)
+        if agent in epoch.awake and not epoch.intact_links.cuts(agent).either_way
+    )
+    learned_at = next((epoch.began for epoch in in_touch), inf)
+    return ended.at <= learned_at + AFTERMATH * world.pace
 
 
-def _has_returned(run: Timeline, member: str, sender: str, span: Span) -> bool:
+def _has_returned(world: World, member: str, sender: str, span: Span) -> bool:
     """Whether a removed member started without its files, or the sender of the removal listed it as alive again."""
-    dropped_at = run.first_seen(sender, member, GONE, *span)
-    if dropped_at < inf and run.first_seen(sender, member, [Status.ALIVE], dropped_at, span.ended) < inf:
+    dropped_at = world.claims.first_time(sender, member, GONE, span)
+    if (
+        dropped_at < inf
+        and world.claims.first_time(sender, member, [Status.ALIVE], Span(dropped_at, span.ended)) < inf
+    ):
         return True
-    operations = [command.operation for command in run.history.of(Command) if span.covers(command.began)]
+    operations = [command.operation for command in world.commands if span.covers(command.began)]
     return any(isinstance(each, StartOperation) and each.fresh and member in each.members for each in operations)
 
 
 class Reached(Checker):
     """Every step that waits for a goal reaches it in time."""
 
-    def judge(self, run: Timeline) -> Verdict:
-        waits = run.history.of(Waited)
+    def judge(self, review: Review) -> Verdict:
+        waits = review.history.of(Waited)
         if not waits:
             return unknown("no step waited for a goal")
         missed = [wait for wait in waits if not wait.reached]
-        evidence = [piece for wait in missed for piece in _reasons(run, wait)]
+        evidence = [piece for wait in missed for piece in _reasons(review, wait)]
         longest = max(wait.seconds for wait in waits)
         summary = f"{count(len(missed), 'goal')} not reached in time"
         if evidence:
             verdict = violated(summary, evidence, waits=len(waits))
         elif missed:
-            next_poll = missed[-1].at + run.polling
+            next_poll = missed[-1].at + review.polling
             verdict = too_early(f"{summary}, but the views may have been out of date", next_poll)
         else:
             summary = f"{count(len(waits), 'goal')} reached within {took(longest)}"
             verdict = holds(summary, waits=len(waits), longest=longest)
-        return doubted(verdict, unreadable_list(run))
+        return doubted(verdict, unreadable_list(review))
 
 
-def _reasons(run: Timeline, wait: Waited) -> Iterator[Evidence]:
+def _reasons(review: Review, wait: Waited) -> Iterator[Evidence]:
     """Yield the obstacles of a missed goal, except those that an unreadable list or the next poll puts in doubt."""
-    next_poll = wait.at + run.polling
-    if next_poll > run.end or run.excusing_overloads(wait.at - wait.seconds - AFTERMATH * run.pace, wait.at):
+    next_poll = wait.at + review.polling
+    if next_poll > review.world.end or review.excusing_overloads(
+        wait.at - wait.seconds - AFTERMATH * review.world.pace, wait.at
+    ):
         return
-    gaps = list_gaps(run)
     goal = "ready" if wait.is_startup else format_goal(wait.goal)
-    later_values = [value for value in run.history.of(Value) if wait.at < value.at <= next_poll]
+    later_values = [value for value in review.history.of(Value) if wait.at < value.at <= next_poll]
     for obstacle in wait.obstacles:
         symptom = obstacle.symptom
-        is_unreadable = any(gap.overlaps(wait.at, wait.at) for gap in gaps.get(symptom.observer, ()))
-        has_changed = len(run.course(symptom.observer, symptom.subject, wait.at, next_poll)) > 1
+        gaps = [gap for each in review.world.by_agent.get(symptom.observer, ()) for gap in list_gaps(review, each)]
+        is_unreadable = any(gap.overlaps(wait.at, wait.at) for gap in gaps)
+        has_changed = len(review.world.claims.course(symptom.observer, symptom.subject, Span(wait.at, next_poll))) > 1
         has_changed |= any(
             value.name == symptom.subject and symptom.observer in ("", value.agent) for value in later_values
         )

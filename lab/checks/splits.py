@@ -4,67 +4,84 @@ A member can contact only those whose current addresses it has learned, and it h
 left. So a pool stays split if, for example, both sides of a partition force each other out.
 """
 
-from collections.abc import Sequence
-
-from moot.lab.checks.timeline import Lifetime, Timeline
-from moot.lab.model.history.records import Command
-from moot.lab.model.operations import ForceLeave, Leave, Prune, StartOperation
+from moot.lab.model.operations import ForceLeave, Join, Leave, Prune, StartOperation
 from moot.lab.model.pools import Pools
-from moot.lab.model.selectors import Selector
 from moot.lab.model.views import Status
+from moot.lab.model.world import World
+from moot.lab.model.world.epochs import Epoch
+from moot.lab.model.world.processes import Process, Span
 
 
-def sides_of(run: Timeline, pool: Sequence[str], since: float, until: float) -> list[Selector]:
-    """Divide the agents that run from `since` to `until` into the sets that can still find each other."""
-    running = [life for agent in pool if (life := run.life_at(agent, since)) is not None]
-    lives = [life for life in running if not _is_turned_away(run, life, until)]
-    removed = _removed_members(run, until)
+def sides_of(world: World, epoch: Epoch) -> Pools:
+    """Divide the agents that are up into the sets that can still find each other at the end of an epoch."""
+    until = epoch.ended
+    removed = _removed_members(world, until)
     sides = Pools(())
-    for observer in lives:
-        is_alone = not _has_joined(run, observer, until)
-        for subject in lives:
-            is_dismissed = subject.member in removed and _lists_as_left(run, observer, subject, until)
-            # a new process has addresses to join, but those in a snapshot can be out of date
-            should_join = is_alone and subject.address == run.lives[subject.agent][0].address
-            if should_join or (_knows_address(run, observer, subject, until) and not is_dismissed):
-                sides.merge(observer.agent, subject.agent)
-    return sides.split(pool)
+    processes = [process for process in epoch.up.values() if not _is_turned_away(world, process, until)]
+    for pool in {epoch.pool_of(process.agent) for process in processes}:
+        members = [process for process in processes if process.agent in pool]
+        for observer in members:
+            if len(sides.of(observer.agent)) == len(members):
+                break
+            is_joining = _is_joining(world, observer, until)
+            for subject in (each for each in members if each.agent not in sides.of(observer.agent)):
+                is_dismissed = subject.member in removed and _lists_as_left(world, observer, subject, until)
+                # a new process has addresses to join, but those in a snapshot can be out of date
+                should_join = is_joining and not _has_moved(world, subject)
+                if should_join or (_knows_address(world, observer, subject, until) and not is_dismissed):
+                    sides.merge(observer.agent, subject.agent)
+    return sides
 
 
-def _is_turned_away(run: Timeline, life: Lifetime, until: float) -> bool:
+def _is_turned_away(world: World, process: Process, until: float) -> bool:
     """Whether a process is alone because its start has failed, as when the command that adds it is refused."""
-    for command in run.history.of(Command):
+    for command in world.commands:
         match command.operation:
-            case StartOperation(members) if command.error and life.member in members:
-                if command.began <= life.began <= command.at:
-                    return not _has_joined(run, life, until)
+            case StartOperation(members) if command.error and process.member in members:
+                if command.began <= process.began <= command.at:
+                    return not _has_joined(world, process, until)
     return False
 
 
-def _removed_members(run: Timeline, until: float) -> set[str]:
+def _removed_members(world: World, until: float) -> set[str]:
     removed: set[str] = set()
-    for command in run.history.of(Command):
+    for command in world.commands:
         match command.operation:
             case Leave(members) | ForceLeave(members) | Prune(members) if command.began < until:
                 removed.update(members)
     return removed
 
 
-def _lists_as_left(run: Timeline, observer: Lifetime, subject: Lifetime, until: float) -> bool:
-    _, latest = run.course(observer.agent, subject.member, observer.began, until)[-1]
-    return latest.status in run.coverage[observer.agent].equivalents(Status.LEFT) | {Status.NONE}
+def _has_moved(world: World, process: Process) -> bool:
+    return process.address != world.by_agent[process.agent][0].address
 
 
-def _knows_address(run: Timeline, observer: Lifetime, subject: Lifetime, until: float) -> bool:
-    """Whether the last address at which a process has listed a member is the current one."""
-    course = run.course(observer.agent, subject.member, observer.began, until)
+def _is_joining(world: World, process: Process, until: float) -> bool:
+    """Whether a process is still alone, but should find the others. One that has moved needs their address."""
+    has_address = bool(process.start.peers) or not _has_moved(world, process)
+    return has_address and not _has_joined(world, process, until)
+
+
+def _lists_as_left(world: World, observer: Process, subject: Process, until: float) -> bool:
+    _, latest = world.claims.course(observer.agent, subject.member, Span(observer.began, until))[-1]
+    return latest.status in world.coverage[observer.agent].equivalents(Status.LEFT) | {Status.NONE}
+
+
+def _knows_address(world: World, observer: Process, subject: Process, until: float) -> bool:
+    """Whether the last address at which a process has listed a member is the current one, or a join has named it."""
+    for command in world.commands:
+        match command.operation:
+            case Join(members, targets) if observer.agent in members and subject.agent in targets:
+                if not command.error and max(observer.began, subject.began) <= command.began < until:
+                    return True
+    course = world.claims.course(observer.agent, subject.member, Span(observer.began, until))
     addresses = [seen.address for _, seen in course if seen.status is not Status.NONE]
-    return bool(addresses) and not run.is_old_address(subject.member, addresses[-1], subject.began)
+    return bool(addresses) and not world.is_old_address(subject.member, addresses[-1], subject.began)
 
 
-def _has_joined(run: Timeline, observer: Lifetime, until: float) -> bool:
+def _has_joined(world: World, observer: Process, until: float) -> bool:
     return any(
-        run.first_seen(observer.agent, member, [Status.ALIVE], observer.began, until) < until
-        for member in run.lives_by_member
+        world.claims.first_time(observer.agent, member, [Status.ALIVE], Span(observer.began, until)) < until
+        for member in world.by_member
         if member != observer.member
     )

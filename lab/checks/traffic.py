@@ -7,15 +7,16 @@ from typing import Annotated, Final, Literal
 
 from msgspec import Meta
 
-from moot.lab.checks.agreement import disturbances_of, share_of_time
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.timeline import Timeline
-from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, too_early, took, unknown, violated
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, not_yet_due, nothing_to_judge, took, violated
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
-from moot.lab.model.history.records import Command, Sample
+from moot.lab.model.history.records import RESOLUTION, Sample
 from moot.lab.model.operations import Request
 from moot.lab.model.symptoms import Claim, Symptom, Truth
+from moot.lab.model.world.epochs import STARTED
+from moot.lab.model.world.processes import Span
 
 IDLE_MIN: Final = 1.0
 """A lower idle rate counts as this one, so that a single message is not a storm."""
@@ -30,36 +31,37 @@ class Quiet(Checker):
     because a busy TCP protocol such as Raft would hide a storm of gossip.
     """
 
-    within: Seconds = 30.0
-    factor: Annotated[float, Meta(ge=1.0)] = 2.0
-    window: Seconds = 5.0
+    within: Seconds = 25.0
+    factor: Annotated[float, Meta(ge=1.0)] = 3.0
+    window: Seconds = 10.0
 
     def needs(self) -> list[Observable]:
         return [Observable.TRAFFIC]
 
-    def judge(self, run: Timeline) -> Verdict:
-        disturbances = _disturbances(run)
+    def judge(self, review: Review) -> Verdict:
+        disturbances = _disturbances(review)
         if not disturbances:
-            return unknown("there was no disturbance")
-        verdicts = [self._judge_traffic(run, _Traffic(run, "messages"), disturbances)]
-        if any(sample.datagrams for sample in run.history.of(Sample)):
-            verdicts.append(self._judge_traffic(run, _Traffic(run, "datagrams"), disturbances))
+            return nothing_to_judge("there was no disturbance")
+        verdicts = [self._judge_traffic(review, _Traffic(review, "messages"), disturbances)]
+        if any(sample.datagrams for sample in review.history.of(Sample)):
+            verdicts.append(self._judge_traffic(review, _Traffic(review, "datagrams"), disturbances))
         violations = [verdict for verdict in verdicts if verdict.outcome is Outcome.VIOLATED]
         undecided = [verdict for verdict in verdicts if verdict.outcome is Outcome.UNKNOWN]
         return [*violations, *undecided, *verdicts][0]
 
-    def _judge_traffic(self, run: Timeline, traffic: "_Traffic", disturbances: list[float]) -> Verdict:
+    def _judge_traffic(self, review: Review, traffic: "_Traffic", disturbances: list[float]) -> Verdict:
         idle = traffic.rate(disturbances[0] - self.window, disturbances[0])
-        if idle is None or disturbances[0] - self.window < run.formed_at:
-            return unknown(f"the idle rate is unknown; begin the first step after more than {took(self.window)}")
+        if idle is None or disturbances[0] - self.window < (review.world.formed_at or 0.0):
+            return nothing_to_judge(
+                f"the idle rate is unknown; begin the first step after more than {took(self.window)}"
+            )
         loud = []
         rates = []
         decided_at = None
-        unjudged = 0.0
         for at, following in pairwise([*disturbances, inf]):
-            until = min(following, run.end)
-            if run.lasting_faults_at(at) or run.awake(at) != run.running(at):
-                unjudged += until - at
+            until = min(following, review.world.end)
+            epoch = review.epochs.at(at + RESOLUTION)
+            if epoch.faults or epoch.awake != epoch.up.keys():
                 continue
             deadline = at + self.within + self.window
             for end in sorted({min(deadline, until), until}):
@@ -78,29 +80,31 @@ class Quiet(Checker):
             summary = f"traffic stayed at {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
             return violated(summary, loud, idle=idle, rate=highest)
         if decided_at is not None:
-            return too_early("the run ended too early after the last disturbance; increase `settle`", decided_at)
+            return not_yet_due("the run ended too early after the last disturbance; increase `settle`", decided_at)
         if not rates:
-            return unknown("faults and disturbances left no time to calm down")
+            return nothing_to_judge("faults and disturbances left no time to calm down")
         summary = f"traffic returned to {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
-        verdict = holds(summary, idle=idle, rate=highest)
-        return verdict.noting(share_of_time("not judged", unjudged, run.end - disturbances[0]))
+        return holds(summary, idle=idle, rate=highest)
 
 
-def _disturbances(run: Timeline) -> list[float]:
-    """The disturbances of `convergence`, and the times at which requests began and ended."""
-    requests = [command for command in run.history.of(Command) if isinstance(command.operation, Request)]
-    disturbed = (disturbance.at for disturbance in disturbances_of(run))
-    return sorted({*disturbed, *(at for command in requests for at in (command.began, command.at))})
+def _disturbances(review: Review) -> list[float]:
+    """The beginnings of the epochs, and the times at which requests and overloads began and ended."""
+    world = review.world
+    spans = [Span(each.began, each.at) for each in world.commands if isinstance(each.operation, Request)]
+    spans += [Span(each.began, each.at) for each in review.excusing_overloads()]
+    times = {at for span in spans for at in span}
+    times.update(epoch.began for epoch in review.epochs if epoch.disturbance.text != STARTED)
+    return sorted(times)
 
 
 class _Traffic:
     """One of the observers' counters over time."""
 
-    def __init__(self, run: Timeline, counter: Literal["messages", "datagrams"]) -> None:
+    def __init__(self, review: Review, counter: Literal["messages", "datagrams"]) -> None:
         self.counter = counter
-        self._run = run
-        self._readings: dict[str, list[tuple[float, int]]] = {agent: [] for agent in run.observers}
-        for sample in run.history.of(Sample):
+        self._review = review
+        self._readings: dict[str, list[tuple[float, int]]] = {agent: [] for agent in review.observers}
+        for sample in review.history.of(Sample):
             sent = getattr(sample, counter)
             if sent is not None and sample.agent in self._readings:
                 self._readings[sample.agent].append((sample.at, sent))
@@ -110,7 +114,7 @@ class _Traffic:
         rates = []
         for agent, readings in self._readings.items():
             inside = [(at, sent) for at, sent in readings if since <= at <= until]
-            if not inside or not self._run.runs(agent, since, until):
+            if not inside or not self._review.runs(agent, Span(since, until)):
                 continue
             first_at, first = inside[0]
             last_at, last = inside[-1]

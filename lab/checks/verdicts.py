@@ -2,6 +2,7 @@
 
 import enum
 import inspect
+from collections import Counter
 from collections.abc import Sequence
 from math import isfinite
 
@@ -14,6 +15,8 @@ from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import Status
 
 EVIDENCE_MAX = 20
+CAUSES_MAX = 3
+"""How many causes a summary names."""
 
 
 class Outcome(enum.StrEnum):
@@ -54,6 +57,8 @@ class Verdict(Struct, frozen=True):
     """The total number of observations, including those omitted from `evidence`."""
     decided_at: float | None = None
     """If the run ended too early: the time until which it would have to continue, at most."""
+    is_vacuous: bool = False
+    """Whether it is unknown only because no premise has lasted for its bound, as when nobody has crashed."""
     description: str = ""
     """The first paragraph of the checker's docstring."""
 
@@ -87,6 +92,16 @@ def unknown(summary: str, **figures: float) -> Verdict:
     return Verdict(Outcome.UNKNOWN, summary, figures=figures)
 
 
+def nothing_to_judge(summary: str) -> Verdict:
+    """The unknown verdict for a run in which the checker's premise never held."""
+    return Verdict(Outcome.UNKNOWN, summary, is_vacuous=True)
+
+
+def not_yet_due(summary: str, decided_at: float, **figures: float) -> Verdict:
+    """Like `too_early`, for a run that has ended before a deadline."""
+    return replace(too_early(summary, decided_at, **figures), is_vacuous=True)
+
+
 def too_early(summary: str, decided_at: float | None, **figures: float) -> Verdict:
     """An unknown verdict that asks a real run to continue until `decided_at`. None means that this would not help."""
     return Verdict(Outcome.UNKNOWN, summary, figures=figures, decided_at=decided_at)
@@ -96,6 +111,14 @@ def violated(summary: str, evidence: Sequence[Evidence] = (), **figures: float) 
     """Build a VIOLATED verdict that keeps the earliest `EVIDENCE_MAX` pieces of evidence."""
     first = tuple(sorted(evidence, key=lambda piece: piece.at)[:EVIDENCE_MAX])
     return Verdict(Outcome.VIOLATED, summary, first, figures, len(evidence))
+
+
+def by_cause(counts: Counter[str], wording: str) -> list[str]:
+    """A remark for each of the most common causes, such as `12 excused by cut moot-3` for `excused by`."""
+    common = counts.most_common(CAUSES_MAX)
+    if others := counts.total() - sum(number for _, number in common):
+        common.append(("other causes", others))
+    return [f"{number} {wording} {cause}" for cause, number in common]
 
 
 def took(seconds: float) -> str:

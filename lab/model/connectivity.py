@@ -1,13 +1,19 @@
 """Which members can reach each other, given the active faults."""
 
-from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence, Set
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from moot.gossip.record import Transport
-from moot.lab.model.operations import Fault
+from moot.lab.model.operations import Fault, LinkOperation, Partition
 from moot.lab.model.operations.faults import effects
 
 BOTH_TRANSPORTS: Final[tuple[Transport, ...]] = ("packet", "stream")
+
+
+def is_block(fault: Fault) -> bool:
+    """Whether a fault stops all messages on some link, port or protocol."""
+    return isinstance(fault, Partition) or (isinstance(fault, LinkOperation) and fault.effect.loss == 1.0)
 
 
 class Cuts(NamedTuple):
@@ -82,6 +88,13 @@ class Connectivity:
 
     def reached_from(self, sources: Collection[str], among: Set[str]) -> set[str]:
         """The sources, and the agents in `among` that their messages can reach, directly or through each other."""
+        return self._closure(sources, among, attrgetter("outgoing"))
+
+    def connected_to(self, sources: Collection[str], among: Set[str]) -> set[str]:
+        """Like `reached_from`, but only over links that work in both directions."""
+        return self._closure(sources, among, attrgetter("either_way"))
+
+    def _closure(self, sources: Collection[str], among: Set[str], cut_off: Callable[[Cuts], Set[str]]) -> set[str]:
         unreached = set(among).difference(sources)
         senders = list(sources)
         kinds = set()
@@ -89,7 +102,7 @@ class Connectivity:
             sender = senders.pop()
             if (kind := self._kinds.get(sender)) not in kinds:
                 kinds.add(kind)
-                reached = unreached - self.cuts(sender).outgoing
+                reached = unreached - cut_off(self.cuts(sender))
                 unreached -= reached
                 senders += reached
         return {*among, *sources} - unreached

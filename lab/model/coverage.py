@@ -52,6 +52,10 @@ class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
     """Whether it is a client that does not gossip. Its servers list it, and need a majority to change its status."""
     failover: Annotated[float, Meta(ge=0.0, le=1e6)] = 0.0
     """For how many seconds after an election the servers may keep such a client without a heartbeat."""
+    needs_majority: bool = False
+    """Whether its list changes only while it belongs to a connected majority."""
+    disturbing: tuple[str, ...] = ()
+    """The names of its own operations after which members need time to agree again, such as `failover`."""
 
     @property
     def unlisted(self) -> frozenset[Status]:

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
+from math import inf
 from typing import Final, assert_never
 
 from msgspec.structs import replace
@@ -19,7 +20,6 @@ from moot.lab.model.backend import Backend, ProcessState, Scheduler, Signal, Sta
 from moot.lab.model.coverage import Observable
 from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.force_leave import PATIENCE, Removal, RemovalWatch, possible_senders
-from moot.lab.model.history.observer import CurrentViews
 from moot.lab.model.history.records import (
     Command,
     EventDelivered,
@@ -46,9 +46,13 @@ from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.values import CurrentValues, Reporter, no_values
 from moot.lab.model.views import Views
 from moot.lab.model.waiting import Situation
+from moot.lab.model.world import World
+from moot.lab.model.world.epochs import Epochs
 
 PEERS_MAX: Final = 3
 """How many running members a starting agent tries to join, unless the operation names them."""
+LATE_LEAVE: Final = 30.0
+"""For how many seconds after a failed leave an orderly exit still counts as a leave, at the pace 1."""
 _FAULTS: Final = "<faults>"
 _ROSTER: Final = "<roster>"
 """Besides members, operations take turns at the faults and at the roster. No member can have these names."""
@@ -81,8 +85,7 @@ class Interpreter:
         self, spec: ClusterSpec, backend: Backend, scheduler: Scheduler, add: Callable[[Record], None]
     ) -> None:
         self.roster = Roster(spec, backend.member_name)
-        self.current = CurrentViews()
-        self.pools = Pools(spec.pools)
+        self.world = World(spec.names, keeps_past=False)
         self.faults: ActiveFaults = ()
         self._spec = spec
         self._backend = backend
@@ -95,9 +98,8 @@ class Interpreter:
         self._starts: Counter[str] = Counter()
         self._joining: dict[str, tuple[str, ...]] = {}
         """The members whose pool each agent that is about to start will join."""
-        self._leaving: set[str] = set()
-        self._left: set[str] = set()
-        """The members whose latest process was asked to leave. That empties the snapshot, even if the leave fails."""
+        self._planned: dict[str, Sequence[str]] = {name: pool for pool in spec.pools for name in pool}
+        """For each agent that has never been started, the members whose pool it is meant for."""
 
     # the state of the cluster
 
@@ -112,15 +114,33 @@ class Interpreter:
     def _has_ended(self, name: str) -> bool:
         return self._backend.state(name) is ProcessState.ENDED
 
+    def _is_leaving(self, name: str) -> bool:
+        process = self.world.latest.get(name)
+        return process is not None and process.exit is None and process.stopped_at < inf
+
+    def _was_asked_to_leave(self, name: str) -> bool:
+        """Whether that is true of an agent's latest process. It empties the snapshot, even if the leave fails."""
+        return name in self.world.latest and bool(self.world.latest[name].leaves)
+
+    @property
+    def pools(self) -> Pools:
+        """The pools of the world, and in them the agents that have yet to start."""
+        if not self._planned:
+            return self.world.pools
+        pools = Pools(self.world.pools.split(self.roster.names))
+        for name, others in self._planned.items():
+            pools.move(name, [other for other in others if other not in self._planned][:1] or others[:1])
+        return pools
+
     def views(self) -> Views:
         """The views of all members that are running and not paused, if their programs reveal them."""
         running = self.in_state(ProcessState.RUNNING, self.roster.members)
-        return {name: self.current.view(name) for name in running if self._has_view(name)}
+        return {name: self.world.claims.current(name) for name in running if self._has_view(name)}
 
     def reporters(self) -> list[Reporter]:
         """The values of all members that are running and not paused, if their programs have any."""
         running = self.in_state(ProcessState.RUNNING, self.roster.members)
-        return [self.current.reporter(name) for name in running if self._has_values(name)]
+        return [self.world.reporter(name) for name in running if self._has_values(name)]
 
     def changes(self) -> list[Change]:
         """The active faults, a pause for each paused agent, and a kill for each one that is down or leaving."""
@@ -128,25 +148,30 @@ class Interpreter:
         for name in self.roster.names:
             if self._backend.state(name) is ProcessState.PAUSED:
                 changes.append(op.Pause((name,)))
-            if name in self._leaving or self._has_ended(name):
+            if self._is_leaving(name) or self._has_ended(name):
                 changes.append(op.Kill((name,)))
         return changes
 
     def state(self) -> Situation:
         """The current state, which says whether a goal is reached."""
-        current = self.current
+        world = self.world
+        coverage = {name: world.as_shown(self._backend.coverage(name)) for name in self.roster.members}
+        needs_majority = any(each.needs_majority or each.sends_heartbeats for each in coverage.values())
+        epoch = Epochs(world).last if needs_majority else None
         return Situation(
             views=self.views(),
             members=self.roster.members,
             processes={name: self._backend.state(name) for name in self.roster.names},
-            coverage={name: current.with_shown(self._backend.coverage(name)) for name in self.roster.members},
-            left=self._left,
-            strangers=current.ever_listed.difference(self.roster.names),
-            external=current.outsiders.names.difference(self.roster.names),
-            unreadable=current.unreadable,
-            outdated=current.outdated(self._scheduler.now),
+            coverage=coverage,
+            left={name for name, process in world.latest.items() if process.has_left},
+            strangers=world.claims.listed.difference(self.roster.names),
+            external=world.outsiders.difference(self.roster.names),
+            unreadable=world.unreadable(),
+            outdated=world.outdated(self._scheduler.now),
             faults=self.faults,
-            transports=current.transports,
+            transports=world.transports,
+            with_quorum=set(filter(epoch.has_quorum, epoch.awake)) if epoch else set(),
+            pool_of={name: epoch.pool_of(name) for name in epoch.awake} if epoch else {},
             agent_names=self.roster.by_member,
             values=CurrentValues(self.reporters()),
         )
@@ -165,7 +190,7 @@ class Interpreter:
 
     def on_starting(self, name: str, address: str, *, role: str = "", command: str = "") -> None:
         """Record that a process is about to start at this gossip address. The arguments are as in `Life`."""
-        self._left.discard(name)
+        self._planned.pop(name, None)
         self._starts[name] += 1
         self.roster.place(name, address)
         agent = self.roster.agents[name]
@@ -185,35 +210,39 @@ class Interpreter:
         )
         self._record(start)
 
-    def on_change(self, name: str, *, by_signal: bool = False) -> None:
-        """Record that a process has paused, resumed or exited. `by_signal` means that a signal has ended it."""
+    def on_change(self, name: str, *, exit_code: int | None = None, is_orderly: bool = True) -> None:
+        """Record that a process has paused, resumed or exited. `exit_code` is as in `Life`.
+
+        `is_orderly` is false if the exit code shows that the process has crashed.
+        """
         signalled_at = self._signalled.pop(name, None)
         match self._backend.state(name):
             case ProcessState.PAUSED:
                 event = LifeEvent.PAUSED
             case ProcessState.RUNNING:
                 event = LifeEvent.RESUMED
-            case _ if by_signal or signalled_at is not None:
-                event = LifeEvent.KILLED
-            case _ if name in self._left:
-                event = LifeEvent.LEFT
+            case _ if signalled_at is not None:
+                event, exit_code = LifeEvent.KILLED, None
+            case _ if is_orderly:
+                event = LifeEvent.LEFT if self._may_have_left(name) else LifeEvent.ENDED
             case _:
-                event = LifeEvent.ENDED
-        if self._has_ended(name):
-            self._leaving.discard(name)
+                event = LifeEvent.KILLED if (exit_code or 0) < 0 else LifeEvent.ENDED
         # A process may be affected as soon as the signal is sent, but is certain to run only once that is reported.
         at = self._scheduler.now if signalled_at is None or event is LifeEvent.RESUMED else signalled_at
-        is_unasked = by_signal and signalled_at is None and name not in self._left
-        self._record(Life(at, name, event, is_unasked=is_unasked))
+        is_unasked = event is LifeEvent.KILLED and signalled_at is None
+        self._record(Life(at, name, event, is_unasked=is_unasked, exit_code=exit_code))
         self._scheduler.notify()
+
+    def _may_have_left(self, name: str) -> bool:
+        """Whether a process is leaving. A leave that has just timed out, or reported an error, may still finish."""
+        leaves = self.world.latest[name].leaves if name in self.world.latest else []
+        return bool(leaves) and self._scheduler.now < leaves[-1].ended + LATE_LEAVE * self.world.pace
 
     def observe(self, record: Record) -> None:
         """Record what an agent has observed. Names in the pool and senders' addresses become agent names."""
         agent_name = self.roster.agent_name
         if isinstance(record, Seen):
             record = replace(record, subject=agent_name(record.subject), accuser=agent_name(record.accuser))
-            if record.subject in self.roster.agents:
-                self.pools.merge(record.observer, record.subject)
             for job in self._jobs:
                 if job.watch is not None:
                     job.watch.observe(record)
@@ -222,13 +251,11 @@ class Interpreter:
             record = replace(record, members={agent_name(name): at for name, at in record.members.items()})
         elif isinstance(record, Refuted):
             record = replace(record, accuser=agent_name(record.accuser))
-        elif isinstance(record, Life):  # a request that went straight to the agent has made it leave
-            if self._has_ended(record.agent):
-                return
-            self._leaving.add(record.agent)
-            self._left.add(record.agent)
+        elif isinstance(record, Life) and self._has_ended(record.agent):
+            return  # a request that went straight to the agent has made it leave, but the exit was reported first
         elif isinstance(record, Command) and isinstance(record.operation, op.Leave) and record.error:
-            self._leaving.difference_update(record.operation.members)
+            for name in record.operation.members:
+                self._stay(name)
             self._scheduler.notify()
         if isinstance(record, Seen | EventDelivered) and record.sender:
             sender = self.roster.sender_at(record.sender)
@@ -236,8 +263,13 @@ class Interpreter:
         self._record(record)
 
     def _record(self, record: Record) -> None:
-        self.current.apply(record)
+        self.world.apply(record)
         self._add(record)
+
+    def _stay(self, name: str) -> None:
+        """Record that an agent keeps running although it was asked to leave."""
+        if self._is_leaving(name):
+            self._record(Life(self._scheduler.now, name, LifeEvent.STAYED))
 
     # running operations
 
@@ -290,7 +322,7 @@ class Interpreter:
         try:
             resolved = self.roster.resolve(operation)
         except ConfigError as error:
-            strangers = self.current.ever_listed.difference(self.roster.names).intersection(op.names_in(operation))
+            strangers = self.world.claims.listed.difference(self.roster.names).intersection(op.names_in(operation))
             if strangers:
                 problem = f"{min(strangers)} was not started by this cluster, so `{operation.verb}` cannot select it"
                 raise Refused(problem) from None
@@ -348,7 +380,7 @@ class Interpreter:
         async with self._turn(job):
             if isinstance(job.operation, op.Fault | op.Add):
                 self._backend.check(job.operation)  # the members or the faults may have changed while it waited
-            job.operation = checked(job.operation, self._backend.state, self._leaving)
+            job.operation = checked(job.operation, self._backend.state, self._is_leaving)
             if isinstance(job.operation, Removal):
                 self._choose_sender(job, job.operation)
             elif isinstance(job.operation, op.PoolRequest):
@@ -390,7 +422,7 @@ class Interpreter:
 
         def awaits_exit() -> bool:
             members = job.operation.members if isinstance(job.operation, op.Start) else ()
-            return any(name in self._leaving for name in self.in_state(ProcessState.RUNNING, members))
+            return any(self._is_leaving(name) for name in self.in_state(ProcessState.RUNNING, members))
 
         try:
             await self._scheduler.until(is_first)
@@ -482,7 +514,7 @@ class Interpreter:
 
     def _remembers_peers(self, name: str) -> bool:
         """Whether the snapshot of a member's last process lists any other member."""
-        return name not in self._left and len(self.current.view(name)) > 1
+        return not self._was_asked_to_leave(name) and len(self.world.claims.current(name)) > 1
 
     async def _create(self, job: _Job, operation: op.Add | op.Clone) -> None:
         agents = self.roster.new_agents(operation)
@@ -494,8 +526,7 @@ class Interpreter:
         via = operation.via if isinstance(operation, op.Clone) else ()
         keys_from = next(iter(self.in_state(ProcessState.RUNNING, self.roster.members)), None)
         if isinstance(operation, op.Clone):
-            for name in names:
-                self.pools.merge(original_of(name), name)
+            self._planned |= {name: [original_of(name)] for name in names}
         elif not operation.alone:
             self._add_to_first_pool(names)
         await self._start(
@@ -508,8 +539,7 @@ class Interpreter:
         same_label = [other for other in self.roster.members if agents[other].label == agents[names[0]].label]
         related = [other for other in same_label if self._backend.can_join(names[0], other)]
         first, *_ = self.in_state(ProcessState.RUNNING, related) or related
-        for name in names:
-            self.pools.merge(first, name)
+        self._planned |= {name: [first] for name in names}
 
     def _peers(self, name: str, starting: Collection[str], via: Sequence[str]) -> tuple[str, ...]:
         """The members that an agent joins: those in `via`, or else members of its pool that run or start with it."""
@@ -518,7 +548,7 @@ class Interpreter:
         pool = self.pools.of(name if self.roster.agents[name].is_member else self.roster.members[0])
         related = [other for other in self.roster.members if other in pool and self._backend.can_join(name, other)]
         same_pool = [other for other in related if not self._backend.coverage(other).sends_heartbeats]
-        running = [other for other in self.in_state(ProcessState.RUNNING, same_pool) if other not in self._leaving]
+        running = [other for other in self.in_state(ProcessState.RUNNING, same_pool) if not self._is_leaving(other)]
         paused = self.in_state(ProcessState.PAUSED, same_pool)  # the agent retries until one of them resumes
         peers = running[:PEERS_MAX] or [*paused[:PEERS_MAX], *[other for other in same_pool if other in starting][:1]]
         return tuple(other for other in peers if other != name)
@@ -530,8 +560,6 @@ class Interpreter:
             case op.Leave(members):
                 job.agents = members
                 for name in members:
-                    self._leaving.add(name)
-                    self._left.add(name)
                     self._record(Life(self._scheduler.now, name, LifeEvent.LEAVING))
                     calls[name] = op.Leave((name,))
             case op.Join(members, targets):
@@ -553,13 +581,13 @@ class Interpreter:
         try:
             job.replies.append(await self._backend.call(name, request))
             if isinstance(request, op.Leave):
-                await self._scheduler.until(lambda: name not in self._leaving)
+                await self._scheduler.until(lambda: not self._is_leaving(name))
         except GossipError as error:
             has_exited = name in self._signalled or self._starts[name] > start or self._has_ended(name)
             job.is_interrupted = has_exited and (job.error is None or job.is_interrupted)
             job.error = job.error or ClusterError(f"{name} exited during the request" if has_exited else str(error))
             if isinstance(request, op.Leave) and not has_exited:
-                self._leaving.discard(name)
+                self._stay(name)
         except BaseException:  # a bug or a shutdown, which must not look like success to the caller
             job.error = ClusterError("the operation was aborted by an internal error")
             raise

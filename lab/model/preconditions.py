@@ -1,6 +1,6 @@
 """The states that the processes must be in when it is an operation's turn."""
 
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 from msgspec.structs import replace
@@ -12,7 +12,7 @@ from moot.lab.model.errors import Refused
 StateOf: TypeAlias = Callable[[str], ProcessState]
 
 
-def checked(operation: op.Operation, state_of: StateOf, leaving: Set[str]) -> op.Operation:
+def checked(operation: op.Operation, state_of: StateOf, is_leaving: Callable[[str], bool]) -> op.Operation:
     """Raises Refused if a member is in the wrong state. Narrows `by` to the running members, leaving ones last."""
     match operation:
         case op.Kill(members) | op.Pause(members) | op.Resume(members):
@@ -21,13 +21,13 @@ def checked(operation: op.Operation, state_of: StateOf, leaving: Set[str]) -> op
             _require(members, state_of, ProcessState.ENDED)
         case op.Leave(members) | op.Join(members):
             _require(members, state_of, ProcessState.RUNNING)
-            if already := [name for name in members if name in leaving]:
+            if already := [name for name in members if is_leaving(name)]:
                 raise Refused(f"{already[0]} is leaving")
         case op.PoolRequest():
             running = [name for name in operation.by if state_of(name) is ProcessState.RUNNING]
             if not running:
                 raise Refused("none of the selected agents is running")
-            return replace(operation, by=tuple(sorted(running, key=lambda name: name in leaving)))
+            return replace(operation, by=tuple(sorted(running, key=is_leaving)))
     return operation
 
 

@@ -65,7 +65,7 @@ class Situation:
     coverage: Mapping[str, Coverage] = field(default_factory=dict)
     """The coverage of each member. The default is that of moot's agents."""
     left: Set[str] = frozenset()
-    """The members whose latest process was asked to leave."""
+    """The members whose latest process has left."""
     strangers: Set[str] = frozenset()
     """The members that an agent has listed at some time, but that the cluster did not start."""
     external: Set[str] = frozenset()
@@ -76,6 +76,10 @@ class Situation:
     """The entries that say `alive` but do not count as such, by observer and subject."""
     faults: ActiveFaults = ()
     transports: Mapping[str, Sequence[Transport]] = field(default_factory=dict)
+    with_quorum: Set[str] = frozenset()
+    """The agents that belong to a connected majority. It may be empty if no list depends on that."""
+    pool_of: Mapping[str, Set[str]] = field(default_factory=dict)
+    """The pool of each running agent. It may be empty in the same case."""
     agent_names: Mapping[str, str] = field(default_factory=dict)
     """The agent for each name in the pool, such as `moot-3.global`."""
     values: CurrentValues = field(default_factory=CurrentValues)
@@ -111,10 +115,11 @@ class Situation:
             return
         match goal:
             case Agreed():
-                yield from self._disagreements(self._counted_views(viewless))
+                views = self._counted_views(viewless)
+                yield from self._disagreements(self._with_minorities_updated(views) if self.with_quorum else views)
                 yield from self._wrong_clients()
             case Groups(wanted):
-                yield from self._wrong_groups(self._counted_views(viewless), wanted)
+                yield from self._wrong_groups(self._with_minorities_updated(self._counted_views(viewless)), wanted)
             case HasStatus(members, status):
                 for name in select_with_external(with_agent_names(members, self.agent_names), self.members):
                     yield from self._wrong_statuses(name, status)
@@ -164,6 +169,19 @@ class Situation:
             for observer, view in self.views.items()
         }
 
+    def _with_minorities_updated(self, views: Views) -> Views:
+        """A list that changes only with a majority may be out of date without one, so take the truth instead."""
+        frozen = [name for name in views if self._needs_majority(name) and name not in self.with_quorum]
+        links = Connectivity(self.faults if frozen else (), views, self.transports)
+        updated = dict(views)
+        for name in frozen:
+            reached = links.connected_to([name], views.keys() & self.pool_of.get(name, views.keys()))
+            updated[name] = dict.fromkeys(map(original_of, reached), Status.ALIVE)
+        return updated
+
+    def _needs_majority(self, observer: str) -> bool:
+        return self.coverage.get(observer, MOOT).needs_majority
+
     def _disagreements(self, views: Views) -> Iterator[Obstacle]:
         if agreed(views, self.external):
             return
@@ -204,9 +222,12 @@ class Situation:
             text = f"{name} is not an agent of this cluster, and no agent has ever listed it"
             yield Obstacle(text, Symptom("", name, Truth.NONEXISTENT, Claim.UNLISTED))
             return
-        observers = self._quorum(name) if self.coverage.get(name, MOOT).sends_heartbeats else self.views
+        if self.coverage.get(name, MOOT).sends_heartbeats:
+            observers = self._quorum(name)
+        else:
+            observers = [each for each in self.views if each in self.with_quorum or not self._needs_majority(each)]
         if wrong := [observer for observer in observers or self.views if not self._shows(observer, name, status)]:
-            yield self._obstacle(name, "and" if observers else "its servers have no connected majority, and", wrong)
+            yield self._obstacle(name, "and" if observers else "there is no connected majority, and", wrong)
 
     def _wrong_clients(self) -> Iterator[Obstacle]:
         clients = [name for name, coverage in self.coverage.items() if coverage.sends_heartbeats]
@@ -219,13 +240,7 @@ class Situation:
     def _quorum(self, client: str) -> list[str]:
         """The servers whose lists can follow the heartbeats of a client."""
         program = self.coverage[client].program
-        servers = {
-            name
-            for name, coverage in self.coverage.items()
-            if coverage.program == program and not coverage.sends_heartbeats and name not in self.left
-        }
-        links = Connectivity(self.faults, servers, self.transports, any_block=True)
-        return sorted(links.quorum(servers & self.views.keys(), len(servers)), key=natural)
+        return [name for name in self.views if name in self.with_quorum and self.coverage[name].program == program]
 
     def _shows(self, observer: str, name: str, status: Status) -> bool:
         equivalents = self.coverage.get(observer, MOOT).equivalents(status)

@@ -9,7 +9,7 @@ from msgspec import Struct, field
 
 from moot.lab.checks.own import run_checker
 from moot.lab.checks.registry import checker_for
-from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Outcome, Verdict, unknown
 from moot.lab.model.history import History, Source
 from moot.lab.model.history.records import Command, Ended, Life, LifeEvent, Waited
@@ -157,11 +157,11 @@ def judge(scenario: Scenario, history: History, *, trusted: bool = True) -> tupl
 
     Pass `trusted=False` for a scenario that the user has not named. Its own checkers are then not imported.
     """
-    timeline = Timeline(history)
+    review = Review(history)
     expects = [expect for expect in scenario.expects if expect.on in (None, history.source)]
     stated = {expect.check for expect in expects}
     expects += [expect for expect in _implicit(scenario, history) if expect.check not in stated]
-    return tuple((expect, _verdict(expect, timeline, trusted=trusted)) for expect in expects)
+    return tuple((expect, _verdict(expect, review, trusted=trusted)) for expect in expects)
 
 
 def _implicit(scenario: Scenario, history: History) -> Iterator[Expect]:
@@ -176,10 +176,10 @@ def _implicit(scenario: Scenario, history: History) -> Iterator[Expect]:
         yield Expect(check="exits")
 
 
-def _verdict(expect: Expect, timeline: Timeline, *, trusted: bool) -> Verdict:
+def _verdict(expect: Expect, review: Review, *, trusted: bool) -> Verdict:
     if not expect.is_own:
         checker = checker_for(expect)
-        return checker.verdict(timeline).described_by(checker)
+        return checker.verdict(review).described_by(checker)
     if not trusted:
         return unknown(f"{expect.check} was not run, because it is code; name the scenario with --scenario")
-    return run_checker(expect.check, expect.bounds, timeline.history)
+    return run_checker(expect.check, expect.bounds, review.history)

@@ -4,7 +4,7 @@ import enum
 from collections import Counter
 from collections.abc import Iterable
 
-from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.runs.results import Conclusion, Result
 
@@ -30,7 +30,7 @@ def category_of(result: Result) -> Category:
 
 def was_overloaded(result: Result) -> bool:
     """Whether the lab stalled or dropped packets in a run on real agents."""
-    return result.history.source == "processes" and bool(Timeline(result.history).serious_overloads())
+    return result.history.source == "processes" and bool(Review(result.history).serious_overloads)
 
 
 def count_categories(categories: Iterable[Category]) -> dict[Category, int]:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
-from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.model import operations as op
 from moot.lab.model.goals import Groups, HasStatus
@@ -57,57 +57,58 @@ def failures_of(result: Result) -> list[Failure]:
     failed = [(expect, verdict) for expect, verdict in result.verdicts if result.is_failure(expect, verdict)]
     if not (failed or result.is_aborted):
         return []
-    run = Timeline(result.history)
+    review = Review(result.history)
     # a missed goal is usually the effect of another violation
     failed.sort(key=lambda pair: pair[0].check == "reached")
-    return [*(failure for pair in failed for failure in _by_symptom(run, *pair)), *_hangs(run)]
+    return [*(failure for pair in failed for failure in _by_symptom(review, *pair)), *_hangs(review)]
 
 
-def _by_symptom(run: Timeline, expect: Expect, verdict: Verdict) -> Iterator[Failure]:
+def _by_symptom(review: Review, expect: Expect, verdict: Verdict) -> Iterator[Failure]:
     if verdict.outcome is Outcome.HOLDS:
         summary = f"{expect.name} holds, but the scenario expects a violation"
         yield Failure(f"{expect.name}-holds", summary, expect=expect)
         return
     by_name: dict[str, list[Evidence]] = {}
-    for piece in verdict.evidence or [Evidence(run.end, verdict.summary)]:
+    for piece in verdict.evidence or [Evidence(review.world.end, verdict.summary)]:
         by_name.setdefault(piece.symptom.name if piece.symptom else expect.name, []).append(piece)
     for name, evidence in by_name.items():
-        yield _failure(run, name, verdict.summary, evidence, expect)
+        yield _failure(review, name, verdict.summary, evidence, expect)
 
 
-def _hangs(run: Timeline) -> Iterator[Failure]:
+def _hangs(review: Review) -> Iterator[Failure]:
     """A member that stops answering ends the run, unless it was the lab that stood still."""
-    for ended in run.history.of(Ended):
-        if ended.unobservable and not run.serious_overloads():
+    for ended in review.history.of(Ended):
+        if ended.unobservable and not review.serious_overloads:
             symptom = Symptom("", ended.unobservable[0], Truth.RUNNING, Claim.UNREADABLE)
             evidence = Evidence(ended.at, ended.abort_reason, ended, symptom)
-            yield _failure(run, symptom.name, "a running member stops answering", [evidence], None)
+            yield _failure(review, symptom.name, "a running member stops answering", [evidence], None)
 
 
-def _failure(run: Timeline, name: str, summary: str, evidence: Sequence[Evidence], expect: Expect | None) -> Failure:
+def _failure(review: Review, name: str, summary: str, evidence: Sequence[Evidence], expect: Expect | None) -> Failure:
     first = evidence[0]
     subject = first.symptom.subject if first.symptom else ""
     since = first.at
     if isinstance(first.record, Seen):
-        changes = [life.at for life in run.history.of(Life) if life.agent == subject and life.at <= first.at]
+        changes = [life.at for life in review.history.of(Life) if life.agent == subject and life.at <= first.at]
         since = max([first.record.at, *changes])
-    faults = _active_faults(run, first.at)
-    cause = _cause(run.history, first.record, faults) if isinstance(first.record, Waited) else ()
-    return Failure(name, summary, tuple(evidence), expect, since, faults, cause, _trigger(run, subject, since))
+    faults = _active_faults(review, first.at)
+    cause = _cause(review.history, first.record, faults) if isinstance(first.record, Waited) else ()
+    return Failure(name, summary, tuple(evidence), expect, since, faults, cause, _trigger(review, subject, since))
 
 
-def _trigger(run: Timeline, subject: str, since: float) -> str:
-    commands = sorted(run.history.of(Command), key=lambda command: command.began)
+def _trigger(review: Review, subject: str, since: float) -> str:
+    commands = sorted(review.history.of(Command), key=lambda command: command.began)
     operations = [command.operation for command in commands if command.began <= since]
     kinds = [kind_of(operation) for operation in operations if op.names_in(operation)[:1] == [subject]]
     return next((kind for kind in reversed(kinds) if kind in KINDS), "")
 
 
-def _active_faults(run: Timeline, at: float) -> frozenset[str]:
-    kinds = {fault.verb for fault in run.faults_at(at)}
-    if any(pause.covers(at) for pauses in run.pauses.values() for pause in pauses):
+def _active_faults(review: Review, at: float) -> frozenset[str]:
+    world = review.world
+    kinds = {fault.verb for fault in world.faults_at(at)}
+    if any(process.is_paused(at) for process in world.processes):
         kinds.add("pause")
-    if any(life.ended <= at and not run.life_at(life.agent, at) for life in run.lifetimes):
+    if any(process.ended <= at and not world.process_at(process.agent, at) for process in world.processes):
         kinds.add("down")
     return frozenset(kinds)
 

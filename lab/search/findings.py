@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from moot.lab.checks.run import ready_at
 from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.model.world import World
 from moot.lab.runs.results import IMPLICIT_CHECKS, Result, Trial
 from moot.lab.runs.scenario_file import dump
 from moot.lab.search.categories import Category, category_of
@@ -153,7 +153,7 @@ class Finding:
             yield from self._measure(smallest)  # a missing violation would shrink to a scenario without steps
             return
         scenario = _focused(smallest.scenario, expect) if expect else smallest.scenario
-        formed_at = ready_at(example.result.history)
+        formed_at = World.of(example.result.history).ready_at
         yield from self._attempts(guesses(scenario, example.failure, formed_at), example.seed, 1)
         if not self.is_simulated and self._rate() is None:
             yield from self._measure(smallest)

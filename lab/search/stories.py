@@ -6,13 +6,15 @@ from math import inf
 from typing import Final, NamedTuple
 
 from moot.gossip.text import count, natural
-from moot.lab.checks.timeline import Span, Timeline
+from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, Seen
 from moot.lab.model.operations import map_selectors
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import Selector, numbered
 from moot.lab.model.symptoms import Claim, Truth
 from moot.lab.model.views import Status
+from moot.lab.model.world import World
+from moot.lab.model.world.processes import Span
 from moot.lab.search.findings import Example
 
 CHANGES_MAX: Final = 3
@@ -46,27 +48,27 @@ def title_of(example: Example) -> str:
     if symptom is None or symptom.claim is Claim.OLDER or not isinstance(failure.evidence[0].record, Seen):
         return failure.summary.partition(";")[0]
     subject = _SUBJECTS.get(symptom.truth, f"A {symptom.truth} member")
-    verb = "stays" if _lasts(Timeline(example.result.history), failure.evidence[0].record) else "is"
+    verb = "stays" if _lasts(World.of(example.result.history), failure.evidence[0].record) else "is"
     views = count(len({piece.symptom.observer for piece in failure.evidence if piece.symptom}), "view")
     return f"{subject} {verb} {_CLAIMS.get(symptom.claim, f'`{symptom.claim}`')} in {views}"
 
 
-def _lasts(run: Timeline, seen: Seen) -> bool:
-    last = run.view(seen.observer, seen.subject, run.end)
+def _lasts(world: World, seen: Seen) -> bool:
+    last = world.view(seen.observer, seen.subject, world.end)
     return (last.status, last.address, last.suspected) == (seen.status, seen.address, seen.suspected)
 
 
 def story_of(example: Example) -> list[Line]:
     """A line for each operation, with the changes of the views about the subject, and one for the evidence."""
-    run = Timeline(example.result.history)
+    history = example.result.history
     failure = example.failure
     subject = failure.symptom.subject if failure.symptom else ""
-    commands = sorted(run.history.of(Command), key=lambda command: command.began)
-    zero = commands[0].began if commands else run.formed_at
+    commands = sorted(history.of(Command), key=lambda command: command.began)
+    zero = commands[0].began if commands else World.of(history).ready_at
     members = example.result.scenario.cluster.names
     lines = []
     for command, (began, ended) in zip(commands, pairwise([*(each.began for each in commands), inf]), strict=True):
-        effects = list(_changes(run, subject, Span(began, ended), zero))
+        effects = list(_changes(history, subject, Span(began, ended), zero))
         if len(effects) > CHANGES_MAX:
             effects[1:-1] = ["..."]
         if command.error:
@@ -76,11 +78,11 @@ def story_of(example: Example) -> list[Line]:
     return sorted(lines, key=lambda line: line.at)
 
 
-def _changes(run: Timeline, subject: str, span: Span, zero: float) -> Iterator[str]:
+def _changes(history: History, subject: str, span: Span, zero: float) -> Iterator[str]:
     """Yield a sentence for each status that views gave the subject, in the order in which they first did."""
     by_status: dict[Status, list[Seen]] = {}
     latest: dict[str, Seen] = {}
-    for seen in run.history.of(Seen):
+    for seen in history.of(Seen):
         if seen.subject != subject or seen.observer == subject:
             continue
         before = latest.get(seen.observer)

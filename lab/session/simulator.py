@@ -205,12 +205,12 @@ class Simulator:
         for name, host in self.cluster.random("invariants").sample(hosts, min(len(hosts), CHECKED_MAX)):
             host.serf.check_invariants()
             listed = {agent_name(member.name): Status(member.status.value) for member in host.serf.members()}
-            recorded = self.interpreter.current.view(name)
+            recorded = self.interpreter.world.claims.current(name)
             assert recorded == listed, f"the history has {recorded} for {name}, which lists {listed}"
             suspects = {
                 agent_name(member.name) for member in host.swim.members if member.status is SwimStatus.SUSPECT
             }
-            stale = self.interpreter.current.suspects(name) - suspects
+            stale = self.interpreter.world.claims.suspects(name) - suspects
             assert not stale, f"the history says that {name} suspects {sorted(stale)}, but it does not"
 
     # processes

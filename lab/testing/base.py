@@ -9,7 +9,7 @@ from typing import Final, ParamSpec, Self, TypeAlias, overload
 from moot.gossip.errors import ConfigError
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.own import OwnChecker
-from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Verdict
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import parse_goal
@@ -191,4 +191,4 @@ def _prepare(
             "check takes a built-in checker with its bounds, as in check(Convergence(within=30)), "
             "or a function with the decorator @checker"
         )
-    return checker.check_name(), lambda history: checker.verdict(Timeline(history))
+    return checker.check_name(), lambda history: checker.verdict(Review(history))

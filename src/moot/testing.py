@@ -8,7 +8,8 @@ from moot.http.client.api import ApiClient, ApiError
 from moot.lab.checks.convergence import Convergence
 from moot.lab.checks.accuracy import Accuracy
 from moot.lab.checks.detection import Detection
-from moot.lab.checks.membership import LeftStaysLeft, NeverFalls, Resurrection, StaysOut, Zombie
+from moot.lab.checks.membership import NeverFalls, Resurrection
+from moot.lab.checks.removals import LeftStaysLeft, StaysOut, Zombie
 from moot.lab.checks.services import Answered, Commands, Delivery, Exits, KeyCoverage, Reached
 from moot.lab.checks.traffic import Quiet
 from moot.lab.checks.values import AtMost, SameValue

@@ -6,7 +6,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from moot.lab.checks.registry import CHECKERS
-from moot.lab.checks.timeline import Timeline
+from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Outcome, Verdict
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.history import History
@@ -76,7 +76,10 @@ def outcome(run: History, checker: str, **bounds: float | str) -> Outcome:
 
 
 def verdict(run: History, checker: str, **bounds: float | str) -> Verdict:
-    return CHECKERS[checker](**bounds).verdict(Timeline(run))
+    """Runs written by hand are short, so `convergence` gets 60 s unless `within` is given."""
+    if checker == "convergence":
+        bounds.setdefault("within", 60.0)
+    return CHECKERS[checker](**bounds).verdict(Review(run))
 
 
 def symptoms(run: History, checker: str, **bounds: float | str) -> list[str]:

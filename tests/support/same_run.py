@@ -1,6 +1,7 @@
 """The verdicts of a simulated run survive if the run is seen less well, or if a negligible fault is added to it."""
 
 from collections.abc import Iterator
+from itertools import product
 from math import floor, inf
 from random import Random
 
@@ -8,13 +9,15 @@ from msgspec.structs import replace
 
 from moot.lab.checks.accuracy import Accuracy
 from moot.lab.checks.registry import CHECKERS, checker_for
-from moot.lab.checks.timeline import Lifetime, Timeline
+from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Outcome
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Life, Record, Refuted, Seen
 from moot.lab.model.symptoms import Claim
 from moot.lab.model.views import Status
+from moot.lab.model.world import World
+from moot.lab.model.world.processes import Process, Span
 from moot.lab.runs.results import Result
 from tests.support.runs import fault, pause
 
@@ -27,17 +30,18 @@ ON_VIEWS = ["accuracy", "convergence", "detection", "left-stays-left", "resurrec
 
 def polled(history: History) -> History:
     """What polling would show: each change up to one interval late, and no suspicions, incarnations or accusers."""
-    run = Timeline(history)
+    world = World.of(history)
     records: list[Record] = [
         replace(record, coverage=COVERAGE) if isinstance(record, Life) else record
         for record in history.records
         if not isinstance(record, Seen | Refuted)
     ]
-    for (observer, subject), changes in run.views.items():
-        shown: dict[Lifetime, tuple[Status, str]] = {}
-        for at in sorted({next_poll(run, observer, seen.at) for seen in changes}):
-            if at < run.end and (life := run.life_at(observer, at)):
-                seen = run.view(observer, subject, at)
+    for observer, subject in product(world.by_agent, sorted(world.claims.listed)):
+        changes = world.claims.changes(observer, subject)
+        shown: dict[Process, tuple[Status, str]] = {}
+        for at in sorted({next_poll(world, observer, seen.at) for seen in changes}):
+            if at < world.end and (life := world.process_at(observer, at)):
+                seen = world.view(observer, subject, at)
                 entry = seen.status, "" if seen.status is Status.NONE else seen.address
                 if shown.get(life, (Status.NONE, "")) != entry:
                     shown[life] = entry
@@ -45,25 +49,27 @@ def polled(history: History) -> History:
     return replace(history, records=sorted(records, key=lambda record: record.at))
 
 
-def next_poll(run: Timeline, observer: str, at: float) -> float:
-    at = next((span.ended for span in run.pauses[observer] if span.covers(at)), at)
+def next_poll(world: World, observer: str, at: float) -> float:
+    pauses = [pause for process in world.by_agent[observer] for pause in process.pauses]
+    at = next((span.ended for span in pauses if span.covers(at)), at)
     return (floor(at / INTERVAL) + 1) * INTERVAL if at < inf else inf
 
 
-def lasts_several_polls(run: Timeline, evidence: Evidence) -> bool:
+def lasts_several_polls(world: World, evidence: Evidence) -> bool:
     seen = evidence.record
     if not isinstance(seen, Seen) or evidence.symptom is None or evidence.symptom.claim is Claim.SUSPECT:
         return False
-    course = run.course(seen.observer, seen.subject, evidence.at, evidence.at + SEVERAL_POLLS)
-    return evidence.at + SEVERAL_POLLS < run.end and all(later.status is seen.status for _, later in course)
+    course = world.claims.course(seen.observer, seen.subject, Span(evidence.at, evidence.at + SEVERAL_POLLS))
+    return evidence.at + SEVERAL_POLLS < world.end and all(later.status is seen.status for _, later in course)
 
 
 def with_blips(history: History, moments: list[float]) -> Iterator[History]:
     """Yield copies with a brief pause or cut of a running member, around these moments and at random ones."""
-    run = Timeline(history)
+    review = Review(history)
+    world = review.world
     rng = Random(history.digest())
-    for at in [*moments, rng.uniform(0, run.end), rng.uniform(0, run.end)]:
-        awake = [name for name in sorted(run.awake(at)) if run.runs(name, at, at + BLIP)]
+    for at in [*moments, rng.uniform(0, world.end), rng.uniform(0, world.end)]:
+        awake = [name for name in sorted(world.by_agent) if review.runs(name, Span(at, at + BLIP))]
         for name in rng.sample(awake, min(len(awake), 3)):
             for blip in (pause(at, at + BLIP, name), fault(at, at + BLIP, f"cut {name}")):
                 yield replace(history, records=sorted([*history.records, *blip], key=lambda record: record.at))
@@ -73,8 +79,8 @@ def check_same_run(result: Result) -> None:
     """Assert that neither polling nor a blip turns a verdict around."""
     history = result.history
     checkers = [checker_for(expect) for expect in result.scenario.expects] + [CHECKERS[check]() for check in ON_VIEWS]
-    full = Timeline(history)
-    reduced = Timeline(polled(history))
+    full = Review(history)
+    reduced = Review(polled(history))
     for checker in checkers:
         verdict = checker.verdict(full)
         less = checker.verdict(reduced)
@@ -83,9 +89,9 @@ def check_same_run(result: Result) -> None:
         if verdict.outcome is not Outcome.VIOLATED:
             continue
         tolerated = checker.most if isinstance(checker, Accuracy) else 0
-        if sum(lasts_several_polls(full, evidence) for evidence in verdict.evidence) > tolerated:
-            assert less.outcome is not Outcome.HOLDS or less.figures.get("accuser_unknown"), (checker, verdict, less)
+        if sum(lasts_several_polls(full.world, evidence) for evidence in verdict.evidence) > tolerated:
+            assert less.outcome is not Outcome.HOLDS or less.figures.get("second_hand"), (checker, verdict, less)
         first = verdict.evidence[0].at
         for seen_as, before in ((history, verdict), (reduced.history, less)):
             for changed in with_blips(seen_as, [first - 1, first - BLIP / 2]) if before.evidence else ():
-                assert checker.verdict(Timeline(changed)).outcome is not Outcome.HOLDS, (checker, before)
+                assert checker.verdict(Review(changed)).outcome is not Outcome.HOLDS, (checker, before)

@@ -114,10 +114,6 @@ class ProcessChange(Struct):
     state: ProcessState
     exit_code: int | None = None
 
-    @property
-    def by_signal(self) -> bool:
-        return self.exit_code is not None and self.exit_code < 0
-
 
 def start_fork_server() -> socket.socket:
     """Start the fork server and return its control socket. Call this before starting any thread."""

@@ -158,7 +158,7 @@ class Supervisor:
         return replace(
             self._outline(),
             views=views,
-            suspects={name: interpreter.current.suspects(name) for name in views},
+            suspects={name: interpreter.world.claims.suspects(name) for name in views},
             reporters=interpreter.reporters(),
             unobservable=self.launcher.unobservable(),
             age=self._scheduler.now,
@@ -371,13 +371,15 @@ class Supervisor:
                 return command
 
     def on_change(self, change: ProcessChange) -> None:
-        by_signal = change.by_signal
+        sent = None
         if change.state is ProcessState.ENDED:
             self._network.release(self.agents[change.name])
-            # Many programs end a graceful exit by raising the signal again, as Python does after SIGINT.
             sent = self._sent_signals.pop(change.name, None)
-            by_signal = by_signal and (sent is None or change.exit_code != -sent)
-        self.interpreter.on_change(change.name, by_signal=by_signal)
+        # After handling a signal, many programs raise it again, or exit with 1 or with 128 plus its number.
+        orderly_codes = (None, 0) if sent is None else (None, 0, 1, -sent, 128 + sent)
+        self.interpreter.on_change(
+            change.name, exit_code=change.exit_code, is_orderly=change.exit_code in orderly_codes
+        )
 
     # for programs
 

@@ -81,11 +81,13 @@ class LifeEvent(enum.StrEnum):
     PAUSED = "paused"
     RESUMED = "resumed"
     LEAVING = "leaving"
+    STAYED = "stayed"
+    """Its leave was refused or has failed, and it keeps running."""
     LEFT = "left"
-    """It exited after it was asked to leave."""
+    """It exited in good order after it was asked to leave."""
     KILLED = "killed"
     ENDED = "ended"
-    """It exited by itself."""
+    """It exited by itself, or with an error while it was leaving."""
 
 
 EXITS = (LifeEvent.LEFT, LifeEvent.KILLED, LifeEvent.ENDED)
@@ -95,6 +97,7 @@ class Life(_Record, frozen=True, tag="life"):
     """An agent's process changed state.
 
     `is_unasked` marks a process that was killed by a signal that no operation sent, as in a segmentation fault.
+    `exit_code` is that of a real process, unless an operation has ended it. For a signal, it is negative.
 
     Only the record of a start has the remaining fields. For a clone, `member` is the agent whose name it claims.
     `is_client` marks an agent that is not a member, and so has no view. `coverage` says what can be observed.
@@ -115,6 +118,7 @@ class Life(_Record, frozen=True, tag="life"):
     location: str = ""
     role: str = ""
     command: str = ""
+    exit_code: int | None = None
 
 
 class FaultBegan(_Record, frozen=True, tag="fault-began"):

@@ -78,6 +78,8 @@ class OperationAction(Action, frozen=True, kw_only=True):
     signal: str = ""
     pattern: str = ""
     """If the output does not contain this pattern, the operation has failed."""
+    disturbs: bool = False
+    """For a recipe's own operation: whether members need time to agree again afterwards, as after a failover."""
 
 
 class MemberList(Action, frozen=True, kw_only=True):
@@ -92,6 +94,8 @@ class MemberList(Action, frozen=True, kw_only=True):
     statuses: dict[str, ListedStatus] = {}
     missing: Literal["failed", "left", "none"] = "none"
     """The status of a member that is no longer listed."""
+    needs_majority: bool = False
+    """Whether the list changes only while its member belongs to a connected majority."""
 
     @property
     def has_left(self) -> bool:

@@ -182,6 +182,8 @@ class RecipeProgram:
             missing=Status(members.missing),
             sends_heartbeats=recipe.heartbeats is not None,
             failover=recipe.heartbeats.failover if recipe.heartbeats else 0.0,
+            needs_majority=members.needs_majority,
+            disturbing=tuple(name for name, action in recipe.operations.items() if action.disturbs),
         )
 
     def member_name(self, agent: AgentSpec) -> str:

@@ -5,6 +5,7 @@ from math import inf, nextafter
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.verdicts import EVIDENCE_MAX, Outcome
@@ -26,7 +27,20 @@ from moot.lab.model.history.records import (
 )
 from moot.lab.model.operations import Join, Leave
 from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
-from tests.support.runs import crash, fault, history, life, outcome, pause, prune, saw, symptoms, verdict
+from tests.support.runs import (
+    POLLED,
+    covered,
+    crash,
+    fault,
+    history,
+    life,
+    outcome,
+    pause,
+    prune,
+    saw,
+    symptoms,
+    verdict,
+)
 
 HOLDS, VIOLATED, UNKNOWN = Outcome.HOLDS, Outcome.VIOLATED, Outcome.UNKNOWN
 
@@ -42,7 +56,11 @@ LEFT = [life(10, "c", "leaving"), life(12, "c", "left"), *all_saw(11, "c", "leav
 @pytest.mark.parametrize(
     ("checker", "records"),
     [
-        *((checker, []) for checker in CHECKERS if checker not in ("accuracy", "same-value", "at-most", "exits")),
+        *(
+            (name, [])
+            for name in CHECKERS
+            if name not in ("accuracy", "convergence", "same-value", "at-most", "exits")
+        ),
         ("detection", [crash(75, "c")]),  # the run is too short
         ("detection", [crash(10, "c"), life(12, "c", "started")]),
         ("zombie", [prune(20, "c")]),  # the member is running
@@ -69,32 +87,62 @@ def test_all_running_members_must_see_a_crash_in_time() -> None:
     assert outcome(run, "detection", within=4.9) is VIOLATED
     missed = [crash(10, "c"), *all_saw(15, "c", "failed", by="a")]
     [evidence] = verdict(history(missed), "detection").evidence
-    assert evidence.text == "b sees c as alive 60s after the crash"
+    assert evidence.text == "b sees c as alive although it is dead, 45s after the crash"
     assert evidence.symptom == Symptom("b", "c", Truth.DEAD, Claim.ALIVE)
 
 
 @pytest.mark.parametrize(
-    ("hindrance", "expected", "remark"),
+    ("hindrance", "expected"),
     [
-        ([life(11, "b", "paused")], HOLDS, "1 not judged because of pause b"),
-        (fault(9, 200, "cut b")[:1], HOLDS, "1 not judged because of cut b"),
-        ([crash(20, "b"), *all_saw(21, "b", "failed", by="ad")], HOLDS, "1 not judged because of the exit of b"),
-        ([*pause(11, 30, "b"), saw(50, "b", "c", "failed")], HOLDS, "1 got more time because of pause b"),
-        (pause(11, 30, "b"), VIOLATED, ""),
-        (fault(11, 30, "cut b"), VIOLATED, ""),
-        (fault(11, 200, "cut a<>b")[:1], VIOLATED, ""),
-        (pause(30, 80, "b"), UNKNOWN, ""),
+        ([life(11, "b", "paused")], HOLDS),
+        (fault(9, 200, "cut b")[:1], HOLDS),
+        ([crash(20, "b")], HOLDS),
+        ([*pause(11, 30, "b"), saw(50, "b", "c", "failed")], HOLDS),
+        (pause(11, 30, "b"), VIOLATED),
+        (fault(11, 30, "cut b"), VIOLATED),
+        (fault(11, 200, "cut a<>b")[:1], VIOLATED),
+        (pause(30, 80, "b"), UNKNOWN),
     ],
 )
-def test_an_observer_that_is_held_up_gets_more_time(hindrance: list[Record], expected: Outcome, remark: str) -> None:
-    run = history(crash(10, "c"), all_saw(15, "c", "failed", by="ad"), hindrance, names="abcd")
-    found = verdict(run, "detection", within=30.0)
-    assert (found.outcome, found.summary.partition("; ")[2]) == (expected, remark)
+def test_an_observer_that_is_held_up_gets_more_time(hindrance: list[Record], expected: Outcome) -> None:
+    noticed = [*all_saw(15, "c", "failed", by="ad"), *all_saw(35, "b", "failed", by="ad")]
+    assert outcome(history(crash(10, "c"), noticed, hindrance, names="abcd"), "detection", within=30.0) is expected
+
+
+def test_a_verdict_names_what_kept_an_observer_from_being_judged() -> None:
+    run = history(crash(10, "c"), life(11, "b", "paused"), saw(15, "a", "c", "failed"), saw(15, "a", "b", "failed"))
+    assert verdict(run, "detection").summary.endswith("partly not judged, because of pause b")
 
 
 def test_a_restart_does_not_make_the_detection_of_another_crash_unknown() -> None:
-    found = verdict(history(FAILED, crash(50, "b"), life(50.1, "b", "started")), "detection")
-    assert (found.outcome, found.summary.partition("; ")[2]) == (HOLDS, "1 not judged because of a restart")
+    assert outcome(history(FAILED, crash(50, "b"), life(50.1, "b", "started")), "detection") is HOLDS
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        ([life(10, "c", "paused")], ["a c paused-as-alive"]),
+        (fault(10, 200, "cut c")[:1], ["a c unreachable-as-alive"]),
+        (fault(10, 200, "cut c>all")[:1], ["a c unreachable-as-alive"]),
+        (fault(10, 50, "cut c"), []),
+        # some of its messages still arrive
+        (fault(10, 200, "cut all>c")[:1], []),
+        (fault(10, 200, "cut c<>a")[:1], []),
+        (fault(10, 200, "cut c udp")[:1], []),
+        (fault(10, 200, "cut c port gossip")[:1], []),
+    ],
+)
+def test_a_member_that_nobody_can_hear_must_be_marked_as_gone(records: list[Record], expected: list[str]) -> None:
+    assert symptoms(history(records, saw(20, "b", "c", "failed")), "detection") == expected
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [([], ["a d dead-as-alive", "b d dead-as-alive", "c d dead-as-alive"]), ([crash(10, "c")], [])],
+)
+def test_a_list_that_needs_a_majority_is_judged_only_with_one(records: list[Record], expected: list[str]) -> None:
+    run = covered(history(crash(10, "d"), records, names="abcd"), replace(POLLED, needs_majority=True), "abcd")
+    assert symptoms(run, "detection") == symptoms(run, "convergence") == expected
 
 
 def test_detection_measures_the_first_and_the_last_member() -> None:
@@ -238,7 +286,7 @@ def test_faults_that_separate_members_excuse_disagreement(operations: list[str])
     run = history(faults, saw(15, "a", "c", "failed"), names="abcd")
     found = verdict(run, "convergence", within=30.0)
     assert found.outcome is not VIOLATED
-    assert found.summary.endswith("for 90 of 90 s")
+    assert operations[0] in found.summary
 
 
 @pytest.mark.parametrize("operation", ["delay 1ms", "loss 30%", "slow d 1s", "cut d udp", "cut all tcp", "flood d"])
@@ -282,7 +330,7 @@ def test_a_pruned_member_is_removed_and_does_not_return() -> None:
     again = verdict(history(removed, saw(50, "b", "c", "failed")), "zombie")
     assert again.evidence[0].text == "b sees c as failed again after it was pruned"
     assert (
-        "b sees c as failed 60s after it was pruned"
+        "b sees c as failed although it was pruned, 60s after the prune"
         in verdict(history(pruned), "zombie", within=60.0).evidence[0].text
     )
     late = history(pruned, saw(90, "b", "c", "none"))
@@ -351,15 +399,18 @@ SENT = EventSent(10, "a", "deploy", "v")
     [
         ([SENT, *delivered(11, "abc")], []),
         ([SENT, *delivered(11, "abcc")], ["c got deploy 2 times"]),
-        ([SENT, *delivered(11, "ab")], ["c did not get deploy within 30s"]),
-        ([SENT, *delivered(11, "ab"), *delivered(45, "c")], ["c did not get deploy until 35s after it was sent"]),
+        ([SENT, *delivered(11, "ab")], ["c lacks deploy, 30s after it was sent"]),
+        (
+            [SENT, *delivered(11, "ab"), *delivered(45, "c")],
+            ["c lacks deploy, 30s after it was sent, and for 5s more"],
+        ),
         ([SENT, *delivered(11, "ab"), crash(12, "c")], []),
         # the same event sent twice
         ([SENT, EventSent(20, "a", "deploy", "v"), *delivered(11, "abc"), *delivered(21, "abc")], []),
         ([SENT, EventSent(10.05, "a", "deploy", "v"), *delivered(10.01, "a"), *delivered(10.1, "abbcc")], []),
         (
             [SENT, EventSent(10.05, "a", "deploy", "v"), *delivered(11, "aabbc")],
-            ["c did not get deploy within 30s"],
+            ["c lacks deploy, 30s after it was sent"],
         ),
         ([SENT, EventSent(10.05, "a", "deploy", "v"), *delivered(11, "aabbccc")], ["c got deploy 3 times"]),
     ],
@@ -411,7 +462,7 @@ def records() -> st.SearchStrategy[Record]:
     member = st.sampled_from("abc")
     at = st.floats(0, 100)
     status = st.sampled_from(["alive", "suspect", "leaving", "left", "failed", "none"])
-    what = st.sampled_from(["started", "paused", "resumed", "leaving", "left", "killed", "ended"])
+    what = st.sampled_from(["started", "paused", "resumed", "leaving", "stayed", "left", "killed", "ended"])
     small = st.none() | st.integers(0, 3)
     return st.one_of(
         st.builds(saw, at, member, member, status, incarnation=small, ltime=small),

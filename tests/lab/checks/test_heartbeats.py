@@ -12,6 +12,8 @@ from moot.lab.model.operations import Fault
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.views import Status
 from moot.lab.model.waiting import Situation
+from moot.lab.model.world import World
+from moot.lab.model.world.epochs import Epochs
 from tests.support.runs import POLLED, covered, crash, fault, history, life, outcome, pause, saw, started, symptoms
 
 CLIENT = Coverage(POLLED.program, (), is_exact=False, sends_heartbeats=True, failover=300.0)
@@ -35,6 +37,9 @@ def dead(name: str, others: str) -> list[Record]:
     return [crash(10, name), *(saw(15, other, name, "failed") for other in others)]
 
 
+CUT_OFF = [lasting("partition c"), saw(15, "a", "c", "failed"), saw(15, "b", "c", "failed")]
+
+
 @pytest.mark.parametrize("check", ["detection", "convergence"])
 @pytest.mark.parametrize(
     ("records", "end", "expected"),
@@ -42,8 +47,8 @@ def dead(name: str, others: str) -> list[Record]:
         (listed(40, "failed"), 200, "holds"),
         (listed(40, "failed", "ab"), 200, "violated"),
         # a minority cannot update its list, but the majority must
-        ([lasting("partition c"), *listed(40, "failed", "ab")], 500, "holds"),
-        ([lasting("partition c"), *listed(40, "failed", "a")], 500, "violated"),
+        ([*CUT_OFF, *listed(40, "failed", "ab")], 500, "holds"),
+        ([*CUT_OFF, *listed(40, "failed", "a")], 500, "violated"),
         ([lasting("cut b<>c"), *listed(40, "failed", "a")], 500, "holds"),
         # a new leader waits for the failover
         ([*dead("c", "ab"), *listed(315, "failed", "ab")], 500, "holds"),
@@ -64,11 +69,12 @@ def test_a_majority_notices_a_crash(check: str, records: list[Record], end: floa
         ([lasting("cut x tcp"), *listed(40, "failed")], []),
         ([lasting("cut x port gossip")], []),
         ([lasting("cut x<>a,b")], []),  # c passes its heartbeats on
-        ([lasting("partition c,x"), *listed(40, "failed", "a")], ["b x unreachable-as-alive"]),
+        ([lasting("partition c,x"), *CUT_OFF[1:], *listed(40, "failed", "a")], ["b x unreachable-as-alive"]),
     ],
 )
 def test_a_client_is_alive_while_it_reaches_its_servers(records: list[Record], expected: list[str]) -> None:
-    assert symptoms(run_of(*records, end=500), "convergence") == expected
+    run = run_of(*records, end=500)
+    assert symptoms(run, "convergence") + symptoms(run, "detection") == expected
 
 
 @pytest.mark.parametrize(
@@ -117,7 +123,9 @@ def test_a_client_that_leaves_need_not_be_listed_as_left() -> None:
 def test_goals_ask_a_majority(goal: str, client: str, statuses: str, cut: str | None, is_reached: bool) -> None:
     faults = () if cut is None else (parse_operation(cut),)
     servers = dict.fromkeys("abc", Status.ALIVE)
+    epoch = Epochs(World.of(run_of(*([] if cut is None else [lasting(cut)])))).last
     state = Situation(
+        with_quorum=set(filter(epoch.has_quorum, epoch.awake)),
         views={name: servers | {"x": Status(word)} for name, word in zip("abc", statuses.split(), strict=True)},
         members="abcx",
         processes=dict.fromkeys("abc", ProcessState.RUNNING) | {"x": ProcessState(client)},

@@ -53,23 +53,23 @@ def lasting(began: float, operation: str) -> Record:
 
 
 @pytest.mark.parametrize(
-    ("records", "remark"),
+    ("records", "cause"),
     [
-        (fault(20, 50, "partition a,b"), "1 excused by partition a,b"),
-        (pause(30, 40, "c"), "1 excused by pause c"),
-        (pause(30, 40, "a"), "1 excused by pause a"),
-        ([crash(30, "c"), started(31, "c")], "1 excused by the restart of c"),
-        ([Sockets(1, "c", ("packet",)), lasting(30, "cut c udp")], "1 excused by cut c udp"),
+        (fault(20, 50, "partition a,b"), "partition a,b"),
+        (pause(30, 40, "c"), "pause c"),
+        (pause(30, 40, "a"), "pause a"),
+        ([crash(30, "c"), started(31, "c")], "the restart of c"),
+        ([Sockets(1, "c", ("packet",)), lasting(30, "cut c udp")], "cut c udp"),
         # d was misled, and can reach a
-        (pause(30, 40, "d"), "1 excused, accuser unknown"),
-        (fault(20, 40, "cut d"), "1 excused, accuser unknown"),
-        ([lasting(20, "cut d<>c"), lasting(20, "cut d<>a")], "1 excused, accuser unknown"),
-        ([lasting(20, "cut d<>c"), lasting(20, "cut d<>a"), crash(30, "d")], "1 excused, accuser unknown"),
-        ([lasting(20, "cut all>d")], "1 excused, accuser unknown"),
+        (pause(30, 40, "d"), "pause d"),
+        (fault(20, 40, "cut d"), "cut d"),
+        ([lasting(20, "cut d<>c"), lasting(20, "cut d<>a")], "cut d<>c"),
+        ([lasting(20, "cut d<>c"), lasting(20, "cut d<>a"), crash(30, "d")], "cut d<>c"),
+        ([lasting(20, "cut all>d")], "cut all>d"),
         # a refutation had no path
-        ([lasting(20, "drop alive all>a")], "1 excused by drop alive all>a"),
-        ([lasting(20, "drop suspect all>c")], "1 excused by drop suspect all>c"),
-        ([lasting(20, "drop alive all>d")], "1 excused, accuser unknown"),
+        ([lasting(20, "drop alive all>a")], "drop alive all>a"),
+        ([lasting(20, "drop suspect all>c")], "drop suspect all>c"),
+        ([lasting(20, "drop alive all>d")], "drop alive all>d"),
         ([lasting(20, "drop alive c>a")], None),
         ([lasting(20, "drop dead"), lasting(20, "drop leave-intent")], None),
         (fault(5, 10, "drop alive"), None),
@@ -87,12 +87,10 @@ def lasting(began: float, operation: str) -> Record:
         ([lasting(30, "cut c udp")], None),
     ],
 )
-def test_an_excuse_needs_a_cause_and_is_named(records: list[Record], remark: str | None) -> None:
+def test_an_excuse_needs_a_cause_and_is_named(records: list[Record], cause: str | None) -> None:
     found = verdict(polled(*records, FALSE_FAILURE), "accuracy")
-    if remark is None:
-        assert (found.outcome, found.summary) == ("violated", "1 false failure in 12 views")
-    else:
-        assert (found.outcome, found.summary) == ("holds", f"0 false failures in 12 views; {remark}")
+    assert (found.outcome, found.figures["excused"]) == (("violated", 0) if cause is None else ("holds", 1))
+    assert cause is None or found.summary.endswith(cause)
 
 
 def test_a_third_member_is_an_excuse_only_if_it_can_be_the_accuser() -> None:
@@ -142,7 +140,7 @@ def test_only_a_change_from_alive_is_an_accusation() -> None:
 
 def test_a_member_may_be_accused_until_it_has_started() -> None:
     formed = Waited(8, Agreed(), 3, reached=True, is_startup=True)
-    assert verdict(polled(formed, saw(4, "a", "c", "failed")), "accuracy").summary.endswith("by the start of c")
+    assert outcome(polled(formed, saw(4, "a", "c", "failed")), "accuracy") == "holds"
     assert outcome(polled(formed, saw(10, "a", "c", "failed")), "accuracy") == "violated"
 
 
@@ -159,10 +157,22 @@ def test_a_clone_excuses_nothing_once_it_has_replaced_the_member() -> None:
     assert outcome(polled(*replaced, saw(90, "a", "c", "left", address="clone:1")), "accuracy") == "violated"
 
 
-def test_only_a_clone_may_exit_because_of_its_name() -> None:
-    clone = started(5, "c~2", member="c", address="clone:1")
-    assert verdict(history(clone, life(6, "c~2", "ended")), "exits", clones=True).summary.endswith("allowed: c~2")
-    assert outcome(history(clone, life(6, "b", "ended")), "exits", clones=True) == "violated"
+@pytest.mark.parametrize(
+    ("agent", "at", "bounds", "expected"),
+    [
+        ("c~2", 6, {}, "holds"),
+        ("c~2", 6, {"clones": False}, "violated"),
+        ("c", 6, {}, "holds"),
+        ("c", 6, {"twins": False}, "violated"),
+        ("c", 90, {}, "violated"),
+        ("b", 6, {}, "violated"),
+    ],
+)
+def test_only_a_clone_or_its_twin_may_exit_because_of_its_name(
+    agent: str, at: float, bounds: dict[str, bool], expected: str
+) -> None:
+    clone = [started(5, "c~2", member="c", address="clone:1"), crash(20, "c~2")]
+    assert outcome(history(clone, life(at, agent, "ended")), "exits", **bounds) == expected
 
 
 @pytest.mark.parametrize("check", ["accuracy", "convergence"])
@@ -286,11 +296,28 @@ def test_a_sample_at_the_moment_of_a_restart_belongs_to_the_old_process() -> Non
 def test_an_observer_that_missed_a_leave_may_see_a_failure_but_not_a_running_member() -> None:
     leave: list[Record] = [life(10, "c", "leaving"), life(12, "c", "left"), saw(12, "b", "c", "left")]
     failed = saw(15, "a", "c", "failed")
-    assert verdict(history(leave, fault(9, 14, "cut a"), failed), "left-stays-left").summary.endswith("by cut a")
+    assert outcome(history(leave, fault(9, 14, "cut a"), failed), "left-stays-left") == "holds"
     assert outcome(history(leave, fault(9, 14, "drop leave-intent all>a"), failed), "left-stays-left") == "holds"
     assert outcome(history(leave, fault(9, 14, "drop alive all>a"), failed), "left-stays-left") == "violated"
     assert outcome(history(leave, fault(9, 14, "cut a")), "left-stays-left") == "violated"
     assert outcome(history(leave, fault(20, 30, "cut a"), failed), "left-stays-left") == "violated"
+
+
+def test_a_member_is_blamed_only_for_news_that_a_running_process_still_has() -> None:
+    leave: list[Record] = [life(10, "d", "leaving"), saw(11, "a", "d", "left"), life(12, "d", "left")]
+    failed = [saw(18, "b", "d", "failed"), saw(18, "c", "d", "failed")]
+    restart = [crash(15, "a"), started(16, "a")]
+    assert len(symptoms(polled(*leave, *failed), "left-stays-left")) == 2
+    assert outcome(polled(*leave, *failed, *restart), "left-stays-left") != "violated"
+    told = saw(11, "b", "d", "left")
+    assert symptoms(polled(*leave, told, failed[1], *restart), "left-stays-left") == ["c d left-as-failed"]
+
+
+def test_a_member_whose_leave_was_refused_is_judged_like_any_other() -> None:
+    assert outcome(polled(life(10, "c", "leaving"), FALSE_FAILURE), "accuracy") == "holds"
+    refused = life(10, "c", "leaving"), life(10.1, "c", "stayed")
+    assert symptoms(polled(*refused, saw(12, "a", "c", "failed")), "accuracy") == ["a c running-as-failed"]
+    assert symptoms(polled(*refused, saw(12, "c", "a", "failed")), "convergence") == ["c a running-as-failed"]
 
 
 def test_a_prune_is_due_once_its_news_can_arrive() -> None:

@@ -4,8 +4,21 @@ import pytest
 from msgspec.structs import replace
 
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Life, Overload, Record, Value
-from tests.support.runs import POLLED, covered, crash, fault, history, life, outcome, started, symptoms, verdict
+from moot.lab.model.history.records import Command, Life, Overload, Record, Value
+from moot.lab.model.operations import Custom
+from tests.support.runs import (
+    POLLED,
+    covered,
+    crash,
+    fault,
+    history,
+    life,
+    outcome,
+    prune,
+    started,
+    symptoms,
+    verdict,
+)
 
 
 def leader(at: float, value: str | None, agents: str = "abc") -> list[Record]:
@@ -68,6 +81,31 @@ def test_a_value_can_name_a_member_in_many_ways(value: str) -> None:
         crash(5, "c"), started(6, "c", address="10.0.0.3:1", pool_name="node-3"), leader(7, value), crash(10, "c")
     )
     assert symptoms(covered(run, POLLED), "same-value") == ["a c dead-as-named", "b c dead-as-named"]
+
+
+def replaced(old: str, new: str, at: float) -> list[Record]:
+    """A new server starts and names c as the leader. An old one crashes, and is pruned."""
+    return [started(at, new, peers=("c",)), *leader(at, "c", new), crash(at + 1, old), prune(at + 2, old)]
+
+
+def test_a_member_stops_counting_if_it_was_removed_while_a_majority_ran() -> None:
+    run = history(leader(1, "c"), replaced("a", "d", 10), replaced("b", "e", 20), replaced("c", "f", 30))
+    expected = [f"{agent} c dead-as-named" for agent in "def"]
+    assert symptoms(covered(run, POLLED, "abcdef"), "same-value", within=5.0) == expected
+
+
+@pytest.mark.parametrize("removals", [[], [prune(60, "b"), prune(61, "c")]])
+def test_a_run_that_ends_without_a_majority_is_not_judged(removals: list[Record]) -> None:
+    run = led_by_c(crash(10, "c"), *leader(12, "a", "ab"), crash(50, "b"), *leader(52, "", "a"), *removals)
+    found = verdict(run, "same-value", within=5.0)
+    assert (found.outcome, "a missing majority" in found.summary) == ("unknown", True)
+
+
+@pytest.mark.parametrize(("disturbing", "expected"), [(("failover",), "holds"), ((), "violated")])
+def test_a_call_starts_the_time_again_if_the_recipe_says_so(disturbing: tuple[str, ...], expected: str) -> None:
+    call = Command(51, Custom("failover", by=("c",)), seconds=1.0)
+    run = history(leader(1, "c"), call, leader(50.5, ""), leader(53, "a"))
+    assert outcome(covered(run, replace(POLLED, disturbing=disturbing)), "same-value", within=5.0) == expected
 
 
 def test_a_value_must_not_be_an_address_that_the_member_has_left() -> None:

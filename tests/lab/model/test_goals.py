@@ -10,12 +10,12 @@ from moot.gossip.errors import ConfigError
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.coverage import MOOT, Coverage, Observable
 from moot.lab.model.goals import Agreed, Goal, Groups, format_goal, parse_goal
-from moot.lab.model.history.observer import CurrentViews
 from moot.lab.model.history.records import Record
 from moot.lab.model.operations import Partition
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import Status, View, Views, groups
 from moot.lab.model.waiting import Situation
+from moot.lab.model.world import World
 from tests.lab.model.strategies import goals
 from tests.support.runs import crash, history, saw, started
 
@@ -171,10 +171,8 @@ MOVED = [
     ],
 )
 def test_an_outdated_entry_does_not_count_as_alive(records: list[Record], obstacles: list[str]) -> None:
-    current = CurrentViews()
-    for record in history(records, names="ab").records:
-        current.apply(record)
-    state = state_of({name: current.view(name) for name in "ab"})
-    state = dataclasses.replace(state, outdated=current.outdated(100.0))
+    world = World.of(history(records, names="ab"))
+    state = state_of({name: world.claims.current(name) for name in "ab"})
+    state = dataclasses.replace(state, outdated=world.outdated(100.0))
     assert [obstacle.text for obstacle in state.obstacles(Agreed())] == obstacles
     assert state.is_reached(parse_goal("b alive")) == (not obstacles)

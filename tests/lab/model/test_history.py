@@ -11,8 +11,8 @@ from moot.gossip.errors import ConfigError
 from moot.gossip.sim import VirtualPool
 from moot.gossip.sim.cluster import Exited, SimEvent
 from moot.lab.model.history import decode_record, encode_record, load
-from moot.lab.model.history.observer import CurrentViews, Observer
-from moot.lab.model.history.records import Command, KeyState, Life, LifeEvent, Record, Seen
+from moot.lab.model.history.observer import Observer
+from moot.lab.model.history.records import Command, KeyState, Record, Seen
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.views import Status
 from tests.lab.model.strategies import records
@@ -103,14 +103,6 @@ def test_keys_are_recorded_as_hashes_and_only_when_they_change() -> None:
         observer.on_keys(at, keys)
     assert [(state.at, len(state.keys)) for state in recorded if isinstance(state, KeyState)] == [(0, 1), (2, 2)]
     assert "first" not in encode_record(recorded[0])
-
-
-def test_an_agent_that_starts_has_an_empty_view() -> None:
-    current = CurrentViews()
-    current.apply(Seen(1.0, "a", "b", Status.ALIVE, suspected=True))
-    assert (current.view("a"), current.suspects("a")) == ({"b": Status.ALIVE}, {"b"})
-    current.apply(Life(2.0, "a", LifeEvent.STARTED))
-    assert (current.view("a"), current.suspects("a")) == ({}, set())
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""The page's model and the lab's timeline agree on the pool at any time, even for random histories."""
+"""The page's model and the lab's world agree on the pool at any time, even for random histories."""
 
 import json
 from collections.abc import Iterator
@@ -8,13 +8,13 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import describe
 from moot.lab.model.history import History
 from moot.lab.model.history.records import FaultBegan, FaultEnded
 from moot.lab.model.operations import Fault, Links, Loss
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.views import groups
+from moot.lab.model.world import World
 from moot.lab.page.bundle import one_file
 from moot.lab.runs import library, simulated
 from tests.support.chromium import Chromium
@@ -74,14 +74,15 @@ def random_history(random: Random) -> History:
     return history
 
 
-def pool_at(timeline: Timeline, names: list[str], at: float) -> dict[str, object]:
-    """The pool according to the lab's timeline, in the format that READ returns."""
-    running = timeline.running(at)
-    stopped = [name for name in running if any(pause.covers(at) for pause in timeline.pauses[name])]
-    shown = {name: {other: describe(timeline.view(name, other, at)) for other in names} for name in names}
+def pool_at(world: World, names: list[str], at: float) -> dict[str, object]:
+    """The pool according to the lab's world, in the format that READ returns."""
+    up = [process for process in world.processes if process.covers(at)]
+    running = [process.agent for process in up]
+    stopped = [process.agent for process in up if process.is_paused(at)]
+    shown = {name: {other: describe(world.view(name, other, at)) for other in names} for name in names}
     observers = sorted(set(running) - set(stopped))
-    views = {name: {other: timeline.status(name, other, at) for other in names} for name in observers}
-    faults = [format_operation(fault) for fault in timeline.faults_at(at)]
+    views = {name: {other: world.view(name, other, at).status for other in names} for name in observers}
+    faults = [format_operation(fault) for fault in world.faults_at(at)]
     return {
         "running": sorted(running),
         "stopped": sorted(stopped),
@@ -113,6 +114,6 @@ async def test_the_page_has_the_same_pool_at_any_time(browser: Chromium, tmp_pat
         given = {"LINES": lines, "TIMES": times, "STATUSES": STATUSES}
         constants = "".join(f"const {name} = {json.dumps(value)};" for name, value in given.items())
         pools = await browser.run(constants + READ)
-        timeline = Timeline(history)
+        world = World.of(history)
         for at, pool in zip(times, pools, strict=True):
-            assert pool == pool_at(timeline, list(pool["views"]), at), f"at {at}"
+            assert pool == pool_at(world, list(pool["views"]), at), f"at {at}"

@@ -10,8 +10,8 @@ import pytest
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
+from moot.lab.checks.review import Review
 from moot.lab.checks.services import Commands
-from moot.lab.checks.timeline import Timeline
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.cluster.clock import ClusterClock
 from moot.lab.cluster.fast_clock import Loader
@@ -46,7 +46,7 @@ def test_a_stall_is_longer_on_a_faster_clock() -> None:
 )
 def test_only_a_start_counts_in_the_machines_seconds(operation: Operation, outcome: Outcome) -> None:
     run = replace(history(Command(40.0, operation, seconds=20.0)), speed=10)
-    assert Commands(within=5).verdict(Timeline(run)).outcome is outcome
+    assert Commands(within=5).verdict(Review(run)).outcome is outcome
 
 
 def test_only_a_faster_clock_needs_a_certain_machine(monkeypatch: pytest.MonkeyPatch) -> None:

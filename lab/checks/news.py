@@ -1,0 +1,81 @@
+"""Who can hear of a leave, a force-leave, a prune or a user event.
+
+Members detect a crash by themselves, but they learn of these only from each other. So an observer is blamed only for
+news that a running process still has, and that has a path to it.
+"""
+
+from collections.abc import Callable, Collection, Mapping
+from functools import cache
+from math import inf
+
+from moot.gossip.faults.model import MessageKind
+from moot.lab.checks.promises import Hindrance
+from moot.lab.model.connectivity import is_block
+from moot.lab.model.history.records import RESOLUTION
+from moot.lab.model.views import Status
+from moot.lab.model.world import World
+from moot.lab.model.world.epochs import Disturbance, Epoch
+from moot.lab.model.world.processes import Process, Span
+
+
+class News:
+    """At least one of the `sources` has had the news from the start. `shown_at` says when others showed that they do.
+
+    If the news travels only in one `kind` of gossip message, a drop of that kind blocks it.
+    """
+
+    def __init__(
+        self,
+        world: World,
+        disturbance: Disturbance,
+        sources: Collection[Process],
+        shown_at: Mapping[Process, float],
+        kind: MessageKind | None = None,
+    ) -> None:
+        self.disturbance = disturbance
+        self._world = world
+        self._sources = sources
+        self._shown_at = shown_at
+        self._kind = kind
+        self._within_reach: Callable[[Epoch], set[str]] = cache(self._find_within_reach)
+        self._hindrance: Callable[[Epoch], Hindrance] = cache(self._find_hindrance)
+
+    def premise(self, epoch: Epoch, observer: str) -> Disturbance | Hindrance:
+        return self.disturbance if observer in self._within_reach(epoch) else self._hindrance(epoch)
+
+    def _find_within_reach(self, epoch: Epoch) -> set[str]:
+        links = epoch.links_for(self._kind)
+
+        def is_awake(process: Process) -> bool:
+            return process.covers(epoch.began) and process.agent in epoch.gossiping
+
+        holders = [each.agent for each, at in self._shown_at.items() if at <= epoch.began and is_awake(each)]
+        reached = links.connected_to(holders, epoch.gossiping)
+        if self._sources and all(map(is_awake, self._sources)):
+            sources = [process.agent for process in self._sources]
+            together = links.connected_to(sources[:1], epoch.gossiping)
+            if together.issuperset(sources):
+                reached |= together
+        return reached
+
+    def _find_hindrance(self, epoch: Epoch) -> Hindrance:
+        for source in self._sources:
+            if not source.covers(epoch.began):
+                return Hindrance(f"the exit of {source.agent}")
+            if source.agent not in epoch.awake:
+                return Hindrance(f"pause {source.agent}")
+        blocking = (fault for fault in epoch.faults if is_block(fault) or fault in epoch.drops(self._kind))
+        return Hindrance(next(map(self._world.name_of, blocking), "news that no process has"))
+
+
+def shown_after(
+    world: World, member: str, statuses: Callable[[Process], Collection[Status]], at: float
+) -> dict[Process, float]:
+    """When each process that was up at a time changed its entry for a member to one of its `statuses`."""
+    found = {}
+    for process in world.processes:
+        if process.covers(at):
+            wanted = statuses(process)
+            if world.claims.at(process.agent, member, at - 2 * RESOLUTION).status not in wanted:
+                found[process] = world.claims.first_time(process.agent, member, wanted, Span(at, process.ended))
+    return {process: shown_at for process, shown_at in found.items() if shown_at < inf}

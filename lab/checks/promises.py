@@ -1,0 +1,288 @@
+"""Promises, and the one function that judges whether they were kept in time.
+
+A promise says: while this premise holds, an observer is right about a subject after at most `within` seconds, and
+stays right. `kept` follows each pair of an observer and a subject through the epochs. A *term* is a time in which the
+premise holds without a change, and in which the observer is awake and can be read. Each term has its own deadline:
+
+| the observer is             | the term                          | result                                     |
+| --------------------------- | --------------------------------- | ------------------------------------------ |
+| wrong after the deadline    |                                   | violated                                   |
+| right when the term ends    |                                   | kept                                       |
+| wrong when the term ends    | ends before its deadline          | not judged                                 |
+| wrong when the run ends     | has not reached its deadline yet  | undecided; a real run continues until then |
+
+A false alarm is corrected in a premise, or in `moot.lab.model.world.rumours`, but never here or in a checker.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import groupby, pairwise
+from math import inf
+from typing import Any, Final, Generic, NamedTuple, TypeAlias, TypeVar
+
+from msgspec.structs import replace
+
+from moot.lab.checks.gaps import list_gaps
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import (
+    CAUSES_MAX,
+    Evidence,
+    Verdict,
+    not_yet_due,
+    nothing_to_judge,
+    took,
+    violated,
+    wrong_view,
+)
+from moot.lab.model.history.records import RESOLUTION, Seen
+from moot.lab.model.symptoms import Claim, Truth
+from moot.lab.model.world.epochs import Disturbance, Epoch
+from moot.lab.model.world.processes import Process, Span
+from moot.lab.model.world.rumours import Doubt
+
+_ROUNDING: Final = 2 * RESOLUTION
+"""The effect of a request can be recorded this much earlier than the request."""
+Subject = TypeVar("Subject")
+
+
+@dataclass(frozen=True, slots=True)
+class Hindrance:
+    """The reason why a promise that concerns an observer is suspended, such as `pause moot-3`."""
+
+    cause: str
+
+
+Premise: TypeAlias = Disturbance | Hindrance | None
+"""What the observer has to react to, or why it need not do so now. None if the promise does not concern it."""
+
+
+class Term(NamedTuple):
+    """During `span`, a process has to react to a disturbance. `epoch` is the one in which that begins.
+
+    The observer's time starts with the term, or with the disturbance if that is later.
+    """
+
+    span: Span
+    observer: Process
+    disturbance: Disturbance
+    epoch: Epoch
+
+
+class Mistake(NamedTuple):
+    """An observer was wrong during `span`, which ends at `inf` if it was still wrong at the end of the term."""
+
+    span: Span
+    describe: Callable[[], Evidence]
+
+
+class Promise(ABC, Generic[Subject]):
+    """Something that each observer must get right. A subject is usually the name of a member."""
+
+    def __init__(self, review: Review) -> None:
+        self.review = review
+        self.world = review.world
+
+    @abstractmethod
+    def subjects(self, observer: str) -> Iterable[Subject]:
+        """The subjects for which the premise may hold at some time."""
+
+    @abstractmethod
+    def premise(self, epoch: Epoch, observer: Process, subject: Subject) -> Premise:
+        """The observer's time starts again whenever the result changes."""
+
+    @abstractmethod
+    def mistakes(self, term: Term, subject: Subject) -> Iterable[Mistake]:
+        """The times of a term at which the observer was wrong. One can begin after the run, if it is foreseeable."""
+
+    def gaps(self, observer: Process) -> Sequence[Span]:
+        """The times at which the lab could not read what it needs from an observer."""
+        return ()
+
+
+class ViewPromise(Promise[str]):
+    """A promise about the entry for a member in an observer's list."""
+
+    @abstractmethod
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+        """The premise, apart from what suspends all promises about views."""
+
+    @abstractmethod
+    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+        """The wrong claim that an entry makes, or None if it is right."""
+
+    def truth(self, term: Term, member: str) -> Truth:
+        return term.epoch.truth(member)
+
+    def premise(self, epoch: Epoch, observer: Process, subject: str) -> Premise:
+        premise = self.condition(epoch, observer, subject)
+        if not isinstance(premise, Disturbance):
+            return premise
+        if Doubt.NOISE in self.review.excusing and epoch.noise is not None:
+            return Hindrance(self.world.name_of(epoch.noise))
+        if self.world.needs_majority(observer.agent, subject) and not epoch.has_quorum(observer.agent):
+            return Hindrance("a missing majority")
+        return premise
+
+    def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:
+        for span, seen in self.world.claims.course(term.observer.agent, subject, term.span):
+            if (claim := self.flaw(seen, term)) is not None:
+                yield Mistake(span, partial(self.describe, seen, term, claim))
+
+    def describe(self, seen: Seen, term: Term, claim: Claim) -> Evidence:
+        return wrong_view(seen.at, seen, self.truth(term, seen.subject), claim=claim)
+
+    def gaps(self, observer: Process) -> Sequence[Span]:
+        return list_gaps(self.review, observer)
+
+
+class Reaction(NamedTuple):
+    """At time `at`, an observer got a subject right for the rest of a term."""
+
+    at: float
+    term: Term
+    subject: object
+
+
+@dataclass
+class Tally:
+    """What became of all terms."""
+
+    late: list[Evidence] = field(default_factory=list)
+    kept: int = 0
+    reactions: list[Reaction] = field(default_factory=list)
+    """One for each term that was kept after a mistake."""
+    decided_at: float | None = None
+    """If a term is undecided: the time until which the run would have to continue, at most."""
+    hindrances: dict[str, None] = field(default_factory=dict)
+    """The causes that kept an observer from being judged for longer than the bound, or until the end of the run."""
+    reaches_end: bool = False
+    """Whether any term lasts until the end of the run."""
+    last_hindrance: str = ""
+    """A cause that suspends a promise at the end of the run."""
+
+    def verdict(self, success: Verdict, *, failure: str, subject: str) -> Verdict:
+        """`failure` is the summary if an observer was late. `subject` is what they react to, such as `crash`."""
+        if self.late:
+            verdict = violated(failure, self.late, **success.figures)
+        elif self.decided_at is not None:
+            verdict = not_yet_due(f"the run ended too early after the last {subject}", self.decided_at)
+        elif not self.kept:
+            verdict = nothing_to_judge(f"there was no {subject} to judge")
+        else:
+            verdict = success
+        return verdict.noting(
+            f"partly not judged, because of {_some(list(self.hindrances))}" if self.hindrances else ""
+        )
+
+    def agreement(self, success: Verdict, *, failure: str) -> Verdict:
+        """Like `verdict`, for promises that concern the whole run. They do not hold unless its end was judged."""
+        if not (self.late or self.reaches_end):
+            reason = f"because of {self.last_hindrance}" if self.last_hindrance else "because no observer was running"
+            return nothing_to_judge(f"the end of the run could not be judged, {reason}")
+        return self.verdict(success, failure=failure, subject="disturbance")
+
+    @property
+    def slowest(self) -> float:
+        """The longest time from a disturbance to a reaction, in seconds."""
+        return max([0.0, *(reaction.at - reaction.term.disturbance.at for reaction in self.reactions)])
+
+
+def _some(causes: Sequence[str]) -> str:
+    return ", ".join(causes[:CAUSES_MAX]) + (" and other causes" if len(causes) > CAUSES_MAX else "")
+
+
+class _Shift(NamedTuple):
+    """A part of an epoch in which an observer's process is either able to react, or hindered."""
+
+    span: Span
+    epoch: Epoch
+    process: Process
+    hindrance: Hindrance | None
+
+
+def kept(review: Review, promises: Iterable[Promise[Any]], within: float) -> Tally:
+    """Judge promises, each of which gives an observer `within` seconds."""
+    tally = Tally()
+    for promise in promises:
+        for observer in review.observers:
+            for process in review.world.by_agent[observer]:
+                shifts = list(_shifts(review, process, promise.gaps(process)))
+                for subject in promise.subjects(observer):
+                    _follow(tally, promise, shifts, subject, within)
+    return tally
+
+
+def _shifts(review: Review, process: Process, gaps: Sequence[Span]) -> Iterator[_Shift]:
+    """Divide the time in which a process was up, and not on its way out."""
+    outages = [(Span(each.began, each.at), "an overload of the lab") for each in review.excusing_overloads()]
+    outages += [(gap, f"unreadable answers of {process.agent}") for gap in gaps]
+    for epoch in review.epochs.during(Span(process.began, process.ended)):
+        if not process.covers(epoch.began):
+            continue
+        if process.agent not in epoch.awake or process.is_leaving(epoch.began):
+            verb = "leave" if process.agent in epoch.awake else "pause"
+            yield _Shift(epoch.span, epoch, process, Hindrance(f"{verb} {process.agent}"))
+            continue
+        marks = {at for span, _ in outages for at in span if epoch.began < at < min(epoch.ended, review.world.end)}
+        for began, ended in pairwise([epoch.began, *sorted(marks), epoch.ended]):
+            # an outage without a duration, such as a dropped packet, still starts the observer's time again
+            cause = next((text for span, text in outages if span.covers(began) or span.began == began), None)
+            is_lasting = any(span.covers(began) for span, _ in outages)
+            if cause is not None:
+                yield _Shift(Span(began, ended if is_lasting else began), epoch, process, Hindrance(cause))
+            if not is_lasting:
+                yield _Shift(Span(began, ended), epoch, process, None)
+
+
+def _follow(
+    tally: Tally, promise: Promise[Subject], shifts: Sequence[_Shift], subject: Subject, within: float
+) -> None:
+    """Judge each term of one process and one subject."""
+
+    def premise_in(shift: _Shift) -> Premise:
+        premise = promise.premise(shift.epoch, shift.process, subject)
+        return None if premise is None else shift.hindrance or premise
+
+    for premise, group in groupby(shifts, key=premise_in):
+        first, *others = group
+        span = Span(first.span.began, others[-1].span.ended) if others else first.span
+        if isinstance(premise, Disturbance):
+            _judge(tally, promise, Term(span, first.process, premise, first.epoch), subject, within)
+        elif premise is not None and span.seconds > within:
+            tally.hindrances[premise.cause] = None
+            if span.ended == inf:
+                tally.last_hindrance = tally.last_hindrance or premise.cause
+
+
+def _judge(tally: Tally, promise: Promise[Subject], term: Term, subject: Subject, within: float) -> None:
+    if term.span.seconds <= _ROUNDING:
+        return
+    is_last = term.span.ended == inf
+    tally.reaches_end |= is_last
+    deadline = max(term.span.began, term.disturbance.at) + within
+    until = promise.world.end if is_last else term.span.ended - _ROUNDING
+    mistakes = [mistake for mistake in promise.mistakes(term, subject) if is_last or mistake.span.began <= until]
+    overdue = [
+        each for each in mistakes if each.span.began <= until and min(each.span.ended, until) > deadline + RESOLUTION
+    ]
+    if overdue:
+        tally.late.append(_evidence(max(overdue, key=lambda mistake: mistake.span), term, deadline))
+        return
+    right_at = max((mistake.span.ended for mistake in mistakes), default=-inf)
+    if right_at < inf:
+        tally.kept += 1
+        if mistakes:
+            tally.reactions.append(Reaction(right_at, term, subject))
+    elif is_last:
+        tally.decided_at = max(deadline, tally.decided_at or 0.0, *(mistake.span.began for mistake in mistakes))
+
+
+def _evidence(mistake: Mistake, term: Term, deadline: float) -> Evidence:
+    evidence = mistake.describe()
+    at = max(deadline, mistake.span.began)
+    text = f"{evidence.text}, {took(at - term.disturbance.at)} after {term.disturbance.text}"
+    if mistake.span.ended < inf:
+        text += f", and for {took(mistake.span.ended - at)} more"
+    return replace(evidence, at=at, text=text)

@@ -1,0 +1,285 @@
+"""Checkers for members that leave, or that an operator forces out or prunes."""
+
+from collections.abc import Callable, Iterable, Iterator, Set
+from functools import cache, cached_property
+from math import inf
+from typing import NamedTuple
+
+from moot.gossip.faults.model import MessageKind
+from moot.gossip.text import count
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.detection import MarkedAsGone
+from moot.lab.checks.news import News, shown_after
+from moot.lab.checks.promises import Premise, Term, ViewPromise, kept
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, wrong_view
+from moot.lab.model.amounts import Seconds
+from moot.lab.model.coverage import Observable
+from moot.lab.model.history.records import RESOLUTION, Seen
+from moot.lab.model.operations import Join, names_in
+from moot.lab.model.symptoms import Claim, Truth
+from moot.lab.model.views import GONE, Status
+from moot.lab.model.world import Removal, World
+from moot.lab.model.world.epochs import Disturbance, Epoch
+from moot.lab.model.world.processes import Process, Span
+
+
+class Zombie(Checker):
+    """A pruned dead member disappears from all views in at most `within` seconds, and stays out until it restarts.
+
+    If even one view keeps the member, the stale entry can spread to all the others again.
+    """
+
+    within: Seconds = 60.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
+
+    def judge(self, review: Review) -> Verdict:
+        return self._judge_prunes(review, PrunedDeadIsUnlisted(review), "prune of a dead member")
+
+    def _judge_prunes(self, review: Review, promise: "PrunedIsUnlisted", subject: str) -> Verdict:
+        tally = kept(review, [promise], self.within)
+        returns = list(promise.returns())
+        returned = {piece.record for piece in returns}
+        tally.late = [*returns, *(piece for piece in tally.late if piece.record not in returned)]
+        success = holds("all views removed a pruned member for good", judged=tally.kept)
+        verdict = tally.verdict(
+            success, failure=f"{count(len(tally.late), 'view')} listed a pruned member", subject=subject
+        )
+        if any(review.world.coverage[observer].missing is not Status.NONE for observer in review.observers):
+            return verdict.noting("the recipe's `missing` hides whether a list still has a member that is gone")
+        return verdict
+
+
+class StaysOut(Zombie):
+    """A pruned member disappears from all other views in at most `within` seconds, even if it keeps running.
+
+    It must stay out until it is started again, or a `join` names it. This is for programs in which a removal is
+    final. In moot, a running member returns by design.
+    """
+
+    def judge(self, review: Review) -> Verdict:
+        promise = PrunedIsUnlisted(review)
+        verdict = self._judge_prunes(review, promise, "prune")
+        if verdict:  # a program may let the member back in only after a while
+            observed = min(min(ban.span.ended, review.world.end) - ban.span.began for ban in promise.bans)
+            return verdict.noting(f"observed for {took(observed)} or more")
+        return verdict
+
+
+class LeftStaysLeft(Checker):
+    """A member that leaves, or is forced to while it is down, is left or unlisted everywhere `within` seconds later.
+
+    It must stay that way until it restarts, because agents keep trying to reconnect to members that they see as
+    failed. But `failed` is accepted from a program that has no status `left`, and from an observer that was out of
+    touch with the member when it left.
+    """
+
+    within: Seconds = 30.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
+
+    def judge(self, review: Review) -> Verdict:
+        world = review.world
+        tally = kept(review, [LeaveIsShown(review), ForcedLeaveIsShown(review)], self.within)
+        success = holds("all views showed that a member left", judged=tally.kept)
+        failure = f"{count(len(tally.late), 'view')} did not show that a member left"
+        coverages = [world.as_shown(world.coverage[observer]) for observer in review.observers]
+        without_left = sorted({coverage.program for coverage in coverages if not coverage.has_left})
+        remarks = [f"`failed` counts as `left`, which {program} never showed" for program in without_left]
+        return tally.verdict(success, failure=failure, subject="leave").noting(*remarks)
+
+
+class _Ban(NamedTuple):
+    """A removal is in force during `span`."""
+
+    span: Span
+    removal: Removal
+    news: News
+
+
+class _RemovalIsShown(ViewPromise):
+    """The base of the promises that a force-leave or a prune shows in every list that its news can reach."""
+
+    def shows(self, observer: Process) -> Set[Status]:
+        """The statuses with which an observer shows the removal."""
+        raise NotImplementedError
+
+    def in_force(self, removal: Removal) -> Span | None:
+        """When a removal must show, or None if this promise is not about it."""
+        raise NotImplementedError
+
+    @cached_property
+    def bans(self) -> list[_Ban]:
+        spans = ((self.in_force(removal), removal) for removal in self.world.removals)
+        return [_Ban(span, removal, self._news_of(removal)) for span, removal in spans if span and span.seconds > 0]
+
+    def _news_of(self, removal: Removal) -> News:
+        sender = self.world.process_at(removal.sender, removal.at)
+        return News(
+            self.world,
+            Disturbance(removal.at, "the prune" if removal.is_prune else "the force-leave"),
+            [sender] if sender else [],
+            shown_after(self.world, removal.member, self.shows, removal.at),
+            MessageKind.LEAVE_INTENT if removal.is_prune else None,  # no push/pull carries a prune
+        )
+
+    def subjects(self, observer: str) -> Iterable[str]:
+        return dict.fromkeys(ban.removal.member for ban in self.bans)
+
+    def concerns(self, ban: _Ban, epoch: Epoch, observer: Process) -> bool:
+        """A process that starts later may never hear of the removal."""
+        return observer.began <= ban.removal.at
+
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+        premises = [
+            ban.news.premise(epoch, observer.agent)
+            for ban in self.bans
+            if ban.removal.member == member != observer.member
+            and ban.span.covers(epoch.began)
+            and self.concerns(ban, epoch, observer)
+        ]
+        return next((each for each in premises if isinstance(each, Disturbance)), premises[0] if premises else None)
+
+    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+        return None if seen.status in self.shows(term.observer) else Claim.of(seen.status)
+
+
+class PrunedIsUnlisted(_RemovalIsShown):
+    """A pruned member is unlisted until it is asked back, also by the observers that start later."""
+
+    def shows(self, observer: Process) -> Set[Status]:
+        return observer.start.coverage.unlisted
+
+    def truth(self, term: Term, member: str) -> Truth:
+        return Truth.PRUNED
+
+    def in_force(self, removal: Removal) -> Span | None:
+        if not removal.is_prune:
+            return None
+        joins = (command for command in self.world.commands if isinstance(command.operation, Join))
+        returns = [process.began for process in self.world.by_member.get(removal.member, ())]
+        returns += [join.began for join in joins if removal.member in names_in(join.operation)]
+        return Span(removal.at, min((at for at in returns if at > removal.at), default=inf))
+
+    def concerns(self, ban: _Ban, epoch: Epoch, observer: Process) -> bool:
+        """An observer that is pruned itself gets no more news."""
+        return not any(each.removal.member == observer.member and each.span.covers(epoch.began) for each in self.bans)
+
+    def returns(self) -> Iterator[Evidence]:
+        """Yield evidence for each view that has removed a member and lists it again. No deadline applies to that."""
+        claims = self.world.claims
+        found: dict[Seen, Evidence] = {}
+        for span, removal, _ in self.bans:
+            for observer in self.review.observers:
+                process = self.world.process_at(observer, span.began)
+                if process is None or process.member == removal.member:
+                    continue
+                until = min(span.ended, process.ended)
+                unlisted = self.shows(process)
+                removed_at = claims.first_time(observer, removal.member, unlisted, Span(span.began, until))
+                back_at = claims.first_time(observer, removal.member, set(Status) - unlisted, Span(removed_at, until))
+                if back_at < until:
+                    seen = claims.at(observer, removal.member, back_at)
+                    found[seen] = wrong_view(back_at, seen, Truth.PRUNED, "again after it was pruned")
+        yield from found.values()
+
+
+class PrunedDeadIsUnlisted(PrunedIsUnlisted):
+    """The same only for a member that was down, and for the observers that were up at that time."""
+
+    def in_force(self, removal: Removal) -> Span | None:
+        return Span(removal.at, self.world.next_start(removal.member, removal.at)) if removal.is_prune else None
+
+    def concerns(self, ban: _Ban, epoch: Epoch, observer: Process) -> bool:
+        return _RemovalIsShown.concerns(self, ban, epoch, observer)
+
+
+def _as_left(world: World, observer: Process) -> Set[Status]:
+    coverage = world.as_shown(observer.start.coverage)
+    return coverage.unlisted | {Status.LEFT} if coverage.has_left else GONE
+
+
+class ForcedLeaveIsShown(_RemovalIsShown):
+    """A dead member that is forced to leave is left or unlisted until it restarts."""
+
+    def shows(self, observer: Process) -> Set[Status]:
+        return _as_left(self.world, observer)
+
+    def truth(self, term: Term, member: str) -> Truth:
+        return Truth.LEFT
+
+    def in_force(self, removal: Removal) -> Span | None:
+        if removal.is_prune or self.review.epochs.at(removal.at).truth(removal.member) is not Truth.DEAD:
+            return None
+        return Span(removal.at, self.world.next_start(removal.member, removal.at))
+
+
+class LeaveIsShown(MarkedAsGone):
+    """A member that has left is gone in every list, and left or unlisted in those of the witnesses of its leave."""
+
+    def __init__(self, review: Review) -> None:
+        super().__init__(review)
+        self._witnesses: Callable[[Process], set[Process]] = cache(self._find_witnesses)
+        self._shown_at: Callable[[Process], dict[Process, float]] = cache(
+            lambda left: shown_after(self.world, left.member, lambda _: [Status.LEFT], left.stopped_at)
+        )
+        self._news: Callable[[Process], News] = cache(
+            lambda left: News(self.world, _departure(left), self._witnesses(left), self._shown_at(left))
+        )
+
+    def subjects(self, observer: str) -> Iterable[str]:
+        return self._ever_left
+
+    @cached_property
+    def _ever_left(self) -> list[str]:
+        """Clients that send heartbeats only stop sending them."""
+        left = (each for each in self.world.processes if each.has_left and not each.start.coverage.sends_heartbeats)
+        return list(dict.fromkeys(process.member for process in left))
+
+    def loss(self, epoch: Epoch, member: str) -> Disturbance | None:
+        last = epoch.last_exit(member)
+        return _departure(last) if last is not None and last.has_left else None
+
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+        premise = super().condition(epoch, observer, member)
+        left = epoch.last_exit(member)
+        if left is None or observer.began > left.ended:
+            return None
+        if isinstance(premise, Disturbance) and observer in self._witnesses(left):
+            return self._news(left).premise(epoch, observer.agent)
+        return premise
+
+    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+        left = term.epoch.last_exit(seen.subject)
+        assert left is not None
+        has_news = term.observer in self._witnesses(left) or self._shown_at(left).get(term.observer, inf) <= seen.at
+        accepted = _as_left(self.world, term.observer) if has_news else GONE
+        return None if seen.status in accepted else Claim.of(seen.status)
+
+    def _find_witnesses(self, left: Process) -> set[Process]:
+        """The processes that were in touch with a member throughout its leave, and for a moment afterwards."""
+        span = Span(left.stopped_at, left.ended + self.review.shortest)
+        epochs = self.review.epochs.during(span)
+        if self.review.excusing_overloads(*span) or any(epoch.noise for epoch in epochs):
+            return set()
+        agents = set(epochs[0].pool_of(left.agent)) - {left.agent}
+        for epoch in epochs:
+            cut_off = epoch.links_for(MessageKind.LEAVE_INTENT).cuts(left.agent).either_way
+            agents -= cut_off | (epoch.up.keys() - epoch.gossiping)
+        processes = (epochs[0].up[agent] for agent in agents & epochs[0].up.keys())
+        before = left.stopped_at - 2 * RESOLUTION
+        return {each for each in processes if self._lists(each, left, before) and self._lists(left, each, before)}
+
+    def _lists(self, observer: Process, subject: Process, at: float) -> bool:
+        """Whether a process lists another one as alive at its address, as far as the lab can tell."""
+        if Observable.MEMBERS not in observer.start.coverage.observables:
+            return True
+        seen = self.world.view(observer.agent, subject.member, at)
+        return seen.status is Status.ALIVE and self.world.misplacement(seen, at) is None
+
+
+def _departure(left: Process) -> Disturbance:
+    return Disturbance(left.ended, "its exit")

@@ -1,0 +1,126 @@
+"""A run as one checker sees it: whose claims count, and what counts as an excuse."""
+
+from collections.abc import Callable, Collection, Iterator, Sequence, Set
+from copy import copy
+from functools import cache, cached_property
+from math import inf
+from operator import attrgetter
+
+from msgspec.structs import replace
+
+from moot.lab.checks.verdicts import NotApplicable
+from moot.lab.model.coverage import Observable
+from moot.lab.model.history import History
+from moot.lab.model.history.records import RESOLUTION, Overload
+from moot.lab.model.world import World
+from moot.lab.model.world.epochs import SHORTEST, Epochs
+from moot.lab.model.world.processes import Span
+from moot.lab.model.world.rumours import ALWAYS_EXCUSING, Doubt, Rumour, Rumours
+
+
+class Review:
+    """The world of a history, whose records must be in chronological order.
+
+    The methods that return a Review make a copy that shares the world, so all checkers of a run read it only once.
+    """
+
+    def __init__(self, history: History) -> None:
+        self.history = history
+        self.world = World.of(history)
+        self.observers = list(self.world.by_agent)
+        """The agents whose claims count."""
+        self.excusing: Set[Doubt] = ALWAYS_EXCUSING
+        """The kinds of rumours that excuse any wrong claim."""
+        self.shortest = SHORTEST * self.world.pace
+        """A pause, fault or stall that lasts fewer seconds than this excuses nothing."""
+        self.overloads = _merged(self.world.overloads)
+        self.serious_overloads = [
+            each for each in self.overloads if each.dropped or each.clock_jump or each.seconds >= self.shortest
+        ]
+        """The failures of the lab that can have misled the members."""
+        self._epochs: Callable[[float], Epochs] = cache(lambda shortest: Epochs(self.world, shortest))
+        self._rumours: Callable[[Epochs], Rumours] = cache(
+            lambda epochs: Rumours(self.world, epochs, self.serious_overloads)
+        )
+
+    @property
+    def epochs(self) -> Epochs:
+        return self._epochs(self.shortest)
+
+    @property
+    def rumours(self) -> Rumours:
+        return self._rumours(self.epochs)
+
+    def with_shortest(self, seconds: float) -> "Review":
+        changed = copy(self)
+        changed.shortest = seconds
+        return changed
+
+    def runs(self, agent: str, span: Span) -> bool:
+        """Whether one process of an agent ran throughout an interval, without a lasting pause."""
+        process = self.world.process_at(agent, span.began)
+        if process is None or process.ended < span.ended:
+            return False
+        return not any(pause.lasts(self.shortest) and pause.overlaps(*span) for pause in process.pauses)
+
+    # excuses
+
+    def also_excusing(self, doubt: Doubt) -> "Review":
+        changed = copy(self)
+        changed.excusing = {*self.excusing, doubt}
+        return changed
+
+    def rumours_during(self, member: str, since: float, until: float) -> Iterator[Rumour]:
+        """Yield the rumours about a member whose causes were in effect at some time of an interval."""
+        return (rumour for rumour in self.rumours.about(member) if rumour.span.overlaps(since, until + RESOLUTION))
+
+    def excusing_overloads(self, since: float = -inf, until: float = inf) -> list[Overload]:
+        """The failures of the lab during an interval, if they count as excuses."""
+        overloads = self.serious_overloads if Doubt.OVERLOAD in self.excusing else []
+        return [each for each in overloads if each.began <= until and since <= each.at]
+
+    # observers
+
+    def supplying(self, needs: Collection[Observable]) -> list[str]:
+        """The observers that supply all of `needs`. Raises NotApplicable if there are observers, but none does."""
+        coverages = {agent: self.world.coverage[agent] for agent in self.observers}
+        found = [agent for agent, coverage in coverages.items() if set(needs).issubset(coverage.observables)]
+        if coverages and not found:
+            programs = " or ".join(dict.fromkeys(coverage.program for coverage in coverages.values()))
+            missing = [need for need in needs if any(need not in each.observables for each in coverages.values())]
+            raise NotApplicable(f"the lab cannot observe {' and '.join(need.noun for need in missing)} of {programs}")
+        return found
+
+    def observed_by(self, needs: Collection[Observable]) -> "Review":
+        """A copy whose observers are those that supply all of `needs`. Raises NotApplicable."""
+        narrowed = copy(self)
+        narrowed.observers = self.supplying(needs)
+        narrowed.polling = narrowed._longest_interval()
+        return narrowed
+
+    @cached_property
+    def polling(self) -> float:
+        """The longest time between two polls of an observer, in seconds. It is 0 if no observer is polled."""
+        return self._longest_interval()
+
+    def _longest_interval(self) -> float:
+        return max((self.world.coverage[agent].interval for agent in self.observers), default=0.0)
+
+    @property
+    def value_names(self) -> list[str]:
+        """The names of all values that have been reported."""
+        return sorted(set[str]().union(*self.world.value_names.values()))
+
+
+def _merged(overloads: Sequence[Overload]) -> list[Overload]:
+    """Join each series of stalls in which the lab stood still for longer than it ran."""
+    merged = [overload for overload in overloads if overload.dropped or overload.clock_jump]
+    stalls: list[Overload] = []
+    for stall in sorted((each for each in overloads if each not in merged), key=attrgetter("began")):
+        if stalls and stall.began - stalls[-1].at < stall.seconds:
+            earlier = stalls.pop()
+            ended = max(earlier.at, stall.at)
+            stalls.append(replace(earlier, at=ended, seconds=ended - earlier.began))
+        else:
+            stalls.append(stall)
+    return sorted([*merged, *stalls], key=attrgetter("at"))

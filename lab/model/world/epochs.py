@@ -1,0 +1,358 @@
+"""Divides a run into epochs, in which nothing that the lab controls changes.
+
+Each disturbance begins an epoch: a process starts, pauses, resumes, leaves or exits; a fault begins or ends; a member
+is asked to join, to force another one out, or to carry out a `call` that its recipe marks as disturbing. A pause or a
+fault that is shorter than `Epochs.shortest` is no disturbance, and the epochs ignore it.
+"""
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence, Set
+from functools import cache, cached_property
+from itertools import pairwise
+from math import inf
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from moot.gossip.faults.model import MessageKind
+from moot.lab.model import operations as op
+from moot.lab.model.connectivity import Connectivity
+from moot.lab.model.history.records import Command, LifeEvent
+from moot.lab.model.symptoms import Truth
+from moot.lab.model.world import World, sent_at
+from moot.lab.model.world.processes import Process, Span
+
+SHORTEST: Final = 1.0
+"""The default of `Epochs.shortest` in seconds, at the pace 1."""
+NOISY_DELAY: Final = 0.25
+"""The shortest delay of messages that counts as noise, in seconds at the pace 1."""
+STARTED: Final = "the cluster had started"
+"""The text of the first disturbance, unless an operation has begun at the same moment."""
+_EXITS: Final = {LifeEvent.LEFT: "left", LifeEvent.KILLED: "was killed", LifeEvent.ENDED: "exited"}
+
+
+class Disturbance(NamedTuple):
+    """Something to which members must react. `text` can follow the word "after", as in `moot-2 was killed`."""
+
+    at: float
+    text: str
+
+
+class System(NamedTuple):
+    """The members that have one leader: those of one program in one pool, region and datacenter."""
+
+    pool: frozenset[str]
+    program: str
+    location: str
+
+
+class Electorate(NamedTuple):
+    """The servers of a system."""
+
+    size: int
+    """How many members count, whether or not they are running."""
+    voters: frozenset[str]
+    """The agents that count and are awake."""
+    majority: frozenset[str]
+    """More than half of the members, which all reach each other on all ports. Empty if there are not so many."""
+    quorum: frozenset[str]
+    """The part of the majority that is certain to reach the leader, whichever member that is."""
+
+
+class Epoch:
+    """The truth between two disturbances. `retired` are the processes whose members no longer count as voters."""
+
+    def __init__(
+        self, world: World, disturbance: Disturbance, ended: float, shortest: float, retired: Set[Process]
+    ) -> None:
+        self.disturbance = disturbance
+        self.began = disturbance.at
+        self.ended = ended
+        self._world = world
+        self._shortest = shortest
+        self._retired = retired
+        self._electorates: dict[System, Electorate] = {}
+        self._sides: dict[tuple[frozenset[str], frozenset[str]], frozenset[str]] = {}
+        self._links_without: dict[MessageKind, Connectivity] = {}
+
+    @property
+    def span(self) -> Span:
+        return Span(self.began, self.ended)
+
+    # processes
+
+    @cached_property
+    def up(self) -> dict[str, Process]:
+        """The processes that are running or paused, by agent."""
+        return {process.agent: process for process in self._world.processes if process.covers(self.began)}
+
+    @cached_property
+    def awake(self) -> frozenset[str]:
+        """The agents that are running, and not paused."""
+        return frozenset(agent for agent, process in self.up.items() if self.pause_of(process) is None)
+
+    @cached_property
+    def gossiping(self) -> frozenset[str]:
+        """The agents that can pass news on. Clients that only send heartbeats cannot."""
+        return frozenset(agent for agent in self.awake if not self._world.coverage[agent].sends_heartbeats)
+
+    def pause_of(self, process: Process) -> Span | None:
+        return next((each for each in process.pauses if each.covers(self.began) and each.lasts(self._shortest)), None)
+
+    def processes_of(self, member: str) -> list[Process]:
+        """A member's processes that are running or paused. With a clone, there are two."""
+        return [process for process in self._world.by_member.get(member, ()) if process.covers(self.began)]
+
+    def last_exit(self, member: str) -> Process | None:
+        """The last process of a member that is down. None if it is up, or has never been started."""
+        started = [process for process in self._world.by_member.get(member, ()) if process.began <= self.began]
+        last = max(started, key=attrgetter("ended"), default=None)
+        return last if last is not None and last.ended <= self.began else None
+
+    def truth(self, member: str) -> Truth:
+        """Whether a member is running, paused, has left, is dead, or never existed."""
+        if processes := self.processes_of(member):
+            return Truth.RUNNING if any(process.agent in self.awake for process in processes) else Truth.PAUSED
+        if last := self.last_exit(member):
+            return Truth.LEFT if last.has_left else Truth.DEAD
+        return Truth.DEAD if member in self._world.names else Truth.NONEXISTENT
+
+    # links
+
+    @cached_property
+    def faults(self) -> dict[op.Fault, float]:
+        """The active faults, oldest first, and when each began."""
+        lasting = (entry for entry in self._world.faults if entry[0].lasts(self._shortest))
+        return {fault: span.began for span, fault in lasting if span.covers(self.began)}
+
+    @cached_property
+    def links(self) -> Connectivity:
+        """The links that carry gossip."""
+        return Connectivity(list(self.faults), self._world.by_agent, self._world.transports)
+
+    @cached_property
+    def intact_links(self) -> Connectivity:
+        """The links on which no port or protocol is blocked."""
+        return Connectivity(list(self.faults), self._world.by_agent, self._world.transports, any_block=True)
+
+    @cached_property
+    def open_links(self) -> Connectivity:
+        """The links on which any port or protocol is open."""
+        faults = [each for each in self.faults if not isinstance(each, op.LinkOperation) or each.links.port is None]
+        return Connectivity(faults, self._world.by_agent, transports={})
+
+    def drops(self, kind: MessageKind | None) -> list[op.Drop]:
+        return [fault for fault in self.faults if isinstance(fault, op.Drop) and fault.kind is kind]
+
+    def links_for(self, kind: MessageKind | None) -> Connectivity:
+        """The links that carry one kind of gossip message."""
+        if kind is None or not self.drops(kind):
+            return self.links
+        if kind not in self._links_without:
+            cuts = [op.Cut(links=replace(drop.links, protocol=None)) for drop in self.drops(kind)]
+            faults = [*self.faults, *cuts]
+            self._links_without[kind] = Connectivity(faults, self._world.by_agent, self._world.transports)
+        return self._links_without[kind]
+
+    @cached_property
+    def noise(self) -> op.Fault | None:
+        """A fault that may or may not keep members from hearing each other in time, depending on the program."""
+        for fault in self.faults:
+            if _is_noise(fault, NOISY_DELAY * self._world.pace):
+                return fault
+        for agent in sorted(self.up) if self.intact_links.has_cuts else ():
+            if partly_blocked := self.intact_links.cuts(agent).either_way - self.links.cuts(agent).either_way:
+                return self.intact_links.cause(agent, min(partly_blocked))
+        return None
+
+    # pools and majorities
+
+    @cached_property
+    def _pools(self) -> dict[str, frozenset[str]]:
+        pools = self._world.pools_before(self.ended).split(list(self._world.by_agent))
+        return {agent: pool for pool in map(frozenset, pools) for agent in pool}
+
+    def pool_of(self, agent: str) -> frozenset[str]:
+        """The agents that belong together with this one by the end of the epoch, whether or not they are running."""
+        return self._pools[agent]
+
+    def peers_of(self, agent: str) -> frozenset[str]:
+        """The agents of its pool that gossip, including the agent itself."""
+        return self._side(self.pool_of(agent), frozenset())
+
+    def side_of(self, agent: str) -> frozenset[str]:
+        """Those of its peers that an agent reaches directly, in both directions."""
+        return self._side(self.pool_of(agent), self.links.cuts(agent).either_way)
+
+    def _side(self, pool: frozenset[str], cut_off: frozenset[str]) -> frozenset[str]:
+        if (pool, cut_off) not in self._sides:
+            self._sides[pool, cut_off] = (pool & self.gossiping) - cut_off
+        return self._sides[pool, cut_off]
+
+    def is_isolated(self, agent: str) -> bool:
+        """Whether an agent has peers, but is cut off from each of them in at least one direction."""
+        return len(self.side_of(agent)) == 1 < len(self.peers_of(agent))
+
+    def is_unheard(self, agent: str) -> bool:
+        """Whether no message of an agent gets to its peers. If they need a majority, only that counts."""
+        if not self.open_links.has_cuts:
+            return False
+        peers = self.peers_of(agent)
+        cut_off = self.open_links.cuts(agent).outgoing
+        if not self._world.needs_majority(agent, agent):
+            others = len(peers) - 1
+            return 0 < others <= len(cut_off) and len(peers & cut_off) == others
+        quorum = self.electorate_of(agent).quorum
+        return bool(quorum) and quorum.isdisjoint(self.open_links.reached_from([agent], peers))
+
+    def cut_of(self, agent: str) -> op.Fault:
+        """The oldest fault that cuts one of an agent's links. There must be one."""
+        return self.links.cause(agent, min(self.links.cuts(agent).either_way))
+
+    def system_of(self, agent: str) -> System:
+        start = self._world.latest[agent].start
+        return System(self.pool_of(agent), start.coverage.program, start.location)
+
+    def electorate_of(self, agent: str) -> Electorate:
+        """The electorate of a server, or that of a client's servers, which may be in another datacenter."""
+        system = self.system_of(agent)
+        if system not in self._electorates:
+            started = (
+                each for each in self._world.processes if each.agent in system.pool and each.began <= self.began
+            )
+            latest = {process.agent: process for process in started}.values()
+            servers = [each for each in latest if each.votes and each.start.coverage.program == system.program]
+            nearby = [each for each in servers if each.start.location == system.location]
+            self._electorates[system] = self._count(nearby or servers)
+        return self._electorates[system]
+
+    def _count(self, servers: Sequence[Process]) -> Electorate:
+        counted = [process for process in servers if process not in self._retired]
+        size = len({process.member for process in counted})
+        staying = (each for each in counted if each.covers(self.began) and not each.is_leaving(self.began))
+        voters = frozenset(process.agent for process in staying) & self.awake
+        clique = self.intact_links.clique(voters)
+        majority = frozenset(clique if 2 * len(clique) > size else ())
+        return Electorate(size, voters, majority, frozenset(self.intact_links.quorum(voters, size)))
+
+    def has_quorum(self, agent: str) -> bool:
+        """Whether an agent is certain to reach a leader that has a majority."""
+        quorum = self.electorate_of(agent).quorum
+        if self._world.latest[agent].votes:
+            return agent in quorum
+        return bool(quorum) and quorum.isdisjoint(self.intact_links.cuts(agent).either_way)
+
+
+def _is_noise(fault: op.Fault, delay_min: float) -> bool:
+    match fault:
+        case op.Loss(share):
+            return share < 1.0  # otherwise it is a cut
+        case op.Delay() | op.Reorder() | op.Slow():
+            return fault.delay >= delay_min
+        case op.Mtu() | op.Flood() | op.SetClock():
+            return True
+        case _:
+            return False
+
+
+class Epochs:
+    """The epochs of a world, from the time at which its cluster had formed. The last one ends at `inf`.
+
+    `shortest` is how many seconds a pause or a fault must last to have any effect.
+    """
+
+    def __init__(self, world: World, shortest: float | None = None) -> None:
+        self.shortest = SHORTEST * world.pace if shortest is None else shortest
+        self.all: list[Epoch] = []
+        retirements = _retirements(world)
+        retired: frozenset[Process] = frozenset()
+        for disturbance, following in pairwise([*disturbances_of(world, self.shortest), Disturbance(inf, "")]):
+            removed = retirements.get(disturbance.at, ())
+            retired = retired.union(
+                process for process in removed if not self.all or self.all[-1].electorate_of(process.agent).majority
+            )
+            self.all.append(Epoch(world, disturbance, following.at, self.shortest, retired))
+
+    def __iter__(self) -> Iterator[Epoch]:
+        return iter(self.all)
+
+    @property
+    def last(self) -> Epoch:
+        return self.all[-1]
+
+    def index(self, at: float) -> int:
+        """The position of the epoch at a time. Earlier times belong to the first epoch."""
+        return max(0, bisect_right(self.all, at, key=attrgetter("began")) - 1)
+
+    def at(self, time: float) -> Epoch:
+        return self.all[self.index(time)]
+
+    def during(self, span: Span) -> list[Epoch]:
+        """The epochs that an interval touches, including one that begins at its end."""
+        return self.all[self.index(span.began) : self.index(span.ended) + 1]
+
+
+def is_disturbing(world: World, command: Command) -> bool:
+    """Whether a request is meant to change who is a member, or who leads."""
+    match command.operation:
+        case op.Custom(name=name, by=by):
+            return any(name in world.coverage[agent].disturbing for agent in by if agent in world.coverage)
+        case operation:
+            return isinstance(operation, op.Join | op.ForceLeave | op.Prune)
+
+
+def disturbances_of(world: World, shortest: float) -> list[Disturbance]:
+    """The disturbances in order, with one for each moment. The first stands for all starts of the initial members."""
+    found = list(_operations(world, shortest))
+    first_operation = min([*(each.at for each in found), *(each.began for each in world.commands)], default=inf)
+    initial_starts = (process.began for process in world.processes if process.began <= first_operation)
+    began = min(max(initial_starts, default=0.0) if world.formed_at is None else world.formed_at, first_operation)
+    found += [Disturbance(each.began, f"{each.agent} started") for each in world.processes if each.began > began]
+    by_time = {each.at: each for each in [Disturbance(began, STARTED), *sorted(found)]}
+    return list(by_time.values())
+
+
+def _operations(world: World, shortest: float) -> Iterator[Disturbance]:
+    """Yield all disturbances but the starts."""
+    name_of = cache(world.name_of)
+    for span, fault in world.faults:
+        if span.lasts(shortest):
+            yield Disturbance(span.began, f"`{name_of(fault)}` began")
+            if span.ended < inf:
+                yield Disturbance(span.ended, f"`{name_of(fault)}` ended")
+    for command in world.commands:
+        if is_disturbing(world, command):
+            yield Disturbance(sent_at(command), f"`{name_of(command.operation)}`")
+    for process in world.processes:
+        agent = process.agent
+        for pause in process.pauses:
+            if pause.lasts(shortest):
+                yield Disturbance(pause.began, f"{agent} was paused")
+                if pause.ended < process.ended:
+                    yield Disturbance(pause.ended, f"the pause of {agent}")
+        for leave in process.leaves:
+            yield Disturbance(leave.began, f"{agent} began to leave")
+            if leave.ended < process.ended:
+                yield Disturbance(leave.ended, f"{agent} failed to leave")
+        if process.exit is not None:
+            yield Disturbance(process.ended, f"{agent} {_EXITS[process.exit.what]}")
+
+
+def _retirements(world: World) -> dict[float, list[Process]]:
+    """When each member stops counting as a voter, provided that a majority is there to record it.
+
+    That is when it leaves, when it is removed while it is down, or when it exits by itself after its removal.
+    """
+    found: dict[float, list[Process]] = {}
+    for process in world.processes:
+        back_at = world.next_start(process.member, process.ended)
+        removals = [each.at for each in world.removals if each.member == process.member and each.at >= process.began]
+        times = [at for at in removals if process.ended <= at < back_at]
+        if process.has_left or (process.exit is None and process.stopped_at < inf):
+            times.append(process.stopped_at)
+        elif process.exit and process.exit.what is LifeEvent.ENDED and any(at < process.ended for at in removals):
+            times.append(process.ended)
+        for at in times:
+            found.setdefault(at, []).append(process)
+    return found
