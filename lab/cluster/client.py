@@ -28,7 +28,7 @@ from moot.lab.model.history.records import Command
 from moot.lab.model.operations import Operation
 from moot.lab.model.operations.faults import Change
 from moot.lab.model.operations.result import OperationResult
-from moot.lab.model.scenario import Scenario, Step, Wait
+from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.symptoms import Obstacle
 
@@ -155,10 +155,7 @@ class Cluster:
 
         Random steps must be expanded. The transports that a scenario needs are known only once the pool has formed.
         """
-        required = [step for step in scenario.steps if isinstance(step, Step) and not step.optional]
-        operations = [operation for step in required for operation in step.do]
-        goals = [step.until for step in scenario.steps if isinstance(step, Wait)]
-        self._send(control.CheckScenario(scenario.cluster, list(scenario.needs), operations, goals), type(None))
+        self._send(control.CheckScenario(scenario), type(None))
 
     def wait(self, goal: Goal, within: float, *, starting: bool = False) -> float | None:
         """Wait until a goal is reached, and return the elapsed seconds.

@@ -15,7 +15,7 @@ from moot.lab.cluster.model import SavedCluster
 from moot.lab.model.errors import ClusterError, Refused, Unsupported
 from moot.lab.model.goals import Goal
 from moot.lab.model.operations import Operation
-from moot.lab.model.scenario import Need
+from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import ClusterSpec
 
 T = TypeVar("T")
@@ -78,10 +78,7 @@ class Supports(_Request):
 
 
 class CheckScenario(_Request):
-    spec: ClusterSpec
-    needs: list[Need]
-    operations: list[Operation]
-    goals: list[Goal]
+    scenario: Scenario
 
 
 class WaitFor(_Request):

@@ -10,6 +10,8 @@ from typing import Final, TypeVar
 
 from msgspec import convert, to_builtins
 
+from moot.lab.model.amounts import decode_seconds
+
 T = TypeVar("T")
 DECODING: Final = threading.Lock()
 """msgspec analyses a type on its first use, and can crash the process if two threads do that at the same time."""
@@ -22,7 +24,7 @@ def encode_line(message: object) -> bytes:
 def decode_line(line: bytes | str, kind: type[T]) -> T:
     """Raises ValueError if the line is not a message of this type."""
     with DECODING:
-        return convert(json.loads(line), kind)
+        return convert(json.loads(line), kind, dec_hook=decode_seconds)
 
 
 async def read_lines(stream: AsyncIterable[bytes | bytearray]) -> AsyncIterator[list[bytes]]:

@@ -9,10 +9,15 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.lab.model.coverage import Coverage
-from moot.lab.model.errors import Unsupported
+from moot.lab.model.errors import Refused, Unsupported
 from moot.lab.model.operations import Operation, PoolRequest, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults
+from moot.lab.model.operations.keys import without_key
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.roster import Roster
+from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import AgentSpec, ClusterSpec
+from moot.lab.model.walk import MemberName, walk
 
 REQUEST_TIMEOUT: Final = 120.0
 """How long a member may take to carry out a request, in seconds."""
@@ -145,3 +150,24 @@ def supported(operation: Operation, check: Callable[[Operation], None]) -> Opera
     if len(reasons) == len(operation.by):
         raise reasons[operation.by[0]]
     return replace(operation, by=tuple(name for name in operation.by if name not in reasons))
+
+
+def check_operations(
+    scenario: Scenario, check: Callable[[Operation, Roster], None], member_name: MemberName = None
+) -> None:
+    """Raises Unsupported if an operation of a scenario cannot take effect, unless its step is optional.
+
+    `check` is like `Backend.check`, and also gets the agents that exist by then.
+    """
+    for visit in walk(scenario, member_name):
+        if isinstance(visit.part, Operation) and not visit.is_optional:
+            _check_operation(visit.part, visit.roster, check)
+
+
+def _check_operation(operation: Operation, roster: Roster, check: Callable[[Operation, Roster], None]) -> None:
+    try:
+        supported(roster.resolve(operation), lambda resolved: check(resolved, roster))
+    except Unsupported as error:
+        raise Unsupported(f"the step `{format_operation(without_key(operation))}` cannot run: {error}") from None
+    except Refused:
+        return  # the run records this as a failed command

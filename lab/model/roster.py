@@ -2,6 +2,7 @@
 
 import itertools
 from collections.abc import Callable, Iterable, Sequence
+from copy import copy
 from typing import assert_never
 
 from msgspec.structs import replace
@@ -77,6 +78,20 @@ class Roster:
             number = 1 + sum(original_of(name) == original for name in self.agents)
             clones.append(replace(self.agents[original], name=f"{original}{CLONE}{number}"))
         return clones
+
+    def after(self, operation: Operation) -> "Roster":
+        """The roster after an operation, which need not be resolved. This one stays unchanged. Raises ConfigError."""
+        if not isinstance(operation, op.Add | op.Clone):
+            return self
+        try:
+            resolved = self.resolve(operation)
+        except Refused:  # only a run can tell which member `clone leader` means
+            return self
+        assert isinstance(resolved, op.Add | op.Clone)
+        grown = copy(self)
+        grown.agents, grown.by_member = dict(self.agents), dict(self.by_member)
+        grown.add(self.new_agents(resolved))
+        return grown
 
     def group_for(self, operation: op.Add) -> Group:
         """The group that gets the new members, with the operation's changes. Raises ConfigError."""

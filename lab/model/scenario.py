@@ -56,7 +56,7 @@ class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     @property
     def needed_values(self) -> list[str]:
-        """The names of the values that the step's selectors or its goal depend on."""
+        """The names of the values without which the step cannot run. An optional step needs none."""
         return []
 
     @property
@@ -86,7 +86,8 @@ class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
 
     @property
     def needed_values(self) -> list[str]:
-        return value_names(selector for operation in self.do for selector in selectors_in(operation))
+        selectors = (selector for operation in self.do for selector in selectors_in(operation))
+        return [] if self.optional else value_names(selectors)
 
 
 class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
@@ -178,6 +179,11 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     def __post_init__(self) -> None:
         if not self.name or self.name.strip() != self.name or "\n" in self.name:
             raise InvalidField("name", "must be one non-empty line without surrounding spaces")
+
+    @property
+    def needed_values(self) -> list[str]:
+        """The names of the values without which the steps cannot run."""
+        return [name for step in self.steps for name in step.needed_values]
 
     @property
     def least_seconds(self) -> float:

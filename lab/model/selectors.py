@@ -49,6 +49,10 @@ def is_by_value(item: str) -> bool:
     return "=" in item or item.removeprefix("!") == LEADER
 
 
+def is_glob(item: str) -> bool:
+    return not set(item).isdisjoint("*?[")
+
+
 def value_names(selectors: Iterable[Selector]) -> list[str]:
     """The names of the values on which selectors depend."""
     items = [item for selector in selectors for item in selector if is_by_value(item)]
@@ -122,7 +126,7 @@ def select_with_external(selector: Selector, names: Sequence[str]) -> Selector:
 
 
 def _is_plain_name(item: str) -> bool:
-    return not _RANGE.fullmatch(item) and set(item).isdisjoint("!*?[")
+    return not (_RANGE.fullmatch(item) or is_glob(item) or "!" in item)
 
 
 def _matches_any(selector: Selector, names: Sequence[str]) -> bool:

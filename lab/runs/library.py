@@ -22,10 +22,9 @@ from moot.lab.checks.registry import checker_for
 from moot.lab.checks.values import AtMost, SameValue
 from moot.lab.model import history
 from moot.lab.model.history import History
-from moot.lab.model.operations import Add
-from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
+from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Expect, RandomFaults, Scenario, Wait
 from moot.lab.model.spec import SERF_PROGRAMS, program_name
+from moot.lab.model.walk import final_roster
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.results import Result, result_of
 from moot.lab.runs.scenario_file import load
@@ -106,10 +105,7 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
 
 def recipes_of(scenario: Scenario) -> list[str]:
     """The recipes that a scenario's members run, including members that its steps add."""
-    operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
-    roster = Roster(scenario.cluster)
-    added = [roster.group_for(operation).program for operation in operations if isinstance(operation, Add)]
-    programs = dict.fromkeys([*scenario.cluster.programs, *added])
+    programs = dict.fromkeys(agent.program for agent in final_roster(scenario).agents.values() if agent.is_member)
     return [program for program in programs if program not in SERF_PROGRAMS]
 
 

@@ -3,6 +3,7 @@
 `random` steps, `moot chaos random` and `moot lab explore` all use `Nemesis`, and differ only in their timing.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
@@ -15,10 +16,12 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.model import Clock, MessageKind
 from moot.lab.model import operations as op
+from moot.lab.model.errors import Refused
 from moot.lab.model.operations import Links, Operation
 from moot.lab.model.outlook import Outlook
 from moot.lab.model.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step
 from moot.lab.model.selectors import ALL, Selector, select
+from moot.lab.model.walk import walk
 
 ATTEMPTS: Final = 50
 """How many operations are drawn until one makes sense."""
@@ -127,7 +130,8 @@ def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()
     outlook = Outlook(members)
     steps: list[AnyStep] = []
     remaining = 0.0  # of a random step's last fault, from whose end the next step counts
-    for step in scenario.steps:
+    changes = _process_changes(scenario)
+    for number, step in enumerate(scenario.steps, 1):
         delayed = step.with_delay(step.after + remaining) if step.at is None else step
         remaining = 0.0
         if isinstance(delayed, RandomFaults):
@@ -138,17 +142,23 @@ def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()
             remaining = max(0.0, round(delayed.lasts - sum(each.after for each in drawn), TIME_DIGITS))
         else:
             steps.append(delayed)
-            if isinstance(delayed, Step) and delayed.lasts is None:
-                _note_processes(outlook, delayed.do)
+            for operation in changes[number]:
+                outlook.apply(operation)
     return replace(scenario, steps=tuple(steps))
 
 
-def _note_processes(outlook: Outlook, operations: Sequence[Operation]) -> None:
-    """Note which members a scenario stops or starts by itself, so that a random restart does not undo its kill."""
-    for operation in operations:
-        if isinstance(operation, op.ProcessOperation | op.Leave | op.Clear):
-            with suppress(ConfigError):  # a selector such as `leader` has no members before the run
-                outlook.apply(op.map_selectors(operation, lambda selector: select(selector, outlook.members)))
+def _process_changes(scenario: Scenario) -> defaultdict[int, list[Operation]]:
+    """The resolved operations with which each step stops or starts members for good, by the step's number.
+
+    A random restart must not undo the scenario's own kill.
+    """
+    changes = defaultdict(list)
+    for number, step, part, roster in walk(scenario):
+        is_for_good = isinstance(step, Step) and step.lasts is None
+        if is_for_good and isinstance(part, op.ProcessOperation | op.Leave | op.Clear):
+            with suppress(ConfigError, Refused):  # a selector such as `leader` has no members before the run
+                changes[number].append(roster.resolve(part))
+    return changes
 
 
 def _draw_steps(random: RandomFaults, rng: Random, outlook: Outlook) -> Iterator[Step]:

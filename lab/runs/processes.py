@@ -20,10 +20,9 @@ from moot.lab.cluster.saved import SavedRun
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Ended, Life
-from moot.lab.model.operations import Add
-from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import Scenario, Step
+from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import program_name
+from moot.lab.model.walk import final_roster
 from moot.lab.programs.executables import executable_for
 from moot.lab.programs.versions import version_of
 from moot.lab.runs.library import recipes_of, run_names
@@ -109,11 +108,7 @@ def check_speed(scenario: Scenario, speed: float) -> None:
     if speed == 1:
         return
     loader = Loader()
-    roster = Roster(scenario.cluster, lambda agent: agent.name)
-    operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
-    added = [roster.group_for(operation) for operation in operations if isinstance(operation, Add)]
-    initial = [agent.group for agent in scenario.cluster.agents()]
-    groups = {(group.program, group.role): group for group in (*initial, *added)}
+    groups = {(agent.program, agent.group.role): agent.group for agent in final_roster(scenario).agents.values()}
     for group in groups.values():
         try:
             loader.check(executable_for(group))

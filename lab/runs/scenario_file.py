@@ -1,5 +1,6 @@
 """Reads and writes scenario files. `moot.lab.model.scenario` describes the format."""
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -10,17 +11,14 @@ from moot.gossip.errors import ConfigError
 from moot.lab.checks.own import load_checker
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.model.errors import Refused
-from moot.lab.model.goals import HasStatus, format_goal, parse_goal
-from moot.lab.model.operations import Add, Clone, Operation, map_selectors
+from moot.lab.model.goals import Goal, format_goal, parse_goal
 from moot.lab.model.operations.syntax import format_operation, parse_operation
-from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import EXPECT_KEYS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.selectors import format_selector, parse_selector, select
 from moot.lab.model.spec import SIZE_MAX, ClusterSpec
 from moot.lab.model.spec_file import cluster_table, locate_recipe, read_cluster
 from moot.lab.model.tables import (
     Mistake,
-    Place,
     TomlValue,
     each,
     errors_at,
@@ -30,6 +28,7 @@ from moot.lab.model.tables import (
     suggestion,
     table_of,
 )
+from moot.lab.model.walk import Part, Visit, map_members, rewrite
 from moot.lab.runs.nemesis import check_kinds
 
 STEPS_MAX: Final = 1000
@@ -65,18 +64,14 @@ def _read_scenario(file: TomlValue, folder: Path, *, import_checkers: bool) -> S
     )
     if len(scenario.steps) > STEPS_MAX:
         raise Mistake(("step",), f"a scenario can have at most {STEPS_MAX} steps")
-    roster = Roster(scenario.cluster)
-    steps = []
-    for index, step in enumerate(scenario.steps):
-        steps.append(_with_agent_names(step, roster))
-        _check_members(steps[-1], scenario.cluster, roster, ("step", index))
+    scenario = rewrite(scenario, lambda visit: _checked(visit, scenario.cluster))
     for index, expect in enumerate(scenario.expects):
         if expect.is_own and import_checkers:
             with errors_at(("expect", index, "check")):
                 checker = load_checker(expect.check)
             with errors_at(("expect", index)):
                 checker.arguments(expect.bounds)
-    return msgspec.structs.replace(scenario, steps=tuple(steps))
+    return scenario
 
 
 def _read_step(step: TomlValue, folder: Path) -> AnyStep:
@@ -123,46 +118,29 @@ def _locate_checker(text: str, folder: Path) -> str:
     raise ConfigError(f"there is no checker {text!r}{suggestion(text, list(CHECKERS))}")
 
 
-def _with_agent_names(step: AnyStep, roster: Roster) -> AnyStep:
-    """Replace names in the pool, such as `moot-3.global`, so that the runner needs to know only the agents' names."""
-    rename = roster.with_agent_names
-    match step:
-        case Step():
-            return msgspec.structs.replace(step, do=tuple(map_selectors(given, rename) for given in step.do))
-        case Wait(until=HasStatus(members, status)):
-            return msgspec.structs.replace(step, until=HasStatus(rename(members), status))
-        case RandomFaults():
-            return msgspec.structs.replace(step, members=rename(step.members))
-        case _:
-            return step
+def _checked(visit: Visit, cluster: ClusterSpec) -> Part:
+    """Check that a part of a step names only members that exist by then. Raises Mistake.
 
-
-def _check_members(step: AnyStep, cluster: ClusterSpec, roster: Roster, place: Place) -> None:
-    """Check that a step names only members that exist by then, and add those that it creates to the roster."""
-    match step:
-        case Step():
-            with errors_at((*place, "do")):
-                for operation in step.do:
-                    _check_operation(operation, roster)
-        case Wait():
-            with errors_at((*place, "until")):
-                roster.resolve_goal(step.until)
-        case RandomFaults():
-            with errors_at((*place, "members")):
-                # the faults are drawn before the run begins, when only the initial members exist
-                if not select(step.members, cluster.names):
-                    raise ConfigError(f"{format_selector(step.members)} selects no member")
-
-
-def _check_operation(operation: Operation, roster: Roster) -> None:
-    try:
-        resolved = roster.resolve(operation)
-    except Refused:
-        return  # its members exist, and the run records the refusal as a failed command
-    if isinstance(resolved, Add | Clone):
-        roster.add(roster.new_agents(resolved))
-    if len(roster.members) > SIZE_MAX:
-        raise ConfigError(f"a cluster can have at most {SIZE_MAX} members")
+    In the result, agents' names replace the names in the pool, such as `moot-3.global`.
+    """
+    roster = visit.roster
+    part = map_members(visit.part, roster.with_agent_names)
+    place = ("step", visit.number - 1)
+    if isinstance(part, RandomFaults):
+        with errors_at((*place, "members")):
+            # the faults are drawn before the run begins, when only the initial members exist
+            if not select(part.members, cluster.names):
+                raise ConfigError(f"{format_selector(part.members)} selects no member")
+    elif isinstance(part, Goal):
+        with errors_at((*place, "until")):
+            roster.resolve_goal(part)
+    else:
+        with errors_at((*place, "do")):
+            with suppress(Refused):  # its members exist, and the run records the refusal as a failed command
+                roster.resolve(part)
+            if len(roster.after(part).members) > SIZE_MAX:
+                raise ConfigError(f"a cluster can have at most {SIZE_MAX} members")
+    return part
 
 
 # writing

@@ -15,7 +15,7 @@ from moot.lab.model.selectors import CLONE, original_of
 from moot.lab.runs import scenario_file
 from moot.lab.search.cases import GOSSIP_WAIT, SIZE_MIN
 from moot.lab.search.failures import Failure
-from moot.lab.search.variations import renumber
+from moot.lab.search.variations import names_members_in_text, renumber
 
 
 class Size(NamedTuple):
@@ -151,19 +151,24 @@ def without_bystander(scenario: Scenario) -> Iterator[Scenario]:
     operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
     named = {original_of(name) for operation in operations for name in op.names_in(_resolved(scenario, operation))}
     bystanders = [number for number, name in enumerate(cluster.names[: cluster.size], 1) if name not in named]
-    if bystanders and cluster.size > SIZE_MIN and len(cluster.groups) == 1:
+    if bystanders and cluster.size > SIZE_MIN and _can_lose_members(scenario):
         kept = [number for number in range(1, cluster.size + 1) if number != bystanders[-1]]
         yield renumber(scenario, {number: index for index, number in enumerate(kept, 1)})
 
 
 def fewer_members(scenario: Scenario) -> Iterator[Scenario]:
     """Remove some members, starting with the highest numbers, because the lowest are used as join targets."""
-    if len(scenario.cluster.groups) > 1:
-        return  # the members' names and programs depend on their groups
+    if not _can_lose_members(scenario):
+        return
     size = scenario.cluster.size
     for first, last in _chunks(size):
         kept = [number for number in range(1, size + 1) if not first < number <= last]
         yield renumber(scenario, {number: index for index, number in enumerate(kept, 1)})
+
+
+def _can_lose_members(scenario: Scenario) -> bool:
+    """With several groups, the members' names and programs depend on their numbers."""
+    return len(scenario.cluster.groups) == 1 and not names_members_in_text(scenario)
 
 
 def fewer_operations(scenario: Scenario) -> Iterator[Scenario]:

@@ -1,19 +1,21 @@
 """Rewrites scenarios for searches: renumbers or removes members, and shifts steps."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.lab.model import operations as op
-from moot.lab.model.goals import HasStatus
-from moot.lab.model.operations import Operation, map_selectors
+from moot.lab.model.goals import HasStatus, HasValue
 from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step, Wait
-from moot.lab.model.selectors import ALL, CLONE, Selector, numbered, original_of, select
+from moot.lab.model.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step
+from moot.lab.model.selectors import ALL, CLONE, Selector, is_by_value, is_glob, numbered, original_of, select
 from moot.lab.model.spec import ClusterSpec
+from moot.lab.model.walk import Part, Visit, final_roster, map_members, rewrite, selectors_of, walk
 from moot.lab.runs.nemesis import expand_random_steps
 
 JITTER: Final = 0.25
@@ -22,15 +24,64 @@ SHIFT: Final = 0.2
 """The maximum random delay added to it, in seconds. This is one gossip round in the lan profile."""
 Renumbering: TypeAlias = Mapping[int, int]
 """Maps old member numbers to new ones, counting from 1. Members that are not listed are removed."""
+_MAY_NAME_MEMBER: Final = re.compile(r"[\d?\[]")
+"""Every name, number and address of a member has a digit. A glob needs one too, or `?` or `[`, to split a group."""
 
 
 def randomize(scenario: Scenario, seed: int) -> Scenario:
-    """Vary a scenario by seed: shuffle the members, shift the steps, and expand random faults into steps."""
+    """Vary a scenario by seed, and keep every step and its meaning. Raises ConfigError.
+
+    The members of each group change places if they are interchangeable, steps shift, and random faults are expanded.
+    """
     rng = Random(f"{seed}/schedule")
-    numbers = range(1, scenario.cluster.size + 1)
-    shuffled = renumber(scenario, dict(zip(numbers, rng.sample(numbers, len(numbers)), strict=True)))
+    shuffled = renumber(scenario, _shuffle(scenario.cluster, rng)) if _are_interchangeable(scenario) else scenario
     expanded = expand_random_steps(shuffled, seed)
     return replace(expanded, steps=tuple(_shifted(expanded.steps, rng)))
+
+
+def _shuffle(cluster: ClusterSpec, rng: Random) -> Renumbering:
+    """Each member stays in its group, and so keeps its program, its role and its region."""
+    mapping: dict[int, int] = {}
+    for group in cluster.groups:
+        numbers = range(len(mapping) + 1, len(mapping) + group.size + 1)
+        mapping.update(zip(numbers, rng.sample(numbers, group.size), strict=True))
+    return mapping
+
+
+def _are_interchangeable(scenario: Scenario) -> bool:
+    """Whether a scenario is sure to mean the same if its members change places."""
+    if names_members_in_text(scenario) or any(expect.is_own for expect in scenario.expects):  # code can name any
+        return False
+    return not any(_depends_on_order(visit.part, visit.roster) for visit in walk(scenario))
+
+
+def _depends_on_order(part: Part, roster: Roster) -> bool:
+    match part:
+        case HasValue(members):  # a program may elect the lowest name, or make its first members the masters
+            return members != ALL
+        case op.PoolRequest(by=[sender]):  # if there is a choice, the lowest number carries it out
+            return not is_by_value(sender) and len(_agents_named(sender, roster)) != 1
+        case op.PoolRequest():
+            return True
+        case _:
+            return False
+
+
+def names_members_in_text(scenario: Scenario) -> bool:
+    """Whether a text that `renumber` leaves alone may name a member.
+
+    Only the program knows whether the 2 in `call failover 2`, `leader=node2` or `equals = "2"` is a member.
+    """
+    bounds = [bound for expect in scenario.expects for bound in expect.bounds.values()]
+    texts = [item for bound in bounds for item in (bound if isinstance(bound, list) else [bound])]
+    for _, _, part, roster in walk(scenario):
+        items = [item.removeprefix("!") for selector in selectors_of(part) for item in selector]
+        texts += [item for item in items if not _agents_named(item, roster)]
+        if isinstance(part, op.Custom):
+            texts.append(part.argument)
+        elif isinstance(part, HasValue):
+            texts.append(part.value)
+    return any(isinstance(text, str) and _MAY_NAME_MEMBER.search(text) for text in texts)
 
 
 def _shifted(steps: Sequence[AnyStep], rng: Random) -> Iterator[AnyStep]:
@@ -60,97 +111,90 @@ def _shifted(steps: Sequence[AnyStep], rng: Random) -> Iterator[AnyStep]:
 
 
 def renumber(scenario: Scenario, mapping: Renumbering) -> Scenario:
-    """Renumber a scenario's members, and drop steps that involve only removed members.
+    """Renumber the members of a scenario's groups, and drop the steps that involve only removed members.
 
-    Members can be removed only from a cluster that has one group.
+    Clients and added members keep their order. Members can be removed only from a cluster that has one group.
     """
-    cluster = scenario.cluster
-    renumberer = _Renumberer(cluster, mapping)
-    islands = [renumberer.selector(island) for island in cluster.islands]
-    smaller = replace(
-        cluster,
-        groups=cluster.groups if len(mapping) == cluster.size else (replace(cluster.groups[0], size=len(mapping)),),
-        islands=tuple(island for island in islands if island),
-        labels=tuple(label for label, island in zip(cluster.labels, islands, strict=False) if island),
-    )
-    steps = [renumberer.step(step) for step in scenario.steps]
-    return replace(scenario, cluster=smaller, steps=tuple(step for step in steps if step is not None))
+    old = scenario.cluster
+    removed = old.size - len(mapping)
+    new = replace(old, islands=(), labels=()).with_size(len(mapping)) if removed else old
+    before, after = (_without_clones(final_roster(replace(scenario, cluster=each))) for each in (old, new))
+    numbers = {**mapping, **{number: number - removed for number in range(old.size + 1, len(before) + 1)}}
+    places = {before[was - 1]: _Place(now, after[now - 1]) for was, now in numbers.items()}
+
+    def renumber_part(visit: Visit) -> Part | None:
+        return _without_removed_members(map_members(visit.part, partial(_renumbered, visit.roster, places)))
+
+    islands = [_renumbered(Roster(old), places, select(island, old.names)) for island in old.islands]
+    labels = tuple(label for label, island in zip(old.labels, islands, strict=False) if island)
+    cluster = replace(new, islands=tuple(filter(None, islands)), labels=labels)
+    return replace(rewrite(scenario, renumber_part), cluster=cluster)
 
 
-class _Renumberer:
-    """Renumbers the steps of one scenario, which must be passed in order, because steps can create members."""
+class _Place(NamedTuple):
+    """A member's new number and name."""
 
-    def __init__(self, cluster: ClusterSpec, mapping: Renumbering) -> None:
-        self._roster = Roster(cluster)
-        self._numbers = {self._roster.members[old - 1]: new for old, new in mapping.items()}
-        """The new number of each member that is kept, keyed by its old name."""
-
-    def step(self, step: AnyStep) -> AnyStep | None:
-        """Returns None if the step's members were all removed."""
-        match step:
-            case Step():
-                operations = [self._operation(operation) for operation in step.do]
-                kept = tuple(operation for operation in operations if operation is not None)
-                return replace(step, do=kept) if kept else None
-            case Wait(until=HasStatus() as goal):
-                members = self.selector(goal.members)
-                return replace(step, until=replace(goal, members=members)) if members else None
-            case RandomFaults():
-                members = self.selector(step.members)
-                return replace(step, members=members) if members else None
-            case _:
-                return step
-
-    def selector(self, selector: Selector) -> Selector:
-        """The result is empty if the selected members were all removed."""
-        if selector == ALL:
-            return ALL
-        try:
-            selected = select(selector, self._roster.members)
-        except ConfigError:
-            return selector  # an address, or a member that the cluster did not start
-        numbers = []
-        clones = []
-        for name in selected:
-            number = self._numbers.get(original_of(name))
-            if number is not None and CLONE in name:
-                clones.append(self._roster.members[number - 1] + name.removeprefix(original_of(name)))
-            elif number is not None:
-                numbers.append(number)
-        return (*numbered(sorted(numbers)), *clones)
-
-    def _operation(self, operation: Operation) -> Operation | None:
-        renumbered = map_selectors(operation, self.selector)
-        if isinstance(operation, op.Add | op.Clone):
-            self._create(operation)
-        return _without_removed_members(renumbered)
-
-    def _create(self, operation: op.Add | op.Clone) -> None:
-        """Add the members that an operation creates. They keep their order, after the initial members."""
-        if isinstance(operation, op.Clone):
-            operation = replace(operation, members=select(operation.members, self._roster.members))
-        agents = self._roster.new_agents(operation)
-        self._roster.add(agents)
-        if isinstance(operation, op.Add):
-            for agent in agents:
-                self._numbers[agent.name] = len(self._numbers) + 1
+    number: int
+    name: str
 
 
-def _without_removed_members(operation: Operation) -> Operation | None:
-    """Repair an operation whose selectors may have become empty. Returns None if it has nothing left to act on."""
-    match operation:
+def _without_clones(roster: Roster) -> list[str]:
+    return [name for name in roster.members if CLONE not in name]
+
+
+def _agents_named(item: str, roster: Roster) -> Selector:
+    """The agents that an item of a selector names. Globs, values, addresses and external members name none."""
+    if is_glob(item) or item in ALL:
+        return ()
+    try:
+        return select(roster.with_agent_names((item,)), roster.names)
+    except ConfigError:
+        return ()
+
+
+def _renumbered(roster: Roster, places: Mapping[str, _Place], selector: Selector) -> Selector:
+    """The result is empty if all members that the selector includes are removed."""
+
+    def renumber_items(items: Sequence[str]) -> list[str]:
+        numbers = set()
+        others = []
+        for item in items:
+            names = _agents_named(item, roster)
+            if not names:
+                others.append(item)
+            for name in names:
+                agent, original = roster.agents[name], original_of(name)
+                if not agent.is_member:
+                    others.append(name)
+                elif original in places and name == original and agent.is_server:
+                    numbers.add(places[name].number)
+                elif original in places:  # the number of a clone or a client would be hard to read
+                    others.append(places[original].name + name.removeprefix(original))
+        return [*numbered(sorted(numbers)), *others]
+
+    included = [item for item in selector if not item.startswith("!")]
+    kept = renumber_items(included)
+    if included and not kept:
+        return ()
+    excluded = renumber_items([item[1:] for item in selector if item.startswith("!")])
+    return (*kept, *(f"!{item}" for item in excluded)) or ALL
+
+
+def _without_removed_members(part: Part) -> Part | None:
+    """Repair a part whose selectors may have become empty. Returns None if it has nothing left to act on."""
+    match part:
         case op.LinkOperation(links=links) | op.Heal(links=op.Links() as links):
-            return operation if links.source and links.to else None
+            return part if links.source and links.to else None
         case op.Partition(groups):
             kept = tuple(group for group in groups if group)
             return op.Partition(kept) if kept else None
         case op.Join(members, targets):
-            return operation if members and targets else None
-        case op.MemberOperation(members):
-            return operation if members else None
+            return part if members and targets else None
+        case op.MemberOperation(members) | HasStatus(members) | HasValue(members) | RandomFaults(members=members):
+            return part if members else None
         case op.ForceLeave(member) | op.Prune(member) if not member:
             return None
         case op.PoolRequest():
-            return replace(operation, by=operation.by or ALL)
+            return replace(part, by=part.by or ALL)
         case _:
-            return operation
+            return part

@@ -81,7 +81,7 @@ class ControlServer:
             case control.Supports(operation):
                 return supervisor.supports(operation)
             case control.CheckScenario():
-                await supervisor.check_scenario(request)
+                await supervisor.check_scenario(request.scenario)
             case control.WaitFor(goal, within, starting):
                 return await supervisor.wait(goal, within, starting=starting)
             case control.GetObstacles(goal):

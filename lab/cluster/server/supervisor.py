@@ -15,7 +15,7 @@ import trio
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.lab.cluster.control import CheckScenario, NewCluster
+from moot.lab.cluster.control import NewCluster
 from moot.lab.cluster.directory import Purpose
 from moot.lab.cluster.fast_clock import Loader
 from moot.lab.cluster.folder import ClusterFolder
@@ -51,9 +51,11 @@ from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults, fault_texts
 from moot.lab.model.operations.keys import key_name, key_of
 from moot.lab.model.operations.result import OperationResult
+from moot.lab.model.scenario import Scenario
 from moot.lab.model.selectors import CLONE
 from moot.lab.model.spec import USE_NAMESPACES, AgentSpec, Group
 from moot.lab.model.views import alive_in
+from moot.lab.model.walk import walk
 
 POLL_INTERVAL: Final = 0.02
 """Seconds between checks of a goal."""
@@ -242,12 +244,12 @@ class Supervisor:
             return False
         return True
 
-    async def check_scenario(self, request: CheckScenario) -> None:
+    async def check_scenario(self, scenario: Scenario) -> None:
         """Raises Unsupported if a scenario does not apply, and ConfigError if one of its programs cannot run."""
-        support = Support(request.spec, self._programs, self._network)
-        support.check_needs(request.needs, self.members)
-        support.check_steps(request.operations, request.goals)
-        if any(isinstance(operation, op.Drop) for operation in request.operations):
+        support = Support(scenario.cluster, self._programs, self._network)
+        support.check_needs(scenario.needs, self.members)
+        support.check_steps(scenario)
+        if any(isinstance(visit.part, op.Drop) and not visit.is_optional for visit in walk(scenario)):
             await self._network.check_gossip()
 
     async def start_cluster(self, within: float) -> None:

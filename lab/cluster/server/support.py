@@ -1,7 +1,6 @@
 """Checks whether a cluster's programs and its network support an operation. No agent needs to be running."""
 
 from collections.abc import Callable, Sequence
-from functools import partial
 from itertools import product
 from typing import Final
 
@@ -14,20 +13,19 @@ from moot.lab.cluster.model import ClusterAgent, Endpoint
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.program import Program
 from moot.lab.model import operations as op
-from moot.lab.model.backend import supported
+from moot.lab.model.backend import check_operations
 from moot.lab.model.coverage import Coverage, Observable
-from moot.lab.model.errors import Refused, Unsupported
+from moot.lab.model.errors import Unsupported
 from moot.lab.model.force_leave import Removal
-from moot.lab.model.goals import NO_VIEWS, Goal, ValueGoal, value_name_of
+from moot.lab.model.goals import NO_VIEWS, ValueGoal
 from moot.lab.model.operations import Operation
 from moot.lab.model.operations.faults import ActiveFaults
-from moot.lab.model.operations.keys import without_key
-from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import Need
-from moot.lab.model.selectors import ALL, value_names
+from moot.lab.model.scenario import Need, Scenario, Wait
+from moot.lab.model.selectors import ALL
 from moot.lab.model.spec import PROCESSES_MAX, AgentSpec, ClusterSpec, Group, program_name
 from moot.lab.model.values import no_values
+from moot.lab.model.walk import final_roster
 
 _TRANSPORTS: Final[dict[Need, Transport]] = {"udp": "packet", "tcp": "stream"}
 
@@ -172,33 +170,19 @@ class Support:
                         f"on its port {agent.peer_port}"
                     )
 
-    def check_steps(self, operations: Sequence[Operation], goals: Sequence[Goal]) -> None:
-        """Go through a scenario's steps with a new roster, before any agent starts.
+    def check_steps(self, scenario: Scenario) -> None:
+        """Raises Unsupported if an operation cannot take effect, or if a goal cannot be observed.
 
-        Raises Unsupported if an operation cannot take effect, or if a goal cannot be observed.
+        Optional steps are not checked, and random steps must be expanded.
         """
-        roster = Roster(self._spec, self.member_name)
-        for operation in operations:
-            self._check_step(operation, roster)
+        check_operations(scenario, self.check, self.member_name)
+        roster = final_roster(scenario, self.member_name)
         observables = {each for name in roster.members for each in self.coverage(roster.agents[name]).observables}
-        values = value_names(selector for operation in operations for selector in op.selectors_in(operation))
-        for goal in goals:
-            if isinstance(goal, ValueGoal):
-                values.append(value_name_of(goal))
-            elif Observable.MEMBERS not in observables:
-                raise Unsupported(NO_VIEWS)
-        if values and Observable.VALUES not in observables:
-            raise no_values(values[0])
-
-    def _check_step(self, operation: Operation, roster: Roster) -> None:
-        try:
-            resolved = supported(roster.resolve(operation), partial(self.check, roster=roster))
-        except Unsupported as error:
-            raise Unsupported(f"the step `{format_operation(without_key(operation))}` cannot run: {error}") from None
-        except Refused:
-            return  # the run records this as a failed command
-        if isinstance(resolved, op.Add | op.Clone):
-            roster.add(roster.new_agents(resolved))
+        goals = [step.until for step in scenario.steps if isinstance(step, Wait)]
+        if Observable.MEMBERS not in observables and not all(isinstance(goal, ValueGoal) for goal in goals):
+            raise Unsupported(NO_VIEWS)
+        if scenario.needed_values and Observable.VALUES not in observables:
+            raise no_values(scenario.needed_values[0])
 
 
 def _lack_for(drop: op.Drop, program: Program) -> str | None:

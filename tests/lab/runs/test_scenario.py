@@ -42,7 +42,7 @@ def test_a_seed_always_draws_the_same_faults_but_each_step_has_its_own() -> None
 
 def test_a_random_restart_does_not_start_a_member_that_the_scenario_has_stopped() -> None:
     restarts = RandomFaults(faults=("restart",), lasts=200.0)
-    scenario = scenario_of(do("kill 1,2"), do("leave 3"), do("start 2"), restarts, size=4)
+    scenario = scenario_of(do("add 1", "kill 1,2,5"), do("leave 3"), do("start 2"), restarts, size=4)
     drawn = [step for step in expand_random_steps(scenario, 1).steps[3:] if isinstance(step, Step)]
     assert {format_operation(step.do[0]) for step in drawn} == {"restart moot-2", "restart moot-4"}
 

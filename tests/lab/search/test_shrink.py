@@ -58,7 +58,10 @@ def test_only_the_operations_that_are_needed_remain() -> None:
         ("2", ""),
         ("2,4", "3"),
         ("all", "all"),
-        ("!2,!*~*", "1-4"),
+        ("!2,!*~*", "!*~*"),
+        ("!2", "all"),
+        ("3,!leader", "2,!leader"),
+        ("2,!leader", ""),
         ("ghost", "ghost"),
         ("moot-5", "4"),
         ("moot-3~2", "moot-2~2"),
@@ -130,6 +133,64 @@ def test_a_seed_always_gives_the_same_variation() -> None:
     assert found[0] == found[1] != found[2]
     for variant in found:
         assert load(dump(variant)) == variant
+
+
+def variations_of(text: str) -> set[tuple[str, ...]]:
+    """The operations and goals that twenty seeds make of a scenario."""
+    varied = [randomize(load(f'name = "x"\n{text}'), seed) for seed in range(20)]
+    for each in varied:
+        assert load(dump(each)) == each
+    return {
+        (*operations_of(each), *(format_goal(step.until) for step in each.steps if isinstance(step, Wait)))
+        for each in varied
+    }
+
+
+@pytest.mark.parametrize(
+    ("cluster", "operation", "goal"),
+    [
+        ('size = 2, clients = 1, program = "nomad"', "kill {},moot-client-1", "moot-client-1 failed"),
+        ('size = 2, clients = 1, pool = "nomad"', "kill {},moot-client-1", "{} failed"),
+        ('size = 2, clients = 1, pool = "nomad"', "kill !{}", "{} alive"),
+        ('size = 2, program = "etcd"', "kill {},leader", "{} gone"),
+        ('size = 2, program = "etcd"', "clone leader via {}", "leader"),
+        ('size = 2, program = "etcd"', "call write blue by {}", "colour=blue"),
+        ('group = [{ name = "eu", size = 2 }, { name = "us" }]', "partition {} us-*", "3 alive"),
+    ],
+)
+def test_a_variation_renumbers_all_steps_alike_within_each_group(cluster: str, operation: str, goal: str) -> None:
+    steps = f'[{{ do = "{operation.format(1)}" }}, {{ until = "{goal.format(1)}" }}]'
+    expected = {(operation.format(number), goal.format(number)) for number in (1, 2)}
+    assert variations_of(f"cluster = {{ {cluster} }}\nstep = {steps}") == expected
+
+
+@pytest.mark.parametrize(
+    ("step", "expect"),
+    [
+        ('do = "call failover 2 by 3"', 'check = "reached"'),
+        ('do = "call write blue"', 'check = "reached"'),
+        ('do = "force-leave moot-1.global by 2"', 'check = "reached"'),
+        ('do = "kill moot-[23]"', 'check = "reached"'),
+        ('until = "2 role=leader"', 'check = "reached"'),
+        ('until = "leader=moot-2"', 'check = "reached"'),
+        ('until = "leader"', 'check = "same-value", equals = "moot-2"'),
+        ('until = "leader"', 'check = "checks.py:mine"'),
+    ],
+)
+def test_members_keep_their_places_if_the_meaning_may_depend_on_them(step: str, expect: str) -> None:
+    text = f'cluster.program = "nomad"\nstep = [{{ do = "kill 1" }}, {{ {step} }}]\nexpect = [{{ {expect} }}]'
+    assert variations_of(text) == {("kill 1", step.split('"')[1])}
+
+
+def test_removing_a_member_keeps_clients_and_goals() -> None:
+    scenario = scenario_of(do("add 1", "kill 4,5"), wait("3 mode=fast"), size=3, clients=1, program="nomad")
+    fewer = renumber(scenario, {1: 1, 3: 2})
+    assert fewer.steps == (do("add 1", "kill 4,moot-client-1"), wait("2 mode=fast"))
+
+
+def test_shrinking_keeps_the_members_if_an_argument_may_name_one() -> None:
+    scenario = scenario_of(do("call failover 4 by 1"), size=4, program="etcd")
+    assert {each.cluster.size for each in reductions(scenario, thorough=True)} == {4}
 
 
 @pytest.mark.parametrize(
