@@ -25,6 +25,7 @@ from moot.cli.lab.findings import describe_size
 from moot.cli.lab.options import network_option, program_option, serf_option, speed_option
 from moot.cli.lab.search import (
     CORES,
+    FIRST_SEED,
     all_option,
     dask_option,
     note_hidden_file,
@@ -32,11 +33,12 @@ from moot.cli.lab.search import (
     scenarios_argument,
     scenarios_of,
     seed_option,
+    valid_scenario,
 )
 from moot.cli.lab.sweep import sweep
 from moot.cli.lab.trace import trace
 from moot.gossip import text
-from moot.gossip.errors import ConfigError
+from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.model.history import Source
 from moot.lab.model.scenario import Expect, Scenario
@@ -45,11 +47,11 @@ from moot.lab.page.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.applicability import skip_reasons
 from moot.lab.runs.headlines import format_tally, headline_of, tally
-from moot.lab.runs.processes import RunOptions, check_speed, run_on_agents
+from moot.lab.runs.processes import RunOptions, check_on_agents, check_speed, run_on_agents
 from moot.lab.runs.remote import run_on_workers
 from moot.lab.runs.resize import resized
 from moot.lab.runs.results import Conclusion, Result, Trial, exit_code, not_started
-from moot.lab.runs.simulated import run_trial
+from moot.lab.runs.simulated import check_in_simulator, run_trial
 from moot.lab.runs.workers import workers
 from moot.lab.search.shrink import Size
 
@@ -70,6 +72,7 @@ def _outlive_readers(ctx: click.Context, _param: click.Parameter, folder: Path |
     return folder
 
 
+sim_option = click.option("--sim", "simulated", is_flag=True, help="Simulate the agents, in virtual time.")
 report_option = click.option(
     "--report",
     type=click.Path(file_okay=False, path_type=Path),
@@ -97,7 +100,7 @@ def lab() -> None:
 @click.option(
     "--size", type=click.IntRange(1, SIZE_MAX), metavar="N", help="Use N members; steps keep their members."
 )
-@click.option("--sim", "simulated", is_flag=True, help="Simulate the agents, in virtual time.")
+@sim_option
 @serf_option
 @program_option
 @network_option
@@ -418,23 +421,30 @@ def show(name: str) -> None:
 
 @lab.command("check")
 @click.argument("files", nargs=-1, required=True, metavar="FILE...")
-def check(files: tuple[str, ...]) -> int:
-    """Check scenario files. The exit code is 1 if a file is invalid.
+@sim_option
+@program_option
+@network_option
+def check(files: tuple[str, ...], simulated: bool, program: str | None, network: NetworkKind | None) -> int:
+    """Check scenario files as `moot lab run` does before it starts any member.
+
+    The exit code is 1 if a file is invalid, or if a run with the same options would be refused or skipped.
 
     This runs the Python files of a scenario's own checkers, so check only files that you trust.
     """
+    if simulated and (program or network):
+        raise click.UsageError("--program and --network need real agents; leave out --sim")
+    check_trial = check_in_simulator if simulated else check_on_agents
     code = 0
     for name in files:
-        note_hidden_file(name)
+        place = ""  # the errors of a file name it themselves
         try:
-            scenario = library.scenario(name, import_checkers=True)
-            library.check_value_names(scenario)
-        except ConfigError as error:
-            echo(f"moot: {error}", err=True)
+            scenario = valid_scenario(name)
+            place = f"{library.source(name)}: "
+            check_trial(Trial(_adapt(scenario, library.is_built_in(name), program, 0, network), FIRST_SEED))
+        except GossipError as error:
+            echo(f"moot: {place}{error}", err=True)
             code = 1
         else:
-            for warning in scenario.cluster.warnings():
-                echo(f"warning: {warning}", err=True)
             expectations = text.count(len(scenario.expects), "expectation")
-            echo(f"{library.source(name)}: {scenario.name}, {describe_size(Size.of(scenario))}, {expectations}")
+            echo(f"{place}{scenario.name}, {describe_size(Size.of(scenario))}, {expectations}")
     return code

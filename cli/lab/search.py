@@ -18,10 +18,13 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
 
 
 CORES: Final = usable_cores()
+FIRST_SEED: Final = 1
 scenario_argument = click.argument("name", metavar="NAME|FILE", shell_complete=_complete)
 scenarios_argument = click.argument("names", nargs=-1, metavar="NAME|FILE...", shell_complete=_complete)
 all_option = click.option("--all", "everything", is_flag=True, help="Use all built-in scenarios.")
-seed_option = click.option("--seed", type=int, default=1, show_default=True, help="Seed for all random choices.")
+seed_option = click.option(
+    "--seed", type=int, default=FIRST_SEED, show_default=True, help="Seed for all random choices."
+)
 jobs_option = click.option(
     "--jobs",
     type=click.IntRange(1, 256),
@@ -43,10 +46,16 @@ def scenarios_of(names: tuple[str, ...], everything: bool) -> dict[str, Scenario
 
 
 def runnable_scenario(name: str) -> Scenario:
-    """Load a scenario, and import its own checkers, so that mistakes show before a run. Raises UsageError."""
-    note_hidden_file(name)
+    """Like `valid_scenario`, but raises UsageError."""
     with usage_errors():
-        scenario = library.scenario(name, import_checkers=True)
+        return valid_scenario(name)
+
+
+def valid_scenario(name: str) -> Scenario:
+    """Load a scenario with its own checkers and its recipes, so that mistakes show early. Raises ConfigError."""
+    note_hidden_file(name)
+    scenario = library.scenario(name, import_checkers=True)
+    library.check_value_names(scenario)
     for warning in scenario.cluster.warnings():
         echo(f"warning: {warning}", err=True)
     return scenario

@@ -25,7 +25,7 @@ class Outcome(enum.StrEnum):
     NOT_APPLICABLE = "not applicable"
     """No member supplies what the checker needs. This neither passes nor fails a run."""
     ERROR = "error"
-    """A user's checker raised an exception."""
+    """The checker raised an exception."""
 
 
 class Evidence(Struct, frozen=True):

@@ -8,6 +8,7 @@ from typing import Final, Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
+from moot.gossip.errors import ConfigError
 from moot.lab.model.coverage import Coverage
 from moot.lab.model.errors import Refused, Unsupported
 from moot.lab.model.operations import Operation, PoolRequest, Reply, Request
@@ -166,8 +167,10 @@ def check_operations(
 
 def _check_operation(operation: Operation, roster: Roster, check: Callable[[Operation, Roster], None]) -> None:
     try:
-        supported(roster.resolve(operation), lambda resolved: check(resolved, roster))
+        resolved = roster.resolve(operation)
+    except (ConfigError, Refused):
+        return  # only the run can resolve it, or it records the refusal as a failed command
+    try:
+        supported(resolved, lambda each: check(each, roster))
     except Unsupported as error:
         raise Unsupported(f"the step `{format_operation(without_key(operation))}` cannot run: {error}") from None
-    except Refused:
-        return  # the run records this as a failed command

@@ -80,7 +80,8 @@ class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
     lasts: Seconds | None = field(default=None, name="for")
     """Undo each operation after this time. Other faults stay, and one that it replaced returns."""
     lenient: bool = False
-    """If true, an operation that fails or is refused, such as `kill` of a dead member, does not fail the run."""
+    """If true, an operation that fails or is refused, such as `kill` of a dead member, does not fail the run.
+    A fault for a protocol or a port that the program never uses does not make the run inconclusive."""
     optional: bool = False
     """If true, an operation that the program or the network lacks is omitted. Otherwise the scenario is skipped."""
 

@@ -124,7 +124,9 @@ def check_value_names(scenario: Scenario) -> None:
     A scenario without recipes passes, because `--program` can supply one.
     """
     recipes = [load_recipe(program) for program in recipes_of(scenario)]
-    defined = sorted({name for recipe in recipes for name in recipe.values})
+    defined = sorted(
+        {name for recipe in recipes for role in (recipe, recipe.clients) if role for name in role.values}
+    )
     for place, name in _values_in(scenario):
         if recipes and name not in defined:
             raise ConfigError(

@@ -2,9 +2,9 @@
 
 import threading
 from collections import deque
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -55,17 +55,15 @@ def _play(scenario: Scenario, seed: int, session: ProcessSession, speed: float) 
     """Start the agents, and play and judge a scenario. Raises Unsupported if it does not apply."""
     cluster = session.cluster
     player = Player(scenario, seed, session)
-    expanded = expand_random_steps(scenario, seed)
     has_formed = False
     try:
-        cluster.check_scenario(expanded)
         session.report(
             f"starting {len(scenario.cluster.agents())} agents; `moot ui --name {cluster.name}` shows them"
         )
         if obstacles := session.start(scenario.start_within).obstacles:
             reasons = "; ".join(map(str, obstacles))
             raise ClusterError(f"the agents of {scenario.name} did not find each other: {reasons}")
-        cluster.check_scenario(expanded)  # the members' transports and gossip are known now
+        cluster.check_scenario(expand_random_steps(scenario, seed))  # the transports and the gossip are known now
         has_formed = True
         player.play()
         _check_observed(cluster)
@@ -141,6 +139,25 @@ class RunOptions(Struct, frozen=True, kw_only=True):
             raise ConfigError("packets are saved in the report; add --report DIR")
 
 
+@contextmanager
+def _checked_cluster(trial: Trial, speed: float = 1.0, capture: Path | None = None) -> Iterator[Cluster]:
+    """A cluster that can run a trial. No agent has started yet. Raises Unsupported, or another GossipError."""
+    scenario, seed = trial
+    check_speed(scenario, speed)
+    expanded = expand_random_steps(scenario, seed)
+    with Cluster.start(
+        scenario.cluster, "lab", Purpose.EXPERIMENT, numbered=True, measure_http=True, capture=capture, speed=speed
+    ) as cluster:
+        cluster.check_scenario(expanded)
+        yield cluster
+
+
+def check_on_agents(trial: Trial) -> None:
+    """Raises the GossipError with which a run would end before any agent starts. This starts only a supervisor."""
+    with _checked_cluster(trial):
+        return
+
+
 def run_trial_on_agents(
     trial: Trial, name: str, options: RunOptions, progress: Callable[[str], None], stop: threading.Event
 ) -> Result:
@@ -150,17 +167,8 @@ def run_trial_on_agents(
     history = History(scenario.cluster.names, scenario.name, seed, "processes", speed=options.speed)
     logs = report / "logs" / name if report else None
     try:
-        check_speed(scenario, options.speed)
         pcap = _capture_path(report, name) if report and options.capture else None
-        with Cluster.start(
-            scenario.cluster,
-            "lab",
-            Purpose.EXPERIMENT,
-            numbered=True,
-            measure_http=True,
-            capture=pcap,
-            speed=options.speed,
-        ) as cluster:
+        with _checked_cluster(trial, options.speed, pcap) as cluster:
             timeout = options.timeout or scenario.timeout
             session = ProcessSession(
                 cluster, lambda at, line: progress(f"{at:6.1f}s  {line}"), timeout=timeout, stop=stop

@@ -1,7 +1,9 @@
 """Checks a run's history against the scenario's expectations."""
 
 import enum
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+import traceback
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cache, partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -14,6 +16,7 @@ from moot.lab.checks.verdicts import Outcome, Verdict, unknown
 from moot.lab.model.history import History, Source
 from moot.lab.model.history.records import Command, Ended, Life, LifeEvent, Waited
 from moot.lab.model.scenario import Expect, Scenario, Wait
+from moot.lab.runs.idle_faults import idle_faults
 
 _WORST_FIRST: Final = (Outcome.VIOLATED, Outcome.ERROR, Outcome.UNKNOWN, Outcome.HOLDS, Outcome.NOT_APPLICABLE)
 INCONCLUSIVE: Final = frozenset({Outcome.UNKNOWN, Outcome.ERROR})
@@ -155,13 +158,18 @@ def result_of(
 def judge(scenario: Scenario, history: History, *, trusted: bool = True) -> tuple[tuple[Expect, Verdict], ...]:
     """Run the scenario's checkers, plus `reached`, `commands` and `exits` if the run calls for them.
 
+    A fault that no packet could meet adds the verdict `faults`, which is unknown; see `idle_faults`.
+
     Pass `trusted=False` for a scenario that the user has not named. Its own checkers are then not imported.
     """
-    timeline = Timeline(history)
+    timeline = cache(partial(Timeline, history))
     expects = [expect for expect in scenario.expects if expect.on in (None, history.source)]
     stated = {expect.check for expect in expects}
     expects += [expect for expect in _implicit(scenario, history) if expect.check not in stated]
-    return tuple((expect, _verdict(expect, timeline, trusted=trusted)) for expect in expects)
+    verdicts = [(expect, _verdict(expect, history, timeline, trusted=trusted)) for expect in expects]
+    if idle := idle_faults(scenario, history):
+        verdicts.append((Expect(check="faults"), unknown("; ".join(idle))))
+    return tuple(verdicts)
 
 
 def _implicit(scenario: Scenario, history: History) -> Iterator[Expect]:
@@ -176,10 +184,17 @@ def _implicit(scenario: Scenario, history: History) -> Iterator[Expect]:
         yield Expect(check="exits")
 
 
-def _verdict(expect: Expect, timeline: Timeline, *, trusted: bool) -> Verdict:
-    if not expect.is_own:
-        checker = checker_for(expect)
-        return checker.verdict(timeline).described_by(checker)
-    if not trusted:
-        return unknown(f"{expect.check} was not run, because it is code; name the scenario with --scenario")
-    return run_checker(expect.check, expect.bounds, timeline.history)
+def _verdict(expect: Expect, history: History, timeline: Callable[[], Timeline], *, trusted: bool) -> Verdict:
+    """An exception in a checker says nothing about the program, so it becomes a verdict with the outcome ERROR."""
+    if expect.is_own:
+        if not trusted:
+            return unknown(f"{expect.check} was not run, because it is code; name the scenario with --scenario")
+        return run_checker(expect.check, expect.bounds, history)
+    checker = checker_for(expect)
+    try:
+        verdict = checker.verdict(timeline())
+    except Exception as error:
+        place = traceback.extract_tb(error.__traceback__)[-1]
+        problem = f"{Path(place.filename).name}:{place.lineno}: {type(error).__name__}: {error}"
+        verdict = Verdict(Outcome.ERROR, f"moot's checker has a bug: {problem}")
+    return verdict.described_by(checker)

@@ -7,13 +7,19 @@ from typing import Final
 from moot.gossip.errors import GossipError
 from moot.gossip.faults.model import LinkFault
 from moot.lab.model.history import History
-from moot.lab.model.scenario import Scenario, Step
-from moot.lab.model.values import no_values
+from moot.lab.model.scenario import Scenario
+from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.play import Player
 from moot.lab.runs.results import Crash, Result, Trial
 from moot.lab.session.simulated import SimulatedSession
+from moot.lab.session.simulator import check_scenario
 
 ENGINE_BUGS: Final = (AssertionError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
+
+
+def check_in_simulator(trial: Trial) -> None:
+    """Raises the GossipError with which a run would end before any member starts."""
+    check_scenario(expand_random_steps(trial.scenario, trial.seed))
 
 
 def run(scenario: Scenario, seed: int = 0, *, wire: bool = False) -> Result:
@@ -23,9 +29,7 @@ def run(scenario: Scenario, seed: int = 0, *, wire: bool = False) -> Result:
 
 def run_on(session: SimulatedSession, scenario: Scenario, *, trusted: bool = True) -> Result:
     """Like `run`, on a new session for the scenario's cluster. Unless it is `trusted`, no own checker is imported."""
-    for step in scenario.steps:
-        if step.needed_values and not (isinstance(step, Step) and step.optional):
-            raise no_values(step.needed_values[0])
+    check_in_simulator(Trial(scenario, session.seed))
     player = Player(scenario, session.seed, session)
     session.start(scenario.start_within)  # if no pool forms, the protocol is at fault, and `reached` is violated
     player.play()

@@ -20,7 +20,7 @@ from moot.gossip.sim.host import Done, Host
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import JoinDone
 from moot.lab.model import operations as op
-from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
+from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup, check_operations
 from moot.lab.model.coverage import MOOT, Coverage
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.history.observer import Observer
@@ -28,7 +28,10 @@ from moot.lab.model.history.records import Introduced, Record, Sample
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations.faults import ActiveFaults, check_without_ip_packets, effects, flooded
 from moot.lab.model.operations.keys import key_of
+from moot.lab.model.roster import Roster
+from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import SERF_PROGRAMS, AgentSpec, ClusterSpec, Group, program_name
+from moot.lab.model.values import no_values
 from moot.lab.model.views import Status
 from moot.lab.programs.moot.settings import protocol_of
 from moot.lab.session.virtual_time import VirtualScheduler
@@ -98,20 +101,10 @@ class Simulator:
         return True
 
     def check(self, operation: op.Operation) -> None:
-        if isinstance(operation, op.Fault):
-            check_without_ip_packets(operation)
-        op.check_not_custom(operation, "moot")
-        if isinstance(operation, op.Add):
-            _check_group(self.interpreter.roster.group_for(operation))
-        if isinstance(operation, op.Join):
-            for target in operation.targets:
-                if target not in self.interpreter.roster.agents:
-                    raise Unsupported(f"simulated members cannot reach {target}; name a member")
+        _check_operation(operation, self.interpreter.roster)
 
     async def attach(self, agent: AgentSpec) -> None:
-        if not agent.is_member:
-            raise Unsupported("the simulator has no client agents; remove `clients`, or run real agents")
-        _check_group(agent.group)
+        _check_agent(agent)
         if agent.name in self.cluster.addresses:
             self.cluster.assign_address(agent.name)
         else:
@@ -322,6 +315,34 @@ class Simulator:
                 for _ in self.cluster.faults.packet(str(ATTACKER), name, self._flood_rng):
                     host.receive(host.core.on_packet, ATTACKER, [message])
         self.cluster.queue.after(FLOOD_INTERVAL, self._send_forged)
+
+
+def check_scenario(scenario: Scenario) -> None:
+    """Raises GossipError if the simulator cannot run a scenario. Random steps must be expanded."""
+    protocol_of(scenario.cluster)
+    for agent in scenario.cluster.agents():
+        _check_agent(agent)
+    if scenario.needed_values:
+        raise no_values(scenario.needed_values[0])
+    check_operations(scenario, _check_operation)
+
+
+def _check_operation(operation: op.Operation, roster: Roster) -> None:
+    if isinstance(operation, op.Fault):
+        check_without_ip_packets(operation)
+    op.check_not_custom(operation, "moot")
+    if isinstance(operation, op.Add):
+        _check_group(roster.group_for(operation))
+    if isinstance(operation, op.Join):
+        for target in operation.targets:
+            if target not in roster.agents:
+                raise Unsupported(f"simulated members cannot reach {target}; name a member")
+
+
+def _check_agent(agent: AgentSpec) -> None:
+    if not agent.is_member:
+        raise Unsupported("the simulator has no client agents; remove `clients`, or run real agents")
+    _check_group(agent.group)
 
 
 def _check_group(group: Group) -> None:

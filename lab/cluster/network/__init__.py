@@ -4,15 +4,17 @@ import socket
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from subprocess import CompletedProcess
-from typing import Protocol
+from typing import Protocol, TypeAlias
 
 import trio
 
 from moot.lab.cluster.model import ClusterAgent, Endpoint, HostLocation, HostNeeds
 from moot.lab.cluster.processes.fork_server import Execute
-from moot.lab.model.history.records import Overload, Sample
+from moot.lab.model.history.records import Carried, Overload, Sample
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults
+
+NetworkRecord: TypeAlias = Sample | Carried | Overload
 
 
 @dataclass
@@ -45,14 +47,14 @@ class Network(Protocol):
     def notes(self) -> list[str]:
         """How the network has adapted to the machine, as sentences for the user."""
 
-    async def run(self, report: Callable[[Sample | Overload], None]) -> None:
-        """Report every second what each agent has sent since `admit`, and the network's own failures.
+    async def run(self, report: Callable[[NetworkRecord], None]) -> None:
+        """Report every second what each agent has sent since `admit`, new kinds of packets, and its own failures.
 
         Times are on the machine's monotonic clock. Raises ClusterError if the network breaks.
         """
 
-    async def take_overloads(self) -> list[Overload]:
-        """The failures that `run` has not reported yet, and now never will. Raises ClusterError."""
+    async def take_records(self) -> Sequence[NetworkRecord]:
+        """The records that `run` has not reported yet, and now never will, except samples. Raises ClusterError."""
 
     async def stop(self) -> None:
         """Called last, when all agents have exited. Afterwards the capture is complete."""

@@ -11,7 +11,7 @@ from subprocess import CompletedProcess
 import trio
 
 from moot.lab.cluster.model import ClusterAgent, Endpoint, HostNeeds
-from moot.lab.cluster.network import HttpExchange
+from moot.lab.cluster.network import HttpExchange, NetworkRecord
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command, start_command
 from moot.lab.cluster.network.feed import FaultFeed
@@ -21,7 +21,6 @@ from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.model import operations as op
 from moot.lab.model.backend import Scheduler
 from moot.lab.model.errors import Unsupported
-from moot.lab.model.history.records import Overload, Sample
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults, check_without_ip_packets, effects, flooded
 from moot.lab.model.operations.syntax import format_operation
@@ -44,10 +43,10 @@ class Loopback:
         self._victims: list[ClusterAgent] = []
         self._is_flooding = False
 
-    async def run(self, report: Callable[[Sample | Overload], None]) -> None:
+    async def run(self, report: Callable[[NetworkRecord], None]) -> None:
         """The kernel carries the packets."""
 
-    async def take_overloads(self) -> list[Overload]:
+    async def take_records(self) -> Sequence[NetworkRecord]:
         return []
 
     async def stop(self) -> None:

@@ -28,7 +28,7 @@ from moot.lab.cluster.model import (
     RunSummary,
     SavedCluster,
 )
-from moot.lab.cluster.network import Network
+from moot.lab.cluster.network import Network, NetworkRecord
 from moot.lab.cluster.processes.fork_server import ProcessChange
 from moot.lab.cluster.processes.host import working_directory
 from moot.lab.cluster.processes.orphans import resume_helpers
@@ -135,7 +135,7 @@ class Supervisor:
         resume_helpers()
         try:
             self._processes.check()
-            await self._note_overloads()
+            await self._take_network_records()
         except ClusterError as error:
             return str(error)
         return None
@@ -203,16 +203,16 @@ class Supervisor:
         An experiment also gets that error if a fault has not taken effect, because its verdicts would be wrong.
         """
         with suppress(ClusterError):  # `run` reports a broken network
-            await self._note_overloads()
+            await self._take_network_records()
         await self.store.save()
         if self._network.drop_problem and self._folder.purpose is Purpose.EXPERIMENT:
             raise ClusterError(self._network.drop_problem)
         return HistoryLocation(self.store.history.size, self.interpreter.roster.members, self._clock)
 
-    async def _note_overloads(self) -> None:
+    async def _take_network_records(self) -> None:
         self._stalls.check()
-        for overload in await self._network.take_overloads():
-            self._stalls.add(overload)
+        for record in await self._network.take_records():
+            self._on_network_record(record)
 
     def token_for(self, address: str, *, is_inside: bool = False) -> str:
         """The access token of the agent that listens at an HTTP or RPC address, written as `ip:port`.
@@ -336,11 +336,13 @@ class Supervisor:
         if isinstance(record, Command):
             self.commands.append(record)
 
-    def _on_network_record(self, record: Sample | Overload) -> None:
+    def _on_network_record(self, record: NetworkRecord) -> None:
         if isinstance(record, Overload):
             self._stalls.add(record)
-        else:
+        elif isinstance(record, Sample):
             self._on_traffic(record)
+        else:
+            self.on_record(record)
 
     def _on_traffic(self, sample: Sample) -> None:
         agent = self.agents.get(sample.agent)

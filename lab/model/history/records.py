@@ -14,7 +14,7 @@ from moot.gossip.record import Transport
 from moot.gossip.text import count
 from moot.lab.model.coverage import MOOT, Coverage
 from moot.lab.model.goals import Goal
-from moot.lab.model.operations import Fault, Operation, Reply
+from moot.lab.model.operations import Fault, Operation, Protocol, Reply
 from moot.lab.model.symptoms import Obstacle
 from moot.lab.model.views import Status
 
@@ -241,6 +241,22 @@ class Sockets(_Record, frozen=True, tag="sockets"):
     transports: tuple[Transport, ...]
 
 
+class PacketKind(Struct, frozen=True, forbid_unknown_fields=True):
+    """A packet's protocol, and the names that the programs have for its source and destination ports."""
+
+    protocol: Protocol
+    ports: tuple[str, ...] = ()
+
+
+class Carried(_Record, frozen=True, tag="carried"):
+    """The network got the first packets of these kinds from one agent for another, and may have dropped them.
+
+    Only namespaces see packets. They begin with a record without kinds, which shows that the history has all.
+    """
+
+    kinds: tuple[PacketKind, ...] = ()
+
+
 class Overload(_Record, frozen=True, tag="overload"):
     """The lab itself failed during the last `seconds`, so the members are not to blame for the effects.
 
@@ -294,6 +310,7 @@ Record: TypeAlias = (
     | Value
     | Listing
     | Sockets
+    | Carried
     | Overload
     | Ended
 )

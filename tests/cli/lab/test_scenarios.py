@@ -91,7 +91,7 @@ def test_the_library_is_listed_and_printed() -> None:
 
 
 def test_a_check_reports_mistakes_with_line_and_key() -> None:
-    done = moot("lab", "check", "sound.toml", "bad.toml", "missing.toml")
+    done = moot("lab", "check", "--sim", "sound.toml", "bad.toml", "missing.toml")
     assert done.returncode == 1
     assert done.stdout == "sound.toml: sound, 3 members, 1 step, 0 operations, 1 expectation\n"
     assert "bad.toml:6: step.1.until: " in done.stderr
@@ -147,6 +147,37 @@ def test_an_exception_in_the_engine_is_a_violation(monkeypatch: pytest.MonkeyPat
     assert "crash-AssertionError-in-broken.toml" in lab_prints(1, "explore", "dead-seed", "--seeds=1", "--jobs=1")
 
 
+def test_an_exception_in_a_checker_is_an_error_and_no_finding(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Reached, "judge", lambda *_: {}["planted"])
+    assert re.search("error  reached: .* KeyError: 'planted'", lab_prints(2, "run", "sound", "--sim"))
+    assert "(1 invalid), 0 findings" in lab_prints(2, "explore", "sound", "--seeds=1", "--jobs=1")
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("own_state_folder")
+@pytest.mark.parametrize(
+    ("text", "options", "reason"),
+    [
+        ('step = [{ do = "cut 1 port http" }]', [], "cannot select a port"),
+        ('step = [{ do = "cut 1 port http" }]', ["--sim"], "cannot select a port"),
+        ('step = [{ do = "kill leader" }]', [], "no member has a value `leader`"),
+        ('step = [{ do = "disk-full 1" }]', ["--program=idle.toml", "--network=loopback"], "cannot affect idle"),
+        ('cluster.program = "idle.toml"', ["--sim"], "cannot run idle"),
+        ('cluster.program = "idle.toml"\nexpect = [{ check = "same-value" }]', [], "no recipe defines the value"),
+        ('cluster.size = 1\nstep = [{ random = ["partition"], for = 5 }]', ["--sim"], "too small"),
+        ("cluster.size = 2000", [], "use the simulator"),
+    ],
+)
+def test_check_and_run_refuse_the_same_files(text: str, options: list[str], reason: str) -> None:
+    Path("idle.toml").write_text('command = "sleep 600"')
+    Path("mine.toml").write_text(f'name = "mine"\n{text}')
+    checked, ran = (moot("lab", command, "mine.toml", *options) for command in ("check", "run"))
+    assert (checked.returncode, ran.returncode) == (1, 2)
+    assert reason in checked.stderr
+    assert reason in ran.stdout + ran.stderr
+
+
 def test_a_run_that_could_not_start_is_in_its_report(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def fails(*_: object, **__: object) -> NoReturn:
         raise ClusterError("no free addresses")
@@ -164,7 +195,7 @@ def test_a_run_that_could_not_start_is_in_its_report(tmp_path: Path, monkeypatch
 
 def test_a_new_scenario_runs_and_overwrites_nothing() -> None:
     assert "wrote mine.toml" in lab_prints(0, "new", "mine")
-    lab_prints(0, "check", "mine.toml")
+    lab_prints(0, "check", "mine.toml", "--sim")
     lab_prints(0, "run", "mine", "--sim")
     examples = re.sub(r"^# (\[|\w+ = )", r"\1", Path("mine.toml").read_text(), flags=re.MULTILINE)
     assert load(examples).cluster.settings

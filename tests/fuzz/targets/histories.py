@@ -48,6 +48,7 @@ def check(data: bytes) -> None:
         (folder / "logs" / "run").mkdir(parents=True)
         (folder / "logs" / "run" / "moot-1.log").write_bytes(log)
         judged = run_command("lab", "judge", FILE, *options)
+        assert "checker has a bug" not in judged.stdout, judged.stdout
         if not judged.stdout:
             assert judged.returncode == 2, "an invalid history has the exit code of a verdict"
             assert FILE in judged.stderr, f"the error does not name the file: {judged.stderr}"

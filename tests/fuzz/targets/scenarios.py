@@ -6,6 +6,7 @@ from random import Random
 
 from msgspec.structs import replace
 
+from moot.gossip.errors import ConfigError
 from moot.lab.model import history
 from moot.lab.model.operations import Add
 from moot.lab.model.scenario import AnyStep, RandomFaults, Scenario, Step, Wait
@@ -33,15 +34,17 @@ def check(data: bytes) -> None:
     _, (content, *_) = inputs.split(data, [FILE])
     with sandbox(Path(str(SCENARIOS))) as folder:
         (folder / FILE).write_bytes(content)
-        checked = run_command("lab", "check", FILE)
+        checked = run_command("lab", "check", FILE, "--sim")
         if checked.returncode != 0:
             assert FILE in checked.stderr, f"the error does not name the file: {checked.stderr}"
+        try:
+            loaded = library.scenario(FILE)
+        except ConfigError:
             return
         run_command("lab", "show", FILE)
-        loaded = library.scenario(FILE)
     text = scenario_file.dump(loaded)
     assert scenario_file.dump(scenario_file.load(text)) == text, "the scenario changes when it is saved"
-    if _is_cheap(loaded):
+    if checked.returncode == 0 and _is_cheap(loaded):
         recorded = simulated.run(shortened(loaded)).history
         history.load(recorded.dump())
 

@@ -117,6 +117,7 @@ records: st.SearchStrategy[rec.Record] = st.one_of(
     st.builds(rec.Sample, seconds, names, measured, measured, measured, measured),
     st.builds(rec.HttpProbe, seconds, names, st.none() | seconds),
     st.builds(rec.Sockets, seconds, names, st.sampled_from([(), ("packet",), ("packet", "stream")])),
+    st.builds(rec.Carried, seconds, st.sampled_from([(), (rec.PacketKind("tcp", ("raft",)),)])),
     st.builds(rec.Overload, seconds, seconds, st.sampled_from(["machine", "switch"]), counts, seconds),
     st.builds(rec.Ended, seconds),
 )

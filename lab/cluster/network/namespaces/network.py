@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from moot.gossip.faults.model import Faults, LinkFault
 from moot.lab.cluster.model import ClusterAgent, Endpoint, HostLocation, HostNeeds
-from moot.lab.cluster.network import HttpExchange
+from moot.lab.cluster.network import HttpExchange, NetworkRecord
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command
 from moot.lab.cluster.network.feed import FaultFeed
@@ -29,14 +29,14 @@ from moot.lab.cluster.network.namespaces.switch import (
     Plug,
     ResetTraffic,
     SetFaults,
-    TakeOverloads,
+    TakeRecords,
 )
 from moot.lab.cluster.network.namespaces.switch_process import SwitchProcess
 from moot.lab.cluster.network.namespaces.wire import LINK_MTU
 from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.model.backend import Scheduler
 from moot.lab.model.errors import ClusterError, Unsupported
-from moot.lab.model.history.records import SAMPLE_INTERVAL, Overload, Sample
+from moot.lab.model.history.records import SAMPLE_INTERVAL, Sample
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults, effects, flooded
 
@@ -99,7 +99,7 @@ class Namespaces:
         ]
         return [WITHOUT_MOUNTS, *notes] if self._hosts.lacks_mounts else notes
 
-    async def run(self, report: Callable[[Sample | Overload], None]) -> None:
+    async def run(self, report: Callable[[NetworkRecord], None]) -> None:
         with self._sampling:
             while True:
                 await trio.sleep(max(SAMPLE_INTERVAL / self._speed, SAMPLE_INTERVAL_MIN))
@@ -108,15 +108,15 @@ class Namespaces:
                 for name, sent in answer.traffic.items():
                     if name != ATTACKER:
                         report(Sample(now, name, sent.bytes, sent.packets, datagrams=sent.datagrams))
-                for overload in await self.take_overloads():
-                    report(overload)
+                for record in await self.take_records():
+                    report(record)
 
-    async def take_overloads(self) -> list[Overload]:
-        answer = await self._switch.ask(TakeOverloads())
+    async def take_records(self) -> Sequence[NetworkRecord]:
+        answer = await self._switch.ask(TakeRecords())
         self.capture_problem = answer.capture_problem
         if answer.unreadable is not None:
             self.drop_problem = f"`drop` has let messages pass, because {answer.unreadable}"
-        return answer.overloads
+        return answer.records
 
     async def stop(self) -> None:
         self._sampling.cancel()

@@ -30,7 +30,7 @@ from moot.lab.cluster.network.namespaces.overloads import Overloads
 from moot.lab.cluster.network.namespaces.packets import Header, HeaderReader, port_unreachable
 from moot.lab.cluster.network.namespaces.pcap import CaptureWriter
 from moot.lab.cluster.network.namespaces.wire import Packet, Wire
-from moot.lab.model.history.records import Overload
+from moot.lab.model.history.records import Carried, Overload, PacketKind
 
 READ_SIZE: Final = 64 * 1024
 BURST: Final = 64
@@ -72,14 +72,14 @@ class GetTraffic(Struct, tag=True):
     """The answer has the `Traffic` of each host by name."""
 
 
-class TakeOverloads(Struct, tag=True):
-    """The answer has the switch's own failures since the previous such request, and that of the capture.
+class TakeRecords(Struct, tag=True):
+    """The answer has the switch's own failures and the new kinds of packets since the previous such request.
 
-    It also has the first gossip that a drop has let pass because it was unreadable.
+    It also has the failure of the capture, and the first gossip that a drop has let pass because it was unreadable.
     """
 
 
-Request: TypeAlias = Plug | SetFaults | CheckGossip | ResetTraffic | GetTraffic | TakeOverloads
+Request: TypeAlias = Plug | SetFaults | CheckGossip | ResetTraffic | GetTraffic | TakeRecords
 
 
 class Envelope(Struct):
@@ -96,7 +96,7 @@ class Traffic(Struct, array_like=True):
 
 class Answer(Struct):
     traffic: dict[str, Traffic] = {}
-    overloads: list[Overload] = []
+    records: list[Overload | Carried] = []
     capture_problem: str | None = None
     unreadable: Unreadable | None = None
 
@@ -114,9 +114,13 @@ class _Link:
 
     def __post_init__(self) -> None:
         self.gossip_port = self.ports.get(GOSSIP_PORT, 0)
+        self.port_names: dict[int | None, tuple[str, ...]] = {}
+        for name, number in self.ports.items():
+            self.port_names[number] = (*self.port_names.get(number, ()), name)
 
-    def names_of(self, port: int | None) -> list[str]:
-        return [name for name, number in self.ports.items() if number == port]
+
+def _port_names(header: Header, source: _Link, to: _Link) -> tuple[str, ...]:
+    return source.port_names.get(header.source_port, ()) + to.port_names.get(header.to_port, ())
 
 
 class Switch:
@@ -147,6 +151,9 @@ class Switch:
         self._rng = Random()
         self._speed = 1.0
         self._overloads = Overloads(time.monotonic())
+        self._kinds: set[PacketKind] = set()
+        self._carried: list[Carried] = []
+        """The records of `_kinds` that the supervisor has yet to take."""
 
     def run(self) -> None:
         is_open = True
@@ -194,11 +201,12 @@ class Switch:
                 self._by_name[name].sent = Traffic()
             case GetTraffic():
                 return Answer(traffic={name: link.sent for name, link in self._by_name.items()})
-            case TakeOverloads():
+            case TakeRecords():
                 self._overloads.dropped += sum(link.wire.take_drops() for link in self._by_name.values())
                 capture_problem = None if self._capture is None else self._capture.problem
-                overloads = self._overloads.take(time.monotonic())
-                return Answer(overloads=overloads, capture_problem=capture_problem, unreadable=self._unreadable)
+                records: list[Overload | Carried] = [*self._overloads.take(time.monotonic()), *self._carried]
+                self._carried.clear()
+                return Answer(records=records, capture_problem=capture_problem, unreadable=self._unreadable)
             case _:
                 assert_never(request)
         return Answer()
@@ -213,6 +221,8 @@ class Switch:
         return None
 
     def _plug(self, link: _Link) -> None:
+        if not self._by_name:
+            self._carried.append(Carried(time.monotonic()))
         if (old := self._by_name.get(link.name)) is not None:
             del self._by_address[old.address]
             self._backlog.discard(old)
@@ -274,6 +284,11 @@ class Switch:
                 self._send(Packet(port_unreachable(packet.data, header)), source, [0.0], Faults())
 
     def _forward_to(self, to: _Link, packet: Packet, header: Header, source: _Link) -> None:
+        if header.transport is not None:
+            kind = PacketKind("udp" if header.transport == "packet" else "tcp", _port_names(header, source, to))
+            if kind not in self._kinds:
+                self._kinds.add(kind)
+                self._carried.append(Carried(time.monotonic(), (kind,)))
         if not (self._faults.links or self._faults.sides or self._faults.slow):  # a shortcut for large transfers
             self._write(packet, to)
             self._record(packet, is_lost=False)
@@ -311,7 +326,7 @@ class Switch:
     def _apply_faults(self, to: _Link, packet: Packet, header: Header, source: _Link) -> None:
         are_members = source.name in self._members and to.name in self._members
         faults = self._faults if are_members else self._faults_of_outsiders
-        ports = source.names_of(header.source_port) + to.names_of(header.to_port) if faults.links else []
+        ports = _port_names(header, source, to)
         if header.transport is not None and faults.is_rejected(source.name, to.name, header.transport, ports):
             self._record(packet, is_lost=True)
             if header.gets_errors:
