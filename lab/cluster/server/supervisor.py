@@ -15,7 +15,7 @@ import trio
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.lab.cluster.control import CheckScenario, NewCluster
+from moot.lab.cluster.control import NewCluster
 from moot.lab.cluster.directory import Purpose
 from moot.lab.cluster.fast_clock import Loader
 from moot.lab.cluster.folder import ClusterFolder
@@ -28,7 +28,7 @@ from moot.lab.cluster.model import (
     RunSummary,
     SavedCluster,
 )
-from moot.lab.cluster.network import Network
+from moot.lab.cluster.network import Network, NetworkRecord
 from moot.lab.cluster.processes.fork_server import ProcessChange
 from moot.lab.cluster.processes.host import working_directory
 from moot.lab.cluster.processes.orphans import resume_helpers
@@ -51,9 +51,11 @@ from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults, fault_texts
 from moot.lab.model.operations.keys import key_name, key_of
 from moot.lab.model.operations.result import OperationResult
+from moot.lab.model.scenario import Scenario
 from moot.lab.model.selectors import CLONE
 from moot.lab.model.spec import USE_NAMESPACES, AgentSpec, Group
 from moot.lab.model.views import alive_in
+from moot.lab.model.walk import walk
 
 POLL_INTERVAL: Final = 0.02
 """Seconds between checks of a goal."""
@@ -133,7 +135,7 @@ class Supervisor:
         resume_helpers()
         try:
             self._processes.check()
-            await self._note_overloads()
+            await self._take_network_records()
         except ClusterError as error:
             return str(error)
         return None
@@ -201,16 +203,16 @@ class Supervisor:
         An experiment also gets that error if a fault has not taken effect, because its verdicts would be wrong.
         """
         with suppress(ClusterError):  # `run` reports a broken network
-            await self._note_overloads()
+            await self._take_network_records()
         await self.store.save()
         if self._network.drop_problem and self._folder.purpose is Purpose.EXPERIMENT:
             raise ClusterError(self._network.drop_problem)
         return HistoryLocation(self.store.history.size, self.interpreter.roster.members, self._clock)
 
-    async def _note_overloads(self) -> None:
+    async def _take_network_records(self) -> None:
         self._stalls.check()
-        for overload in await self._network.take_overloads():
-            self._stalls.add(overload)
+        for record in await self._network.take_records():
+            self._on_network_record(record)
 
     def token_for(self, address: str, *, is_inside: bool = False) -> str:
         """The access token of the agent that listens at an HTTP or RPC address, written as `ip:port`.
@@ -242,12 +244,12 @@ class Supervisor:
             return False
         return True
 
-    async def check_scenario(self, request: CheckScenario) -> None:
+    async def check_scenario(self, scenario: Scenario) -> None:
         """Raises Unsupported if a scenario does not apply, and ConfigError if one of its programs cannot run."""
-        support = Support(request.spec, self._programs, self._network)
-        support.check_needs(request.needs, self.members)
-        support.check_steps(request.operations, request.goals)
-        if any(isinstance(operation, op.Drop) for operation in request.operations):
+        support = Support(scenario.cluster, self._programs, self._network)
+        support.check_needs(scenario.needs, self.members)
+        support.check_steps(scenario)
+        if any(isinstance(visit.part, op.Drop) and not visit.is_optional for visit in walk(scenario)):
             await self._network.check_gossip()
 
     async def start_cluster(self, within: float) -> None:
@@ -334,11 +336,13 @@ class Supervisor:
         if isinstance(record, Command):
             self.commands.append(record)
 
-    def _on_network_record(self, record: Sample | Overload) -> None:
+    def _on_network_record(self, record: NetworkRecord) -> None:
         if isinstance(record, Overload):
             self._stalls.add(record)
-        else:
+        elif isinstance(record, Sample):
             self._on_traffic(record)
+        else:
+            self.on_record(record)
 
     def _on_traffic(self, sample: Sample) -> None:
         agent = self.agents.get(sample.agent)
