@@ -52,6 +52,7 @@ from moot.lab.runs.remote import run_on_workers
 from moot.lab.runs.resize import resized
 from moot.lab.runs.results import Conclusion, Result, Trial, exit_code, not_started
 from moot.lab.runs.simulated import check_in_simulator, run_trial
+from moot.lab.runs.standing import recipes_of
 from moot.lab.runs.workers import workers
 from moot.lab.search.shrink import Size
 
@@ -188,7 +189,7 @@ def _run_real(
         echo(f"sending {text.count(len(trials), 'run')} to {dask}; workers do not report single steps", err=True)
         return run_on_workers(trials, dask, options)
     # agents mostly wait, but other programs can need much more memory and CPU time
-    per_core = 4 if any(library.recipes_of(trial.scenario) for trial in trials) else 8
+    per_core = 4 if any(recipes_of(trial.scenario) for trial in trials) else 8
     return run_on_agents(trials, jobs or ceil(per_core * CORES / options.speed), partial(echo, err=True), options)
 
 

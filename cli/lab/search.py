@@ -10,6 +10,7 @@ from moot.cli.console import echo, usage_errors
 from moot.gossip.system import usable_cores
 from moot.lab.model.scenario import Scenario
 from moot.lab.runs import library
+from moot.lab.runs.standing import promised_by_recipes
 
 
 def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
@@ -55,6 +56,7 @@ def valid_scenario(name: str) -> Scenario:
     """Load a scenario with its own checkers and its recipes, so that mistakes show early. Raises ConfigError."""
     note_hidden_file(name)
     scenario = library.scenario(name, import_checkers=True)
+    promised_by_recipes(scenario, import_checkers=True)
     library.check_value_names(scenario)
     for warning in scenario.cluster.warnings():
         echo(f"warning: {warning}", err=True)

@@ -36,7 +36,7 @@ class Convergence(Checker):
 
     within: Seconds = 150.0
     listed: bool = False
-    excuse_splits: bool = True
+    excuse_splits: bool = False
 
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]

@@ -289,8 +289,8 @@ class Exits(Checker):
     """
 
     most: Count = 0
-    clones: bool = True
-    twins: bool = True
+    clones: bool = False
+    twins: bool = False
 
     def judge(self, review: Review) -> Verdict:
         world = review.world

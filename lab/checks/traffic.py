@@ -27,7 +27,7 @@ class Quiet(Checker):
 
     A rate is the number of messages that an average member sends per second, measured over `window` seconds. The idle
     rate is that of the window before the first operation. Every operation is a disturbance. Traffic is not judged
-    while a fault is active or a member is paused. Where the network counts packets, UDP is also judged by itself,
+    while a fault affects a running member, or one is paused. Where the network counts packets, UDP is also judged by itself,
     because a busy TCP protocol such as Raft would hide a storm of gossip.
     """
 
@@ -61,7 +61,7 @@ class Quiet(Checker):
         for at, following in pairwise([*disturbances, inf]):
             until = min(following, review.world.end)
             epoch = review.epochs.at(at + RESOLUTION)
-            if epoch.faults or epoch.awake != epoch.up.keys():
+            if not epoch.is_calm:
                 continue
             deadline = at + self.within + self.window
             for end in sorted({min(deadline, until), until}):

@@ -125,9 +125,11 @@ class Interpreter:
     @property
     def pools(self) -> Pools:
         """The pools of the world, and in them the agents that have yet to start."""
-        if not self._planned:
-            return self.world.pools
         pools = Pools(self.world.pools.split(self.roster.names))
+        for first, *others in self._spec.pools:  # programs that cannot join each other still form one cluster
+            for other in others:
+                if not self._backend.can_join(other, first):
+                    pools.merge(first, other)
         for name, others in self._planned.items():
             pools.move(name, [other for other in others if other not in self._planned][:1] or others[:1])
         return pools
@@ -504,10 +506,11 @@ class Interpreter:
             for name in names:
                 await self._backend.attach(self.roster.agents[name])
         fresh = operation.fresh or not self._spec.snapshots
+        pools = self.pools
         startups = []
         for name in names:
             needs_peers = operation.via or fresh or not self._remembers_peers(name)
-            peers = self._peers(name, names, operation.via)
+            peers = self._peers(name, pools, names, operation.via)
             to_join = peers if needs_peers else ()
             startups.append(Startup(name, to_join, fresh, wipe=operation.fresh, fallback_peers=peers, is_later=True))
         await self._start(startups)
@@ -529,8 +532,12 @@ class Interpreter:
             self._planned |= {name: [original_of(name)] for name in names}
         elif not operation.alone:
             self._add_to_first_pool(names)
+        pools = self.pools
         await self._start(
-            [Startup(name, self._peers(name, names, via), keys_from=keys_from, is_later=True) for name in names]
+            [
+                Startup(name, self._peers(name, pools, names, via), keys_from=keys_from, is_later=True)
+                for name in names
+            ]
         )
 
     def _add_to_first_pool(self, names: Sequence[str]) -> None:
@@ -541,11 +548,11 @@ class Interpreter:
         first, *_ = self.in_state(ProcessState.RUNNING, related) or related
         self._planned |= {name: [first] for name in names}
 
-    def _peers(self, name: str, starting: Collection[str], via: Sequence[str]) -> tuple[str, ...]:
+    def _peers(self, name: str, pools: Pools, starting: Collection[str], via: Sequence[str]) -> tuple[str, ...]:
         """The members that an agent joins: those in `via`, or else members of its pool that run or start with it."""
         if via:
             return tuple(other for other in via if other != name)
-        pool = self.pools.of(name if self.roster.agents[name].is_member else self.roster.members[0])
+        pool = pools.of(name if self.roster.agents[name].is_member else self.roster.members[0])
         related = [other for other in self.roster.members if other in pool and self._backend.can_join(name, other)]
         same_pool = [other for other in related if not self._backend.coverage(other).sends_heartbeats]
         running = [other for other in self.in_state(ProcessState.RUNNING, same_pool) if not self._is_leaving(other)]

@@ -126,8 +126,8 @@ class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
 
 AnyStep: TypeAlias = Step | Wait | RandomFaults
 Expected: TypeAlias = Literal["holds", "violated"]
-Need: TypeAlias = Literal["udp", "tcp", "events"]
-"""The members listen for their peers on this transport, or they reveal the user events that they receive."""
+Need: TypeAlias = Literal["udp", "tcp", "events", "memberlist"]
+"""The members listen on this transport, reveal the user events that they receive, or speak memberlist's protocol."""
 
 
 class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -140,6 +140,8 @@ class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """With `simulator` or `processes`, the checker judges only runs of that kind."""
     verdict: Expected = "holds"
     """With `violated`, the check must fail. The run then exits with 0, and is shown as `violated as expected`."""
+    off: bool = False
+    """If true, the checker does not judge the run. This switches off a standing promise."""
 
     @property
     def is_own(self) -> bool:
@@ -152,7 +154,7 @@ class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         return self.check.rpartition(":")[2]
 
 
-EXPECT_KEYS: Final = ("check", "on", "verdict")
+EXPECT_KEYS: Final = ("check", "on", "verdict", "off")
 """The keys of an `[[expect]]` table that are not bounds."""
 
 
@@ -166,7 +168,8 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     source: tuple[str, ...] = ()
     """The incidents or reports behind the scenario."""
     needs: tuple[Need, ...] = ()
-    """Skip the scenario unless the members listen for their peers on `udp` or `tcp`, or reveal user `events`."""
+    """Skip the scenario unless the members listen for their peers on `udp` or `tcp`, reveal user `events`, or speak
+    the protocol of `memberlist`."""
     settle: Seconds = 0.0
     """How long the run continues after the last step and undo. It continues longer while a checker is undecided."""
     start_within: Seconds = 120.0

@@ -9,8 +9,9 @@ from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import SERF_PROGRAMS, build_spec
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.requirements import check_recipe
-from moot.lab.runs.library import for_program, recipes_of
+from moot.lab.runs.library import for_program
 from moot.lab.runs.nemesis import expand_random_steps
+from moot.lab.runs.standing import recipes_of
 
 
 def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:

@@ -102,7 +102,11 @@ def _doubt(result: Result) -> str:
     for expect, verdict in result.verdicts:
         if verdict.outcome in INCONCLUSIVE:
             return f"{verdict.summary} ({expect.name})"
-    return "no checker is applicable" if result.verdicts else "the scenario has no expectations"
+    return (
+        "no checker is applicable"
+        if result.verdicts
+        else "no promise had anything to judge; add an [[expect]], or [members] to the recipe"
+    )
 
 
 def _left_out(result: Result) -> str:

@@ -22,18 +22,20 @@ from moot.lab.checks.registry import checker_for
 from moot.lab.checks.values import AtMost, SameValue
 from moot.lab.model import history
 from moot.lab.model.history import History
-from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Expect, RandomFaults, Scenario, Wait
+from moot.lab.model.operations import StartOperation
+from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.spec import SERF_PROGRAMS, program_name
-from moot.lab.model.walk import final_roster
-from moot.lab.programs.recipe.file import load_recipe
+from moot.lab.programs.recipe.file import joins_peers, load_recipe
 from moot.lab.runs.results import Result, result_of
 from moot.lab.runs.scenario_file import load
+from moot.lab.runs.standing import STANDING, promised_by_recipes, recipes_of
 
 SCENARIOS: Final = files("moot.lab.runs") / "scenarios"
 TEMPLATE: Final = files("moot.lab.runs") / "template.toml"
 SUFFIX: Final = ".toml"
 QUICK_SETTLE: Final = 5.0
 QUICK_RANDOM: Final = 24.0
+QUICK_OUTAGE: Final = 60.0
 FILE_NAME_MAX: Final = 80
 
 
@@ -100,13 +102,19 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
     recipe = load_recipe(program)
     if built_in and recipe.scenario_servers is not None:
         changed = replace(changed, cluster=changed.cluster.with_servers(recipe.scenario_servers))
+    if built_in and not joins_peers(recipe) and len(changed.cluster.pools) == 1:
+        changed = replace(changed, steps=tuple(map(_without_incidental_via, changed.steps)))
     return _stretched(changed, recipe.pace) if built_in and recipe.pace != 1.0 else changed
 
 
-def recipes_of(scenario: Scenario) -> list[str]:
-    """The recipes that a scenario's members run, including members that its steps add."""
-    programs = dict.fromkeys(agent.program for agent in final_roster(scenario).agents.values() if agent.is_member)
-    return [program for program in programs if program not in SERF_PROGRAMS]
+def _without_incidental_via(step: AnyStep) -> AnyStep:
+    """In a single pool, a `via` that names one member only picks one of several that would do."""
+    if not isinstance(step, Step):
+        return step
+    operations = (
+        replace(each, via=()) if isinstance(each, StartOperation) and len(each.via) == 1 else each for each in step.do
+    )
+    return replace(step, do=tuple(operations))
 
 
 def needs_processes(scenario: Scenario) -> str:
@@ -139,8 +147,8 @@ def _values_in(scenario: Scenario) -> Iterator[tuple[str, str]]:
     """Yield each place that uses a value, and the value's name."""
     for number, step in enumerate(scenario.steps, 1):
         yield from ((f"step {number}", name) for name in step.needed_values)
-    for expect in scenario.expects:
-        checker = None if expect.is_own else checker_for(expect)
+    for expect in [*scenario.expects, *promised_by_recipes(scenario)]:
+        checker = None if expect.is_own or expect.off else checker_for(expect)
         if isinstance(checker, SameValue | AtMost):
             yield expect.check, checker.name
 
@@ -164,6 +172,8 @@ def _stretched(scenario: Scenario, pace: float) -> Scenario:
 
     def stretch_expect(expect: Expect) -> Expect:
         durations = {} if expect.is_own else checker_for(expect).durations()
+        if expect.check in STANDING:  # the bounds that it does not set are the program's own
+            durations = {key: value for key, value in durations.items() if key in expect.bounds}
         return replace(expect, bounds={**expect.bounds, **{key: stretch(value) for key, value in durations.items()}})
 
     return replace(
@@ -177,14 +187,17 @@ def _stretched(scenario: Scenario, pace: float) -> Scenario:
 
 
 def quick(scenario: Scenario) -> Scenario:
-    """Shorten a scenario: limit random faults to 24 s and the final wait to 5 s.
+    """Shorten a scenario: limit random faults to 24 s, a single fault to 60 s, and the final wait to 5 s.
 
     The shorter run misses problems that take longer to appear.
     """
-    steps = tuple(
-        replace(step, lasts=min(step.lasts, QUICK_RANDOM)) if isinstance(step, RandomFaults) else step
-        for step in scenario.steps
-    )
+
+    def shorten(step: AnyStep) -> AnyStep:
+        if isinstance(step, Wait) or step.lasts is None:
+            return step
+        return replace(step, lasts=min(step.lasts, QUICK_RANDOM if isinstance(step, RandomFaults) else QUICK_OUTAGE))
+
+    steps = tuple(map(shorten, scenario.steps))
     return replace(scenario, steps=steps, settle=min(scenario.settle, QUICK_SETTLE))
 
 

@@ -11,7 +11,7 @@ from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import TIME_DIGITS, Scenario, Step, Wait
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.results import Result, judge
+from moot.lab.runs.results import Result, judge_so_far, without_silent
 from moot.lab.session.session import Session
 
 
@@ -47,9 +47,14 @@ class Player:
     def result(self, within: float, *, trusted: bool = True) -> Result:
         """Judge the run, which goes on for up to `within` seconds if it is undecided. `trusted` is as for `judge`."""
         history, verdicts = self._session.decide(
-            lambda history: judge(self._scenario, self.labelled(history), trusted=trusted), within
+            lambda history: judge_so_far(self._scenario, self.labelled(history), trusted=trusted), within
         )
-        return Result(self._scenario, self.labelled(history), tuple(verdicts), omitted=tuple(self.omitted))
+        return Result(
+            self._scenario,
+            self.labelled(history),
+            without_silent(self._scenario, verdicts),
+            omitted=tuple(self.omitted),
+        )
 
     def labelled(self, history: History) -> History:
         """A copy of the session's history that names the scenario and the seed."""

@@ -25,10 +25,11 @@ from moot.lab.model.spec import program_name
 from moot.lab.model.walk import final_roster
 from moot.lab.programs.executables import executable_for
 from moot.lab.programs.versions import version_of
-from moot.lab.runs.library import recipes_of, run_names
+from moot.lab.runs.library import run_names
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.play import Player
 from moot.lab.runs.results import Conclusion, Result, Trial, not_started, result_of
+from moot.lab.runs.standing import recipes_of
 from moot.lab.session.processes import ProcessSession
 
 JUDGE_TIME: Final = 3.0

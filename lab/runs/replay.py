@@ -10,26 +10,18 @@ from moot.lab.cluster.model import ClusterStatus
 from moot.lab.model.force_leave import Removal
 from moot.lab.model.history.records import Command
 from moot.lab.model.operations import (
-    Add,
     Clear,
-    Custom,
-    Heal,
     Join,
-    KeyRequest,
     Kill,
     Operation,
-    SendEvent,
-    SendQuery,
     names_in,
 )
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Expect, Scenario, Step, Wait
-from moot.lab.runs.library import recipes_of
+from moot.lab.runs.standing import recipes_of
 
 SETTLE: Final = 20.0
 """How long a saved scenario keeps running after its last step, in seconds, to check that the views still agree."""
-_HARMLESS: Final = (Custom, SendEvent, SendQuery, KeyRequest, Heal, Clear)
-"""These operations alone give `convergence` nothing to judge."""
 
 
 def scenario_of(status: ClusterStatus, commands: Sequence[Command]) -> Scenario:
@@ -61,24 +53,12 @@ def scenario_of(status: ClusterStatus, commands: Sequence[Command]) -> Scenario:
         story=story,
         cluster=replace(status.spec, clients=0) if status.spec.moot_clients else status.spec,
         steps=(*steps, Wait(until=status.settled)) if has_survivors else tuple(steps),
-        expects=(Expect(check=_check_for(status, steps) if has_survivors else "commands"),),
+        expects=(Expect(check="commands"),),
         settle=SETTLE,
     )
     if set(status.spec.programs).issubset(recipes_of(scenario)):  # settings do not affect recipes
         return replace(scenario, cluster=replace(scenario.cluster, settings={}))
     return scenario
-
-
-def _check_for(status: ClusterStatus, steps: Sequence[Step]) -> str:
-    """A checker that has something to judge, and that a correct protocol passes."""
-    operations = [step.do[0] for step in steps]
-    if all(len(pool) == 1 for pool in status.pools):  # no agent has ever seen another
-        return "commands"
-    if all(isinstance(operation, _HARMLESS) for operation in operations):
-        return "accuracy"
-    # `convergence` expects a single pool, however long the agents were left apart on purpose
-    were_apart = len(status.spec.pools) > 1 or any(isinstance(each, Add) and each.alone for each in operations)
-    return "commands" if were_apart else "convergence"
 
 
 def _within(members: Set[str], operation: Operation) -> Operation | None:

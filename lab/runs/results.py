@@ -2,26 +2,29 @@
 
 import enum
 import traceback
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from functools import cache, partial
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
+from moot.gossip.errors import ConfigError
 from moot.lab.checks.own import run_checker
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Outcome, Verdict, unknown
 from moot.lab.model.history import History, Source
-from moot.lab.model.history.records import Command, Ended, Life, LifeEvent, Waited
+from moot.lab.model.history.records import Command, Ended, Waited
 from moot.lab.model.scenario import Expect, Scenario, Wait
+from moot.lab.model.world.rumours import Doubt
 from moot.lab.runs.idle_faults import idle_faults
+from moot.lab.runs.standing import STANDING, Duty, duties, promised_by_recipes
 
 _WORST_FIRST: Final = (Outcome.VIOLATED, Outcome.ERROR, Outcome.UNKNOWN, Outcome.HOLDS, Outcome.NOT_APPLICABLE)
 INCONCLUSIVE: Final = frozenset({Outcome.UNKNOWN, Outcome.ERROR})
-IMPLICIT_CHECKS: Final = ("reached", "commands", "exits")
-"""The checkers that `judge` adds if a scenario does not state them."""
+IMPLICIT_CHECKS: Final = ("reached", "commands", *STANDING)
+"""The checkers that `judge` adds if a scenario does not name them."""
 
 
 class Trial(NamedTuple):
@@ -50,7 +53,7 @@ class Conclusion(enum.StrEnum):
 
 
 class Result(Struct, frozen=True):
-    """A run and its verdicts, in the order of the scenario's expectations."""
+    """A run and its verdicts, first those of the scenario's expectations."""
 
     scenario: Scenario
     history: History
@@ -156,45 +159,76 @@ def result_of(
 
 
 def judge(scenario: Scenario, history: History, *, trusted: bool = True) -> tuple[tuple[Expect, Verdict], ...]:
-    """Run the scenario's checkers, plus `reached`, `commands` and `exits` if the run calls for them.
+    """Judge a finished run by its scenario's expectations and its program's standing promises; see `standing`.
 
-    A fault that no packet could meet adds the verdict `faults`, which is unknown; see `idle_faults`.
+    `reached` and `commands` are added if the run calls for them. A fault that no packet could meet adds the verdict
+    `faults`, which is unknown; see `idle_faults`.
 
     Pass `trusted=False` for a scenario that the user has not named. Its own checkers are then not imported.
     """
-    review = cache(partial(Review, history))
-    expects = [expect for expect in scenario.expects if expect.on in (None, history.source)]
-    stated = {expect.check for expect in expects}
-    expects += [expect for expect in _implicit(scenario, history) if expect.check not in stated]
-    verdicts = [(expect, _verdict(expect, history, review, trusted=trusted)) for expect in expects]
+    return without_silent(scenario, judge_so_far(scenario, history, trusted=trusted))
+
+
+def judge_so_far(scenario: Scenario, history: History, *, trusted: bool = True) -> list[tuple[Expect, Verdict]]:
+    """Like `judge`, but with the standing promises that have nothing to say yet, some of which ask for more time."""
+    verdicts = []
+    try:
+        promised = promised_by_recipes(scenario)
+    except ConfigError as error:  # a history can be judged on a machine that lacks the recipe
+        promised = []
+        verdicts.append((Expect(check="recipe"), unknown(f"its promises were not judged: {error}")))
+    try:
+        review = Review(history)
+        all_duties = list(duties(scenario, promised, review))
+    except Exception as error:  # this says nothing about the program
+        return [(Expect(check="history"), _bug(error))]
+    named = {expect.check for expect in scenario.expects if expect.on in (None, history.source)}
+    implicit = (expect for expect in _implicit(scenario, history) if expect.check not in named)
+    all_duties += [Duty(expect, expect.bounds, is_standing=False) for expect in implicit]
+    verdicts += [(duty.expect, _verdict(duty, review, trusted=trusted)) for duty in all_duties]
     if idle := idle_faults(scenario, history):
         verdicts.append((Expect(check="faults"), unknown("; ".join(idle))))
-    return tuple(verdicts)
+    return verdicts
+
+
+def without_silent(
+    scenario: Scenario, verdicts: Iterable[tuple[Expect, Verdict]]
+) -> tuple[tuple[Expect, Verdict], ...]:
+    """Leave out the standing promises that do not apply to the program, or that had nothing to judge."""
+
+    def is_silent(expect: Expect, verdict: Verdict) -> bool:
+        has_no_exits = expect.check == "exits" and not verdict.figures.get("exits")  # that alone must not pass a run
+        is_empty = verdict.is_vacuous or verdict.outcome is Outcome.NOT_APPLICABLE or (has_no_exits and bool(verdict))
+        return is_empty and expect not in scenario.expects
+
+    return tuple(pair for pair in verdicts if not is_silent(*pair))
 
 
 def _implicit(scenario: Scenario, history: History) -> Iterator[Expect]:
-    """The default expectations of a scenario, except those that have nothing to report."""
+    """What a scenario's steps expect, unless that has nothing to report."""
     waits = history.of(Waited)  # a cluster that was operated by hand records no waits
     has_waited = bool(waits) and any(isinstance(step, Wait) for step in scenario.steps)
     if has_waited or any(not wait.reached for wait in waits):
         yield Expect(check="reached")
     if any(command.error and not command.is_excused for command in history.of(Command)):
         yield Expect(check="commands", bounds={"strict-only": True})
-    if any(life.what is LifeEvent.ENDED or life.is_unasked for life in history.of(Life)):
-        yield Expect(check="exits")
 
 
-def _verdict(expect: Expect, history: History, review: Callable[[], Review], *, trusted: bool) -> Verdict:
-    """An exception in a checker says nothing about the program, so it becomes a verdict with the outcome ERROR."""
+def _verdict(duty: Duty, review: Review, *, trusted: bool) -> Verdict:
+    expect = replace(duty.expect, bounds=duty.bounds)
     if expect.is_own:
         if not trusted:
             return unknown(f"{expect.check} was not run, because it is code; name the scenario with --scenario")
-        return run_checker(expect.check, expect.bounds, history)
+        return run_checker(expect.check, expect.bounds, review.history)
     checker = checker_for(expect)
     try:
-        verdict = checker.verdict(review())
-    except Exception as error:
-        place = traceback.extract_tb(error.__traceback__)[-1]
-        problem = f"{Path(place.filename).name}:{place.lineno}: {type(error).__name__}: {error}"
-        verdict = Verdict(Outcome.ERROR, f"moot's checker has a bug: {problem}")
+        verdict = checker.verdict(review.also_excusing(Doubt.NOISE) if duty.is_standing else review)
+    except Exception as error:  # this says nothing about the program
+        verdict = _bug(error)
     return verdict.described_by(checker)
+
+
+def _bug(error: Exception) -> Verdict:
+    place = traceback.extract_tb(error.__traceback__)[-1]
+    problem = f"{Path(place.filename).name}:{place.lineno}: {type(error).__name__}: {error}"
+    return Verdict(Outcome.ERROR, f"moot's checker has a bug: {problem}")

@@ -1,5 +1,6 @@
 """Reads and writes scenario files. `moot.lab.model.scenario` describes the format."""
 
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -29,6 +30,7 @@ from moot.lab.model.tables import (
     table_of,
 )
 from moot.lab.model.walk import Part, Visit, map_members, rewrite
+from moot.lab.programs.recipe.model import Recipe
 from moot.lab.runs.nemesis import check_kinds
 
 STEPS_MAX: Final = 1000
@@ -44,6 +46,18 @@ def load(text: str, path: str = "scenario", *, import_checkers: bool = False) ->
     return read_file(
         text, path, lambda file: _read_scenario(file, Path(path).parent, import_checkers=import_checkers)
     )
+
+
+def expects_of(recipe: Recipe, *, import_checkers: bool = False) -> list[Expect]:
+    """Parse the `[[expect]]` tables of a recipe. `import_checkers` is as for `load`. Raises ConfigError."""
+    try:
+        tables = TomlValue(recipe.expect, ("expect",)).items()
+        expects = [_read_expect(table, recipe.file.parent) for table in tables]
+        if import_checkers:
+            _import_checkers(expects)
+    except Mistake as error:
+        raise ConfigError(f"{recipe.file}: {error}") from None
+    return expects
 
 
 def check(scenario: Scenario) -> None:
@@ -65,13 +79,18 @@ def _read_scenario(file: TomlValue, folder: Path, *, import_checkers: bool) -> S
     if len(scenario.steps) > STEPS_MAX:
         raise Mistake(("step",), f"a scenario can have at most {STEPS_MAX} steps")
     scenario = rewrite(scenario, lambda visit: _checked(visit, scenario.cluster))
-    for index, expect in enumerate(scenario.expects):
-        if expect.is_own and import_checkers:
+    if import_checkers:
+        _import_checkers(scenario.expects)
+    return scenario
+
+
+def _import_checkers(expects: Sequence[Expect]) -> None:
+    for index, expect in enumerate(expects):
+        if expect.is_own and not expect.off:
             with errors_at(("expect", index, "check")):
                 checker = load_checker(expect.check)
             with errors_at(("expect", index)):
                 checker.arguments(expect.bounds)
-    return scenario
 
 
 def _read_step(step: TomlValue, folder: Path) -> AnyStep:

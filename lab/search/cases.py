@@ -1,7 +1,7 @@
 """Generates the scenarios of a search: a few overlapping faults and membership operations on a small cluster.
 
-A case expects only that nothing stays wrong. It passes if the views agree one interval of repair after its last
-step, or later. It fails if they are still wrong after `PATIENCE` intervals.
+The program's standing promises judge a case. It adds expectations only for members that have left or were pruned, and
+for the leader. These fail if something is still wrong after `PATIENCE` intervals of repair.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -39,6 +39,8 @@ REPAIR_SHARE: Final = 0.35
 REPAIR_INTERVAL: Final = 30.0
 """The time between push/pulls, and between attempts to reconnect."""
 PATIENCE: Final = 5
+IDLE_WAIT: Final = (13, 13)
+"""Before the first operation, `quiet` measures the idle rate."""
 NO_WAIT: Final = (0, 0)
 GOSSIP_WAIT: Final = (1, 3)
 DETECTION_WAIT: Final = (14, 30)
@@ -134,7 +136,7 @@ def _draw_operations(rng: Random, kinds: Sequence[str], outlook: Outlook) -> Ite
 
 def _timed(rng: Random, operations: Sequence[Operation], pace: float) -> Iterator[Step]:
     """A step is lenient, because a program may refuse a request, and a process may have exited by itself."""
-    wait = GOSSIP_WAIT
+    wait = IDLE_WAIT
     for operation in operations:
         yield Step(do=(operation,), after=round(rng.randint(*wait) * pace, 3), lenient=True)
         (wait,) = rng.choices(list(WAIT_WEIGHTS), list(WAIT_WEIGHTS.values()))
@@ -147,7 +149,6 @@ def _expectations(target: Target, operations: Sequence[Operation], down: Sequenc
     # an attempt to reconnect goes to a random failed member, so those that are down waste most attempts
     within = {"within": PATIENCE * max(1, len(down)) * REPAIR_INTERVAL * target.pace}
     if target.has_members:
-        yield Expect(check="convergence", bounds={**within, "excuse-splits": True})
         departures = {type(operation) for name in down for operation in _since_last_run(name, operations)}
         if op.Leave in departures or op.ForceLeave in departures:
             yield Expect(check="left-stays-left", bounds=within)
@@ -157,9 +158,6 @@ def _expectations(target: Target, operations: Sequence[Operation], down: Sequenc
     is_intact = not down and not any(kind_of(operation) in REPLACING_KINDS for operation in operations)
     if target.has_leader and is_intact:
         yield Expect(check="same-value", bounds=within)
-    # one of two processes with the same name may give up
-    has_clone = any(isinstance(operation, op.Clone) for operation in operations)
-    yield Expect(check="exits", bounds={"most": 1} if has_clone else {})
 
 
 def _since_last_run(name: str, operations: Sequence[Operation]) -> Iterator[Operation]:

@@ -186,6 +186,10 @@ class Finding:
 
 
 def _focused(scenario: Scenario, failed: Expect) -> Scenario:
-    """Keep the expectation that has failed, and those that stand in for a stricter default, such as `exits`."""
-    others = [each for each in scenario.expects if each.check in IMPLICIT_CHECKS and each.bounds and each != failed]
-    return replace(scenario, expects=(failed, *others))
+    """Keep the expectation that has failed, and those that change or switch off what would judge the run anyway."""
+    kept = (
+        each
+        for each in scenario.expects
+        if each == failed or each.off or (each.check in IMPLICIT_CHECKS and each.bounds)
+    )
+    return replace(scenario, expects=tuple(kept))

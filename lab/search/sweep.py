@@ -202,7 +202,7 @@ def _problems(result: Result) -> Iterator[str]:
     if result.error:
         yield result.error.splitlines()[0]
     elif not result.verdicts:
-        yield "no expectations"
+        yield "nothing was judged"
     for expect, verdict in result.verdicts:
         if verdict.outcome in INCONCLUSIVE:
             yield f"{expect.name} {verdict.outcome} ({verdict.summary})"

@@ -78,7 +78,7 @@ def with_blips(history: History, moments: list[float]) -> Iterator[History]:
 def check_same_run(result: Result) -> None:
     """Assert that neither polling nor a blip turns a verdict around."""
     history = result.history
-    checkers = [checker_for(expect) for expect in result.scenario.expects] + [CHECKERS[check]() for check in ON_VIEWS]
+    checkers = [checker_for(expect) for expect, _ in result.verdicts] + [CHECKERS[check]() for check in ON_VIEWS]
     full = Review(history)
     reduced = Review(polled(history))
     for checker in checkers:

@@ -162,6 +162,11 @@ class Support:
         coverages = [self.coverage(agent) for agent in self._spec.agents()]
         if "events" in needs and not any(Observable.EVENTS in coverage.observables for coverage in coverages):
             raise Unsupported(f"the scenario needs user events, which {coverages[0].program} does not reveal")
+        for program in (self._programs(group) for group in self._spec.member_groups):
+            if "memberlist" in needs and not program.speaks_memberlist:
+                raise Unsupported(
+                    f"the scenario tests a feature of memberlist, which {program.coverage.program} does not use"
+                )
         for need, transport in _TRANSPORTS.items():
             for agent in members:
                 if need in needs and agent.transports and transport not in agent.transports:

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from moot.gossip.faults.model import MessageKind
 from moot.lab.model import operations as op
-from moot.lab.model.connectivity import Connectivity
+from moot.lab.model.connectivity import Connectivity, is_block
 from moot.lab.model.history.records import Command, LifeEvent
 from moot.lab.model.symptoms import Truth
 from moot.lab.model.world import World, sent_at
@@ -165,6 +165,12 @@ class Epoch:
             if partly_blocked := self.intact_links.cuts(agent).either_way - self.links.cuts(agent).either_way:
                 return self.intact_links.cause(agent, min(partly_blocked))
         return None
+
+    @property
+    def is_calm(self) -> bool:
+        """Whether no process is paused or affected by a fault. A cut of a member that is down affects none."""
+        is_cut = any(self.intact_links.cuts(agent).either_way & self.awake for agent in self.up)
+        return self.awake == self.up.keys() and all(map(is_block, self.faults)) and not is_cut
 
     # pools and majorities
 

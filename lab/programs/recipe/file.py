@@ -66,6 +66,7 @@ _SERVER_KEYS: Final = (
     "pace",
     "never_with",
     "problems",
+    "expect",
 )
 """The keys that `[clients]` neither has nor can change."""
 _VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -103,6 +104,12 @@ def used_variables(recipe: Recipe) -> set[str]:
     texts = [recipe.member, *_strings([arguments, recipe.environment, recipe.files, recipe.initial_files])]
     used = {name for text in texts for name in names_in(text)}
     return used.union(*(names_in(listing.each) for name, listing in recipe.lists.items() if name in used))
+
+
+def joins_peers(recipe: Recipe) -> bool:
+    """Whether the lab can tell an agent which members to join."""
+    used = used_variables(recipe)
+    return any(name in used and items.of == "peers" for name, items in recipe.all_lists.items())
 
 
 def variables_in(action: Action) -> set[str]:
@@ -236,6 +243,8 @@ def _check_actions(recipe: Recipe) -> None:
             raise InvalidField(key, "headers, body and json need http")
         if isinstance(action, OperationAction) and action.signal:
             _check_signal(f"{key}.signal", action.signal)
+        if isinstance(action, OperationAction) and action.disturbs and key.partition(".")[2] in STANDARD_OPERATIONS:
+            raise InvalidField(f"{key}.disturbs", "applies only to a recipe's own operations; omit it")
         if isinstance(action, Condition | ValueSource | OperationAction):
             _compile(f"{key}.pattern", action.pattern)
         if isinstance(action, MemberList):

@@ -173,6 +173,8 @@ class Recipe(Struct, frozen=True, kw_only=True):
     speaks_serf: bool = False
     """Whether it also uses Serf's protocol, whose intents a `drop` can remove."""
     problems: dict[str, KnownProblem] = {}
+    expect: list[dict[str, Any]] = []
+    """The program's own promises, as in a scenario. `moot.lab.runs.scenario_file.expects_of` reads them."""
     address_variable: str = ""
     """The environment variable from which the program's own commands take an agent's URL."""
     web: Condition | None = None

@@ -31,7 +31,7 @@ from moot.lab.model.values import ID
 from moot.lab.model.views import Status
 from moot.lab.programs.recipe.actions import ActionFailed, Caller, environment_of
 from moot.lab.programs.recipe.direct_requests import command_of
-from moot.lab.programs.recipe.file import used_variables, variables_in
+from moot.lab.programs.recipe.file import joins_peers, variables_in
 from moot.lab.programs.recipe.model import (
     MEMBER_VARIABLES,
     STANDARD_OPERATIONS,
@@ -163,8 +163,7 @@ class RecipeProgram:
         self.host_needs = HostNeeds(recipe.root, paths_of(recipe))
         self.speaks_memberlist = recipe.speaks_memberlist
         self.speaks_serf = recipe.speaks_serf
-        used = used_variables(recipe)
-        self.joins_peers = any(name in used and items.of == "peers" for name, items in recipe.all_lists.items())
+        self.joins_peers = joins_peers(recipe)
 
     @property
     def coverage(self) -> Coverage:

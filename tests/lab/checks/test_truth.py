@@ -160,12 +160,12 @@ def test_a_clone_excuses_nothing_once_it_has_replaced_the_member() -> None:
 @pytest.mark.parametrize(
     ("agent", "at", "bounds", "expected"),
     [
-        ("c~2", 6, {}, "holds"),
-        ("c~2", 6, {"clones": False}, "violated"),
-        ("c", 6, {}, "holds"),
-        ("c", 6, {"twins": False}, "violated"),
-        ("c", 90, {}, "violated"),
-        ("b", 6, {}, "violated"),
+        ("c~2", 6, {"clones": True}, "holds"),
+        ("c~2", 6, {}, "violated"),
+        ("c", 6, {"twins": True}, "holds"),
+        ("c", 6, {"clones": True}, "violated"),
+        ("c", 90, {"twins": True}, "violated"),
+        ("b", 6, {"clones": True, "twins": True}, "violated"),
     ],
 )
 def test_only_a_clone_or_its_twin_may_exit_because_of_its_name(
@@ -255,7 +255,7 @@ def test_each_pool_is_judged_by_itself() -> None:
 
 def test_members_that_were_told_to_join_are_one_pool() -> None:
     join = Command(10, Join(("a",), ("c",)), reply=Joined(1, 1))
-    assert outcome(apart(join), "convergence") == "violated"
+    assert outcome(apart(join), "convergence", excuse_splits=True) == "violated"
     assert outcome(apart(replace(join, error="wrong label", reply=None)), "convergence") == "holds"
     added: list[Record] = [lasting(5, "delay 1ms"), saw(11, "e", "e", "alive")]
     assert outcome(apart(*added, started(10, "e")), "convergence") == "holds"
