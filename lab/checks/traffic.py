@@ -27,8 +27,8 @@ class Quiet(Checker):
 
     A rate is the number of messages that an average member sends per second, measured over `window` seconds. The idle
     rate is that of the window before the first operation. Every operation is a disturbance. Traffic is not judged
-    while a fault affects a running member, or one is paused. Where the network counts packets, UDP is also judged by itself,
-    because a busy TCP protocol such as Raft would hide a storm of gossip.
+    while a running member is paused or affected by a fault. Where the network counts packets, UDP is also judged by
+    itself, because a busy TCP protocol such as Raft would hide a storm of gossip.
     """
 
     within: Seconds = 25.0

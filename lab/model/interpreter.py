@@ -126,8 +126,8 @@ class Interpreter:
     def pools(self) -> Pools:
         """The pools of the world, and in them the agents that have yet to start."""
         pools = Pools(self.world.pools.split(self.roster.names))
-        for first, *others in self._spec.pools:  # programs that cannot join each other still form one cluster
-            for other in others:
+        for first, *rest in self._spec.pools:  # programs that cannot join each other still form one cluster
+            for other in rest:
                 if not self._backend.can_join(other, first):
                     pools.merge(first, other)
         for name, others in self._planned.items():
