@@ -149,8 +149,8 @@ def explore(
 ) -> int:
     """Search for membership bugs: `moot lab explore --program consul --speed 5 --for 10m`.
 
-    Without a scenario, each seed draws a few overlapping faults and membership operations. With scenarios, it
-    shuffles their members and shifts their steps. Without --program, moot's own agents run in the simulator.
+    Without a scenario, each seed draws a few overlapping faults and membership operations. With scenarios, it shifts
+    their steps, and shuffles interchangeable members. Without --program, moot's own agents run in the simulator.
 
     Failures are grouped by symptom, and each finding is shrunk. Ctrl-C keeps the findings so far. The exit code is 1
     if a finding is not known. Otherwise it is 2 if half of the runs, or any simulated run of a scenario that you

@@ -26,9 +26,9 @@ else:
     Seconds.register(float)
 
 
-def decode_seconds(_kind: type[Seconds], value: object) -> Seconds:
-    """The msgspec `dec_hook` for structs with fields of the type `Seconds`."""
-    return Seconds(value)  # type: ignore[arg-type]  # mypy knows Seconds only as float
+def decode_seconds(kind: type, value: object) -> object:
+    """The msgspec `dec_hook` for fields of the type `Seconds`. Those of the type `object` stay as they are."""
+    return Seconds(value) if kind is Seconds else value  # type: ignore[arg-type]  # mypy knows Seconds only as float
 
 
 def parse_seconds(text: str) -> float:

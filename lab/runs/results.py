@@ -193,7 +193,7 @@ def _verdict(expect: Expect, history: History, timeline: Callable[[], Timeline],
     checker = checker_for(expect)
     try:
         verdict = checker.verdict(timeline())
-    except Exception as error:
+    except Exception as error:  # the simulator would take it for a crash of the engine
         place = traceback.extract_tb(error.__traceback__)[-1]
         problem = f"{Path(place.filename).name}:{place.lineno}: {type(error).__name__}: {error}"
         verdict = Verdict(Outcome.ERROR, f"moot's checker has a bug: {problem}")

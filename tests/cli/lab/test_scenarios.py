@@ -148,7 +148,7 @@ def test_an_exception_in_the_engine_is_a_violation(monkeypatch: pytest.MonkeyPat
 
 
 def test_an_exception_in_a_checker_is_an_error_and_no_finding(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Reached, "judge", lambda *_: {}["planted"])
+    monkeypatch.setattr(Reached, "judge", lambda *_: {"": 0}["planted"])
     assert re.search("error  reached: .* KeyError: 'planted'", lab_prints(2, "run", "sound", "--sim"))
     assert "(1 invalid), 0 findings" in lab_prints(2, "explore", "sound", "--seeds=1", "--jobs=1")
 

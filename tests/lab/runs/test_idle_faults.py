@@ -20,7 +20,7 @@ ONLY_TCP = [Carried(0.0), Carried(0.1, (PacketKind("tcp", ("raft",)),))]
 def idle_in(scenario: Scenario, *records: Record) -> list[str]:
     """The idle faults, if all faults on links have begun."""
     operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
-    began = [FaultBegan(1.0, each) for each in operations if isinstance(each, LinkOperation)]  # type: ignore[arg-type]
+    began = [FaultBegan(1.0, each) for each in operations if isinstance(each, LinkOperation)]
     return idle_faults(scenario, History(records=[*records, *began]))
 
 

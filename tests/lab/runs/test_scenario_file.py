@@ -7,6 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from moot.gossip.errors import ConfigError
+from moot.lab.cluster.control import CheckScenario
+from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.model.goals import HasStatus
 from moot.lab.model.operations import Loss, Partition
 from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
@@ -82,6 +84,11 @@ def test_a_scenario_is_read_and_written() -> None:
     )
     assert load(dump(scenario)) == scenario
     assert dump(scenario).count("[[step]]") == 3
+
+
+def test_a_scenario_reaches_the_supervisor_unchanged() -> None:
+    request = CheckScenario(load(WHOLE + '[[expect]]\ncheck = "same-value"\nname = "state"'))
+    assert decode_line(encode_line(request), CheckScenario) == request
 
 
 @pytest.mark.parametrize(
