@@ -17,7 +17,7 @@ from moot.lab.model.history.records import Ended, Life, LifeEvent, Record, Seen
 from moot.lab.model.scenario import Expect
 from moot.lab.model.views import Status
 from moot.lab.runs import library
-from moot.lab.runs.results import Result
+from moot.lab.runs.results import IMPLICIT_CHECKS, Result
 
 PROGRAM = {program.name: program for program in PROGRAMS}
 SCENARIO = library.scenario("servers-return")
@@ -129,4 +129,5 @@ def test_an_unsupported_scenario_is_shown_with_the_reason(tmp_path: Path) -> Non
 def test_each_symptom_belongs_to_a_checker_of_a_scenario_that_is_run() -> None:
     scenarios = [library.scenario(name) for name in (*SCENARIOS, *(str(ROOT / file) for file in EXAMPLES))]
     checks = {(scenario.name, expect.name) for scenario in scenarios for expect in scenario.expects}
+    checks |= {(scenario.name, check) for scenario in scenarios for check in IMPLICIT_CHECKS}
     assert {(symptom.scenario, symptom.check) for symptom in SYMPTOMS} <= checks

@@ -45,6 +45,7 @@ until = "agreed"
 check = "reached"
 """
 VIOLATED = SOUND + 'verdict = "violated"\n'
+IDLE = 'name = "idle"\n[[expect]]\ncheck = "detection"'
 HASTY = """
 name = "hasty"
 settle = "10s"
@@ -66,7 +67,7 @@ within = "100ms"
 def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A directory with scenarios, in which the commands run."""
     monkeypatch.chdir(tmp_path)
-    for name, text in {"sound": SOUND, "violated": VIOLATED, "hasty": HASTY, "idle": 'name = "idle"\n'}.items():
+    for name, text in {"sound": SOUND, "violated": VIOLATED, "hasty": HASTY, "idle": IDLE}.items():
         Path(f"{name}.toml").write_text(text)
     Path("unknown.toml").write_text(SOUND + '[[expect]]\ncheck = "detection"\n')
     Path("bad.toml").write_text(SOUND.replace('"agreed"', '"happy"'))
@@ -117,7 +118,7 @@ def test_expected_results_exit_with_0() -> None:
     [
         ("violated", 1, "holds (expected: violated)  reached"),
         ("unknown", 2, "unknown  detection: there was no crash to judge"),
-        ("idle", 2, "idle (seed 1), simulator: inconclusive: the scenario has no expectations\n"),
+        ("idle", 2, "idle (seed 1), simulator: inconclusive: there was no crash to judge (detection)\n"),
     ],
 )
 def test_unexpected_results_exit_with_1_and_missing_ones_with_2(name: str, code: int, expected: str) -> None:
@@ -356,7 +357,6 @@ def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
 
 
 def test_an_exploration_with_undecided_runs_does_not_succeed() -> None:
-    Path("idle.toml").write_text('name = "idle"\n[[expect]]\ncheck = "detection"')
     printed = lab_prints(2, "explore", "idle.toml", "--seeds", "2", "--jobs", "1")
     assert "first undecided run: idle (seed 1): there was no crash to judge" in printed
 

@@ -83,16 +83,14 @@ def test_an_idle_member_sends_a_ping_and_an_ack_per_probe_interval() -> None:
     Path("crash.toml").write_text('name = "idle"\nsettle = "100s"\ncluster = {size = 3, profile = "lan"}')
     (point,) = points("probe_interval=500ms")
     assert point["figures"]["traffic.messages"]["median"] == pytest.approx(4, abs=0.4)
-    assert (point["runs"]["undecided"], point["problems"]) == (2, {"no expectations": 2})
+    assert (point["runs"]["held"], point["problems"]) == (2, {})
 
 
 def test_a_crash_that_was_not_judged_has_no_detection_time() -> None:
-    Path("crash.toml").write_text(CRASH.replace('until = "3 failed"', 'after = "1s"\ndo = "start 3"'))
+    Path("crash.toml").write_text(CRASH.replace('until = "3 failed"', 'after = "1s"\ndo = ["heal", "start 3"]'))
     (point,) = points("profile=wan")
     assert "detection.last" not in point["figures"]
-    assert point["problems"] == {
-        "detection unknown (there was no crash to judge; 3 not judged because of a restart)": 2
-    }
+    assert point["problems"] == {"detection unknown (there was no crash to judge)": 2}
 
 
 @pytest.mark.parametrize(

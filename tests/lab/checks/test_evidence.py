@@ -90,7 +90,7 @@ def test_empty_values_do_not_agree() -> None:
 )
 def test_an_unasked_exit_fails_a_run_unless_it_is_expected(end: Life, expect: Expect, exit_code: int) -> None:
     scenario = Scenario(name="exit", expects=(expect,))
-    run = history(end)
+    run = history(end, saw(12, "b", "a", "failed"), saw(12, "c", "a", "failed"))
     assert Result(scenario, run, judge(scenario, run)).exit_code == exit_code
 
 
@@ -106,7 +106,7 @@ def test_an_unasked_exit_fails_a_run_unless_it_is_expected(end: Life, expect: Ex
 )
 def test_a_failed_strict_step_fails_a_run(steps: list[Step], fails: bool) -> None:
     result = simulate(scenario_of(*steps, size=3), 1)
-    assert [(expect.check, found.outcome) for expect, found in result.verdicts] == (
+    assert [(expect.check, found.outcome) for expect, found in result.verdicts if not found] == (
         [("commands", "violated")] if fails else []
     )
 
@@ -131,7 +131,8 @@ def test_a_run_that_cannot_be_simulated_is_a_finding() -> None:
 )
 def test_scenarios_that_cannot_be_judged_are_refused(tmp_path: Path, command: list[str], message: str) -> None:
     file = tmp_path / "real.toml"
-    file.write_text('name = "real"\ncluster.program = "consul"\n[[expect]]\ncheck = "same-value"\nname = "laeder"')
+    name = "laeder" if command == ["check"] else "leader"
+    file.write_text(f'name = "real"\ncluster.program = "consul"\n[[expect]]\ncheck = "same-value"\nname = "{name}"')
     done = moot("lab", *command, str(file))
     assert done.returncode != 0
     assert message in done.stderr
@@ -154,7 +155,7 @@ def test_a_saved_scenario_expects_only_what_its_run_can_show() -> None:
         pools=[("a", "b")],
     )
     saved = replay.scenario_of(status, [Command(1, Custom("write", "x", by=()))])
-    assert (saved.expects, saved.cluster.settings) == ((Expect(check="accuracy"),), {})
+    assert (saved.expects, saved.cluster.settings) == ((Expect(check="commands"),), {})
 
 
 def test_a_trace_finds_the_history_in_a_folder(tmp_path: Path) -> None:

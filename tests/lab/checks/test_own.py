@@ -109,7 +109,10 @@ def test_an_exception_is_that_checkers_error(tmp_path: Path) -> None:
     assert done.returncode == 2
     assert broken["summary"] == f"{tmp_path}/checks.py:12: ZeroDivisionError: division by zero"
     assert "checks.py:14: TypeError: a checker must return" in silent["summary"]
-    assert [(each["check"], each["outcome"]) for each in others] == [("commands", "holds"), ("all_run", "violated")]
+    assert [(each["check"], each["outcome"]) for each in others[:2]] == [
+        ("commands", "holds"),
+        ("all_run", "violated"),
+    ]
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ def outcomes(*steps: Step) -> list[Outcome]:
     """Without and with the excuse."""
     expects = tuple(Expect(check="convergence", bounds={"excuse-splits": excuses}) for excuses in (False, True))
     result = run(scenario_of(*steps, do("heal", after=40.0), size=4, settle=70.0, expects=expects), 1)
-    return [verdict.outcome for _, verdict in result.verdicts]
+    return [verdict.outcome for _, verdict in result.verdicts[:2]]
 
 
 def test_sides_that_know_only_old_addresses_of_each_other_may_stay_apart() -> None:

@@ -63,7 +63,7 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     others = "1970-01-01T00:00:24Z c-1 is another member\n1970-01-01T00:00:59Z c is too late\n"
     write_report([with_logs(result, tmp_path, a=both + secrets + others, b=both)], tmp_path)
     text = (tmp_path / "summary.md").read_text()
-    assert text.startswith("# b sees c as alive 30s after the crash (detection)\n")
+    assert text.startswith("# b sees c as alive although it is dead, 30s after the crash (detection)\n")
     assert "- Program: moot 1.2.3, at 3 times its speed" in text
     assert "- Servers: a, b, c\n" in text
     assert r"and \<b\>no\</b\> `more`, \`\`not\` one." in text
@@ -108,8 +108,10 @@ def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> No
         ("detection", "violated"),
         ("zombie", "violated"),
         ("delivery", "unknown"),
+        ("accuracy", "holds"),
+        ("resurrection", "holds"),
     ]
-    assert '<a href="#t=40.000">40s</a> b sees c as alive 30s after the crash' in verdicts
+    assert '<a href="#t=40.000">40s</a> b sees c as alive although it is dead, 30s after the crash' in verdicts
     assert "and &lt;b&gt;no&lt;/b&gt; `more`" in verdicts
 
 
@@ -133,7 +135,7 @@ def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Pa
     )
     root = Xml.parse(tmp_path / "junit.xml").getroot()
     assert {key: root.get(key) for key in ("tests", "failures", "errors")} == {
-        "tests": "5",
+        "tests": "7",
         "failures": "2",
         "errors": "2",
     }
@@ -142,9 +144,11 @@ def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Pa
         "zombie": ["skipped"],
         "detection within=30.0": ["failure"],
         "delivery within=1000.0": ["error"],
+        "accuracy": [],
+        "resurrection": [],
     }
     failure = next(root.iter("failure")).text or ""
-    assert "40s: b sees c as alive 30s after the crash" in failure
+    assert "40s: b sees c as alive although it is dead, 30s after the crash" in failure
     assert f"replay: moot lab run {tmp_path}/by-hand-processes-1.toml --seed 1" in failure
     assert page.name == "index.html"
     assert "0 passed, 2 failed, 1 inconclusive, 0 skipped" in page.read_text()
@@ -174,7 +178,7 @@ def test_an_aborted_run_has_a_page_that_says_so(tmp_path: Path) -> None:
 
 def test_an_expected_violation_is_not_green_and_a_skipped_run_has_its_reason(tmp_path: Path) -> None:
     whole = violated()
-    expected = ran(whole.history, whole.scenario.expects[0])
+    expected = ran(whole.history, whole.scenario.expects[0], Expect(check="detection", off=True))
     skipped = Result(library.scenario("udp-cut"), History(), skip_reason="it needs UDP")
     index = write_report([expected, skipped], tmp_path).read_text()
     assert '<td class="bad">violated as expected<td>' in index

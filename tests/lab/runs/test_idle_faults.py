@@ -50,7 +50,9 @@ def test_lenient_steps_and_networks_that_see_no_packets_are_exempt() -> None:
 def test_built_in_scenarios_rely_only_on_protocols_that_they_ask_for() -> None:
     for scenario in map(library.scenario, library.names()):
         operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
-        needs_memberlist = any(isinstance(operation, Drop) for operation in operations)
+        needs_memberlist = "memberlist" in scenario.needs or any(
+            isinstance(operation, Drop) for operation in operations
+        )
         kinds = [PacketKind(each) for each in ("udp", "tcp") if each in scenario.needs or needs_memberlist]
         assert idle_in(scenario, Carried(0.0, tuple(kinds))) == [], scenario.name
 

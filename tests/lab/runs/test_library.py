@@ -52,8 +52,8 @@ def test_a_recipes_pace_stretches_only_a_built_in_scenario() -> None:
     original = library.scenario("dark-host")
     slow = library.for_program(original, "nomad", built_in=True)
     assert (*slow.cluster.programs, slow.settle, slow.start_within, slow.timeout) == ("nomad", 50.0, 600.0, 3000.0)
-    assert [step.delay for step in slow.steps] == [10.0, 0.0]
-    assert [expect.bounds for expect in slow.expects[1:3]] == [{"within": 150.0}, {"grace": 150.0}]
+    assert [step.delay for step in slow.steps] == [65.0, 0.0]
+    assert [expect.bounds for expect in slow.expects[:2]] == [{"within": 75.0}, {"within": 150.0}]
     assert load(dump(slow)) == slow
     assert library.for_program(original, "nomad", built_in=False).steps == original.steps
 

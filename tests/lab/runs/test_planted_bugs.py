@@ -51,6 +51,6 @@ def test_convergence_notices_a_push_pull_that_ignores_the_dead(monkeypatch: pyte
         settle=30.0,
         expects=library.scenario("restart-without-udp").expects,
     )
-    assert [verdict.outcome for _, verdict in run(scenario, 1).verdicts] == [Outcome.HOLDS]
+    assert run(scenario, 1).verdicts[0][1].outcome is Outcome.HOLDS
     push_pull_ignores_the_dead(monkeypatch)
-    assert [verdict.outcome for _, verdict in run(scenario, 1).verdicts] == [Outcome.VIOLATED]
+    assert run(scenario, 1).verdicts[0][1].outcome is Outcome.VIOLATED

@@ -14,7 +14,7 @@ from moot.lab.page.report import write_report
 from moot.lab.programs.recipe.file import built_in_recipes
 from moot.lab.runs import library
 from moot.lab.runs.headlines import headline_of, known_problems
-from moot.lab.runs.results import Result, exit_code, result_of
+from moot.lab.runs.results import IMPLICIT_CHECKS, Result, exit_code, result_of
 
 HOLDS = Expect(check="accuracy"), Verdict(Outcome.HOLDS, "fine")
 VIOLATED = Expect(check="zombie"), violated("1 view", [Evidence(1.0, "a still lists b")])
@@ -35,7 +35,11 @@ def result(*verdicts: tuple[Expect, Verdict], error: str = "") -> Result:
         (result(HOLDS), 0, "passed"),
         (result(HOLDS, NOT_APPLICABLE), 0, "passed: delivery is not applicable"),
         (result(NOT_APPLICABLE), 2, "inconclusive: no checker is applicable"),
-        (result(), 2, "inconclusive: the scenario has no expectations"),
+        (
+            result(),
+            2,
+            "inconclusive: no promise had anything to judge; add an [[expect]], or [members] to the recipe",
+        ),
         (result(HOLDS, UNKNOWN), 2, "inconclusive: no crash (detection)"),
         (result(UNKNOWN, VIOLATED), 1, "failed: a still lists b (zombie)"),
         (result(HOLDS, EXPECTED), 0, "violated as expected: a still lists b (zombie)"),
@@ -90,5 +94,5 @@ def test_known_problems_name_what_exists(program: str) -> None:
         example = Path(__file__).parents[3] / "examples" / program / f"{problem.scenario}.toml"
         scenario = library.scenario(str(example) if example.exists() else problem.scenario)
         assert scenario.name == problem.scenario
-        assert problem.check in {expect.check for expect in scenario.expects}
+        assert problem.check in {*IMPLICIT_CHECKS, *(expect.check for expect in scenario.expects)}
         assert problem.symptom in {"", *symptoms}

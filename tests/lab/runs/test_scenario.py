@@ -121,7 +121,7 @@ def test_a_pool_that_was_never_ready_is_a_violation(monkeypatch: pytest.MonkeyPa
         Situation, "_obstacles", lambda *_: iter([Obstacle("stuck", Symptom("", "", Truth.DEAD, Claim.MISSING))])
     )
     result = run(scenario_of(expects=(Expect(check="accuracy"),)), 1)
-    assert [expect.check for expect, _ in result.verdicts] == ["accuracy", "reached"]
+    assert [expect.check for expect, verdict in result.verdicts if not verdict] == ["reached"]
     assert not result.as_expected
 
 
@@ -141,7 +141,7 @@ def test_only_the_effects_of_an_operation_are_undone(steps: list[Step], expected
 def test_expectations_of_the_other_driver_are_not_checked() -> None:
     expects = (Expect(check="answered", on="processes"), Expect(check="accuracy"))
     result = run(scenario_of(expects=expects), 1)
-    assert [expect.check for expect, _ in result.verdicts] == ["accuracy"]
+    assert [expect.check for expect, _ in result.verdicts] == ["accuracy", "convergence"]
     assert result.outcome is Outcome.HOLDS
     result.history.source = "processes"
     verdicts = judge(result.scenario, result.history)

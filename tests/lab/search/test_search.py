@@ -33,7 +33,7 @@ def verbs(scenario: Scenario) -> list[str]:
 def result_of(trial: Trial, *, fails: bool) -> Result:
     verdict = violated("wrong", [Evidence(500.0, "wrong", symptom=SYMPTOM)]) if fails else holds("right")
     return Result(
-        trial.scenario, History(seed=trial.seed, source="processes"), ((trial.scenario.expects[0], verdict),)
+        trial.scenario, History(seed=trial.seed, source="processes"), ((Expect(check="convergence"), verdict),)
     )
 
 

@@ -1,0 +1,155 @@
+"""Every run is judged by the standing promises of its program."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from moot.gossip.errors import ConfigError
+from moot.lab.model.coverage import Coverage
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Listing, Record, Value
+from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.model.spec import build_spec
+from moot.lab.runs import library
+from moot.lab.runs.results import Result, judge
+from moot.lab.runs.simulated import run as simulate
+from moot.lab.runs.standing import promised_by_recipes
+from tests.support.engine_bugs import no_probes
+from tests.support.runs import POLLED, covered, crash, fault, history, life, saw, started
+from tests.support.simulated import do, scenario_of
+
+FALSE_FAILURE = [saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive")]
+SLOW_DETECTION = [crash(10, "c"), saw(60, "a", "c", "failed"), saw(60, "b", "c", "failed")]
+SPLIT_BRAIN = [Value(1, "a", "role", "leader"), Value(1, "b", "role", "leader"), Value(1, "c", "role", "")]
+RECIPE = 'command = "sleep 60"\nvalues.role.run = "cat role"\n'
+
+
+def result_of(run: History, *expects: Expect, program: str = "moot") -> Result:
+    scenario = Scenario(name="test", cluster=build_spec(program=program), expects=expects)
+    return Result(scenario, run, judge(scenario, run))
+
+
+def outcomes(result: Result) -> dict[str, str]:
+    return {expect.name: verdict.outcome for expect, verdict in result.verdicts}
+
+
+def failures(result: Result) -> list[str]:
+    return [expect.name for expect, verdict in result.verdicts if result.is_failure(expect, verdict)]
+
+
+def recipe(folder: Path, text: str) -> str:
+    (folder / "service.toml").write_text(RECIPE + text)
+    return str(folder / "service.toml")
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        (FALSE_FAILURE, ["accuracy"]),
+        (SLOW_DETECTION, ["detection"]),
+        ([*fault(5, 10, "cut c"), saw(8, "a", "c", "failed")], ["convergence"]),
+        (
+            [crash(5, "c"), *(saw(8, name, "c", "failed") for name in "ab"), saw(190, "a", "c", "leaving")],
+            ["convergence", "resurrection"],
+        ),
+        ([life(199, "c", "ended")], ["exits"]),
+        (
+            [
+                started(10, "c~2", member="c"),
+                life(11, "c", "ended"),
+                saw(11, "c~2", "c", "alive"),
+                crash(12, "c~2"),
+                started(13, "c"),
+                *(saw(14, "c", name, "alive") for name in "abc"),
+            ],
+            [],
+        ),
+    ],
+)
+def test_a_scenario_without_expectations_is_judged(records: list[Record], expected: list[str]) -> None:
+    assert failures(result_of(history(records, end=200))) == expected
+
+
+def test_a_promise_whose_premise_never_lasted_says_nothing() -> None:
+    result = result_of(history(crash(99, "c")))
+    assert (outcomes(result), result.exit_code) == ({"accuracy": "holds"}, 0)
+    assert result_of(history(crash(99, "c")), Expect(check="detection")).exit_code == 2
+
+
+def test_a_run_is_inconclusive_if_moot_could_not_see_or_nothing_was_judged() -> None:
+    assert result_of(covered(history(Listing(10, "a", is_readable=False)), POLLED)).exit_code == 2
+    assert result_of(covered(history(crash(10, "c")), Coverage("hidden", ()))).exit_code == 2
+
+
+@pytest.mark.parametrize("operation", ["loss 5%", "mtu 600", "cut c udp", "delay 1s"])
+def test_only_a_scenario_can_ask_for_right_views_on_a_noisy_network(operation: str) -> None:
+    run = history(fault(5, 20, operation), FALSE_FAILURE)
+    assert failures(result_of(run)) == []
+    assert failures(result_of(run, Expect(check="accuracy"))) == ["accuracy"]
+    assert failures(result_of(history(fault(5, 10, operation), FALSE_FAILURE))) == ["accuracy"]
+    assert failures(result_of(history(fault(5, 55, operation), SLOW_DETECTION))) == []
+
+
+@pytest.mark.parametrize(
+    "expect", [Expect(check="detection", bounds={"within": 55.0}), Expect(check="detection", off=True)]
+)
+def test_an_expectation_changes_a_bound_or_switches_a_promise_off(expect: Expect) -> None:
+    assert result_of(history(SLOW_DETECTION), expect).exit_code == 0
+    assert result_of(history(SLOW_DETECTION), replace(expect, on="processes")).exit_code == 1
+
+
+def test_the_pace_and_the_profile_stretch_the_bounds() -> None:
+    assert failures(result_of(covered(history(SLOW_DETECTION), replace(POLLED, pace=2)))) == []
+    on_wan = Scenario(name="wan", cluster=build_spec(profile="wan"))
+    assert all(verdict for _, verdict in judge(on_wan, history(SLOW_DETECTION)))
+
+
+@pytest.mark.parametrize(
+    ("promise", "records", "stated", "expected"),
+    [
+        ('check = "at-most"', SPLIT_BRAIN, [], ["at-most"]),
+        ('check = "at-most"', SPLIT_BRAIN, [Expect(check="at-most", off=True)], []),
+        ('check = "at-most"', SPLIT_BRAIN, [Expect(check="at-most", bounds={"most": 2})], []),
+        ('check = "at-most"', SPLIT_BRAIN, [Expect(check="at-most", bounds={"equals": ""})], ["at-most"]),
+        ('check = "detection"\nwithin = "55s"', SLOW_DETECTION, [], []),
+        ('check = "detection"\nwithin = "55s"', SLOW_DETECTION, [Expect(check="detection")], []),
+        ('check = "accuracy"\noff = true', FALSE_FAILURE, [], []),
+    ],
+)
+def test_a_recipe_adds_promises_and_changes_bounds(
+    tmp_path: Path, promise: str, records: list[Record], stated: Sequence[Expect], expected: list[str]
+) -> None:
+    program = recipe(tmp_path, f"[[expect]]\n{promise}")
+    assert failures(result_of(covered(history(records), POLLED), *stated, program=program)) == expected
+
+
+def test_a_recipe_can_promise_what_its_own_checker_says(tmp_path: Path) -> None:
+    (tmp_path / "checks.py").write_text(
+        "from moot.lab import checker, violated\n@checker\ndef never(run): return violated('no')"
+    )
+    result = result_of(history(), program=recipe(tmp_path, '[[expect]]\ncheck = "checks.py:never"'))
+    assert failures(result) == ["never"]
+    assert "was not run" in judge(result.scenario, result.history, trusted=False)[-1][1].summary
+
+
+def test_a_mistake_in_a_promise_names_the_recipe_and_keeps_a_history_from_passing(tmp_path: Path) -> None:
+    result = result_of(history(), program=recipe(tmp_path, '[[expect]]\ncheck = "at-most"\nmots = 1'))
+    assert result.exit_code == 2
+    with pytest.raises(ConfigError, match=r"service.toml: expect.1.mots: .*did you mean most"):
+        promised_by_recipes(result.scenario)
+
+
+def test_a_run_goes_on_until_a_promise_is_decided(monkeypatch: pytest.MonkeyPatch) -> None:
+    scenario = scenario_of(do("cut 3", "kill 3"))
+    assert outcomes(simulate(scenario, 1))["detection"] == "holds"
+    no_probes(monkeypatch)
+    assert "detection" in failures(simulate(scenario, 1))
+
+
+def test_only_an_incidental_via_is_dropped_for_a_fixed_list_of_peers(tmp_path: Path) -> None:
+    def has_via(name: str) -> bool:
+        return "via=('" in repr(library.for_program(library.scenario(name), recipe(tmp_path, ""), built_in=True))
+
+    assert [has_via(name) for name in ("mass-restart", "dead-seed", "reused-address")] == [False, True, True]
