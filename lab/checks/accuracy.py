@@ -96,8 +96,8 @@ class Accuracy(Checker):
             parts.append(count(len(suspicions.false), "false suspicion"))
         if phantoms:
             parts.append(f"{count(len(phantoms), 'view')} of a member that never existed")
-        refutations = review.history.of(Refuted)
         too_many = self._too_many(failures.false, suspicions.false)
+        refutations = review.history.of(Refuted) if too_many else []
         evidence = [*(_evidence(world, seen, refutations) for seen in too_many), *phantoms]
         summary = ", ".join(parts)
         calm_at = self._calm_at(failures)

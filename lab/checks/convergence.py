@@ -59,13 +59,14 @@ class RunningIsAlive(ViewPromise):
         self._excuses_splits = excuses_splits
         self._silences: Callable[[Epoch, str], list[Rumour]] = cache(self._find_silences)
         self._sides: Callable[[Epoch], Pools] = cache(partial(sides_of, self.world))
+        self._not_among: Callable[[frozenset[str]], set[str]] = cache(lambda members: self._listable - members)
         self._first_refutation: Callable[[Epoch], float] = cache(self._find_first_refutation)
 
     def subjects(self, observer: str) -> Iterable[str]:
         # An entry that is still as it was introduced is right, unless its member has had another process since.
         claims = self.world.claims
         changed = claims.changed_in(observer) | self._restarted | {self.world.latest[observer].member}
-        return sorted((self._listable & changed) | (self._listable - claims.introduced_to(observer)))
+        return sorted((self._listable & changed) | self._not_among(claims.introduced_to(observer)))
 
     @cached_property
     def _restarted(self) -> set[str]:

@@ -60,9 +60,8 @@ class MarkedAsGone(ViewPromise):
         loss = self.loss(epoch, member)
         if loss is None or observer.member == member:
             return None
-        side, peers = epoch.side_of(observer.agent), epoch.peers_of(observer.agent)
         # a small minority would have to probe many unreachable members before it gets to this one
-        if 2 * len(side) < len(peers) or epoch.is_isolated(observer.agent):
+        if epoch.is_in_minority(observer.agent):
             return Hindrance(self.world.name_of(epoch.cut_of(observer.agent)))
         return max(loss, self._failover(epoch, member))
 

@@ -225,15 +225,24 @@ def _shifts(review: Review, process: Process, gaps: Sequence[Span]) -> Iterator[
             verb = "leave" if process.agent in epoch.awake else "pause"
             yield _Shift(epoch.span, epoch, process, Hindrance(f"{verb} {process.agent}"))
             continue
-        marks = {at for span, _ in outages for at in span if epoch.began < at < min(epoch.ended, review.world.end)}
-        for began, ended in pairwise([epoch.began, *sorted(marks), epoch.ended]):
-            # an outage without a duration, such as a dropped packet, still starts the observer's time again
-            cause = next((text for span, text in outages if span.covers(began) or span.began == began), None)
-            is_lasting = any(span.covers(began) for span, _ in outages)
-            if cause is not None:
-                yield _Shift(Span(began, ended if is_lasting else began), epoch, process, Hindrance(cause))
-            if not is_lasting:
-                yield _Shift(Span(began, ended), epoch, process, None)
+        if outages:
+            yield from _between_outages(epoch, process, outages, review.world.end)
+        else:
+            yield _Shift(epoch.span, epoch, process, None)
+
+
+def _between_outages(
+    epoch: Epoch, process: Process, outages: Sequence[tuple[Span, str]], end: float
+) -> Iterator[_Shift]:
+    marks = {at for span, _ in outages for at in span if epoch.began < at < min(epoch.ended, end)}
+    for began, ended in pairwise([epoch.began, *sorted(marks), epoch.ended]):
+        # an outage without a duration, such as a dropped packet, still starts the observer's time again
+        cause = next((text for span, text in outages if span.covers(began) or span.began == began), None)
+        is_lasting = any(span.covers(began) for span, _ in outages)
+        if cause is not None:
+            yield _Shift(Span(began, ended if is_lasting else began), epoch, process, Hindrance(cause))
+        if not is_lasting:
+            yield _Shift(Span(began, ended), epoch, process, None)
 
 
 def _follow(
@@ -261,20 +270,22 @@ def _judge(tally: Tally, promise: Promise[Subject], term: Term, subject: Subject
         return
     is_last = term.span.ended == inf
     tally.reaches_end |= is_last
-    deadline = max(term.span.began, term.disturbance.at) + within
     until = promise.world.end if is_last else term.span.ended - _ROUNDING
     mistakes = [mistake for mistake in promise.mistakes(term, subject) if is_last or mistake.span.began <= until]
+    if not mistakes:
+        tally.kept += 1
+        return
+    deadline = max(term.span.began, term.disturbance.at) + within
     overdue = [
         each for each in mistakes if each.span.began <= until and min(each.span.ended, until) > deadline + RESOLUTION
     ]
     if overdue:
         tally.late.append(_evidence(max(overdue, key=lambda mistake: mistake.span), term, deadline))
         return
-    right_at = max((mistake.span.ended for mistake in mistakes), default=-inf)
+    right_at = max(mistake.span.ended for mistake in mistakes)
     if right_at < inf:
         tally.kept += 1
-        if mistakes:
-            tally.reactions.append(Reaction(right_at, term, subject))
+        tally.reactions.append(Reaction(right_at, term, subject))
     elif is_last:
         tally.decided_at = max(deadline, tally.decided_at or 0.0, *(mistake.span.began for mistake in mistakes))
 

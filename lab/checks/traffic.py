@@ -42,9 +42,10 @@ class Quiet(Checker):
         disturbances = _disturbances(review)
         if not disturbances:
             return nothing_to_judge("there was no disturbance")
-        verdicts = [self._judge_traffic(review, _Traffic(review, "messages"), disturbances)]
-        if any(sample.datagrams for sample in review.history.of(Sample)):
-            verdicts.append(self._judge_traffic(review, _Traffic(review, "datagrams"), disturbances))
+        samples = review.history.of(Sample)
+        verdicts = [self._judge_traffic(review, _Traffic(review, samples, "messages"), disturbances)]
+        if any(sample.datagrams for sample in samples):
+            verdicts.append(self._judge_traffic(review, _Traffic(review, samples, "datagrams"), disturbances))
         violations = [verdict for verdict in verdicts if verdict.outcome is Outcome.VIOLATED]
         undecided = [verdict for verdict in verdicts if verdict.outcome is Outcome.UNKNOWN]
         return [*violations, *undecided, *verdicts][0]
@@ -100,11 +101,11 @@ def _disturbances(review: Review) -> list[float]:
 class _Traffic:
     """One of the observers' counters over time."""
 
-    def __init__(self, review: Review, counter: Literal["messages", "datagrams"]) -> None:
+    def __init__(self, review: Review, samples: list[Sample], counter: Literal["messages", "datagrams"]) -> None:
         self.counter = counter
         self._review = review
         self._readings: dict[str, list[tuple[float, int]]] = {agent: [] for agent in review.observers}
-        for sample in review.history.of(Sample):
+        for sample in samples:
             sent = getattr(sample, counter)
             if sent is not None and sample.agent in self._readings:
                 self._readings[sample.agent].append((sample.at, sent))

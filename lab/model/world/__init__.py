@@ -39,6 +39,7 @@ from moot.lab.model.history.records import (
     Listing,
     Overload,
     Record,
+    Sample,
     Seen,
     Sockets,
     Value,
@@ -115,6 +116,8 @@ class World:
     def apply(self, record: Record) -> None:
         self.end = max(self.end, record.at)
         match record:
+            case Sample():  # most records are samples, and they change nothing
+                return
             case Seen():
                 self._apply_seen(record)
             case Introduced():

@@ -28,6 +28,7 @@ class Claims:
         self._keeps_past = keeps_past
         self._changes: dict[str, dict[str, list[Seen]]] = {}
         self._introductions: dict[str, Introduced] = {}
+        self._introduced_to: dict[str, frozenset[str]] = {}
         self._current: dict[str, dict[str, Status]] = {}
         """The views that `current` has been asked for."""
         self._snapshots: dict[str, View] = {}
@@ -63,6 +64,7 @@ class Claims:
 
     def introduce(self, introduced: Introduced) -> None:
         self.listed.update(introduced.members)
+        self._introduced_to |= dict.fromkeys(introduced.members, frozenset(introduced.members))
         for observer in introduced.members:
             self._introductions[observer] = introduced
             self._current.pop(observer, None)
@@ -78,7 +80,8 @@ class Claims:
     def current(self, observer: str) -> View:
         """The latest status of each member that an observer lists. Later records change the result in place."""
         if observer not in self._current:
-            view = dict.fromkeys(self.introduced_to(observer), Status.ALIVE)
+            introduced = self._introductions.get(observer)
+            view = dict.fromkeys(introduced.members if introduced else (), Status.ALIVE)
             for member, changes in self._changes.get(observer, {}).items():
                 view[member] = changes[-1].status
                 if view[member] is Status.NONE:
@@ -98,10 +101,9 @@ class Claims:
 
     # the past
 
-    def introduced_to(self, observer: str) -> Set[str]:
+    def introduced_to(self, observer: str) -> frozenset[str]:
         """The members that an observer's first process listed from its start."""
-        introduced = self._introductions.get(observer)
-        return introduced.members.keys() if introduced else frozenset()
+        return self._introduced_to.get(observer, frozenset())
 
     def changed_in(self, observer: str) -> Set[str]:
         """The members whose entries in an observer's list have changed, other than by the introduction."""
@@ -130,9 +132,11 @@ class Claims:
         changes = self.changes(observer, member)
         first = bisect_right(changes, span.began, key=_TIME)
         later = changes[first : bisect_left(changes, span.ended, key=_TIME)]
-        states = [changes[first - 1] if first else Seen(span.began, observer, member, Status.NONE), *later]
+        initial = changes[first - 1] if first else Seen(span.began, observer, member, Status.NONE)
+        if not later:  # by far the most common case
+            return [(Span(span.began, inf), initial)]
         marks = [span.began, *(seen.at for seen in later), inf]
-        return [(Span(*each), seen) for each, seen in zip(pairwise(marks), states, strict=True)]
+        return [(Span(*each), seen) for each, seen in zip(pairwise(marks), [initial, *later], strict=True)]
 
     def first_time(self, observer: str, member: str, statuses: Collection[Status], span: Span) -> float:
         """The first time in an interval at which an entry has one of these statuses, or `inf`."""

@@ -69,16 +69,13 @@ class Epoch:
         self.disturbance = disturbance
         self.began = disturbance.at
         self.ended = ended
+        self.span = Span(self.began, ended)
         self._world = world
         self._shortest = shortest
         self._retired = retired
         self._electorates: dict[System, Electorate] = {}
         self._sides: dict[tuple[frozenset[str], frozenset[str]], frozenset[str]] = {}
         self._links_without: dict[MessageKind, Connectivity] = {}
-
-    @property
-    def span(self) -> Span:
-        return Span(self.began, self.ended)
 
     # processes
 
@@ -198,7 +195,14 @@ class Epoch:
 
     def is_isolated(self, agent: str) -> bool:
         """Whether an agent has peers, but is cut off from each of them in at least one direction."""
-        return len(self.side_of(agent)) == 1 < len(self.peers_of(agent))
+        return self.links.has_cuts and len(self.side_of(agent)) == 1 < len(self.peers_of(agent))
+
+    def is_in_minority(self, agent: str) -> bool:
+        """Whether an agent is isolated, or reaches fewer than half of its peers directly."""
+        if not self.links.has_cuts:
+            return False
+        reached, peers = len(self.side_of(agent)), len(self.peers_of(agent))
+        return 2 * reached < peers or reached == 1 < peers
 
     def is_unheard(self, agent: str) -> bool:
         """Whether no message of an agent gets to its peers. If they need a majority, only that counts."""

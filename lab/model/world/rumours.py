@@ -73,6 +73,7 @@ class Rumours:
         self._epochs = epochs
         self._overloads = overloads
         self._everyone = frozenset(world.by_agent)
+        self._has_drops = any(isinstance(fault, op.Drop) for _, fault in world.faults)
         self._name_of = cache(world.name_of)
         self._about_all = cache(lambda: list(self._causes_about_all()))
         self.about: Callable[[str], list[Rumour]] = cache(lambda member: [*self._causes(member), *self._about_all()])
@@ -120,7 +121,8 @@ class Rumours:
                 is_restart = agent == member and down.ended < inf
                 yield Rumour(Doubt.SILENCE, f"the {'restart' if is_restart else 'exit'} of {agent}", down, everyone)
             yield from self._while(Doubt.SILENCE, partial(self._cut_off, process))
-            yield from self._while(Doubt.LOST_REFUTATION, partial(self._unable_to_refute, process))
+            if self._has_drops:
+                yield from self._while(Doubt.LOST_REFUTATION, partial(self._unable_to_refute, process))
             if process.start.coverage.sends_heartbeats:
                 yield from self._lost_heartbeats(process)
         for span in _with_clone(processes):
