@@ -16,6 +16,7 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct
 
+from moot.gossip.decoding import decode_json
 from moot.gossip.durations import go_duration, parse_duration
 from moot.gossip.errors import CommandError, ConfigError, GossipError
 from moot.http.agent import ApiAgent
@@ -222,7 +223,7 @@ def read_values(request: Request, parameter: str, missing_message: str) -> Seque
 def read_body(request: Request, kind: type[T]) -> T:
     """Decode the JSON body. Raises HttpError, whose message omits values because they may be secret."""
     try:
-        return msgspec.json.decode(request.body, type=kind)
+        return decode_json(request.body, kind)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         keys = ", ".join(field.encode_name for field in msgspec.structs.fields(kind))
         raise HttpError(400, f"the body must be a JSON object with {keys}: {str(error)[:200]}") from None

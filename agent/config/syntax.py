@@ -6,6 +6,8 @@ from typing import Generic, TypeVar
 
 import msgspec
 
+from moot.gossip.decoding import convert
+
 T = TypeVar("T")
 S = TypeVar("S", bound=str)
 
@@ -27,7 +29,7 @@ class Syntax(ABC, Generic[T]):
     def _convert(self, written: object, kind: type[T]) -> T:
         """Convert to a built-in type. As in Nomad, strings can stand for numbers and booleans."""
         try:
-            return msgspec.convert(written, kind, strict=False)
+            return convert(written, kind, strict=False)
         except (msgspec.ValidationError, UnicodeEncodeError):
             raise self._mismatch() from None
 

@@ -9,6 +9,7 @@ import msgspec
 import trio
 
 from moot.agent.nomad_rpc import Header, MessageReader, Mode, encode_request
+from moot.gossip.decoding import convert
 from moot.gossip.errors import WireError
 from moot.gossip.net.sockets import Zones
 from moot.gossip.net.streams import wrong_port
@@ -142,7 +143,7 @@ def decode_result(body: bytes, kind: type[T]) -> T:
     """Decode a result as `kind`. Raises WireError if it has a different type."""
     try:
         value = _decode_strings(unpack_large(body, CONTAINERS_MAX))
-        result = msgspec.convert([] if value is None else value, kind)  # Go sends an empty list as nil
+        result = convert([] if value is None else value, kind)  # Go sends an empty list as nil
     except msgspec.ValidationError as error:
         raise WireError("field", str(error)) from None
     except UnicodeEncodeError:  # msgspec encodes each key, and each text that stands in place of another type

@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from bench.findings.plan import ROOT, Job
+from moot.gossip.decoding import decode_json
 from moot.lab.runs.results import Conclusion
 
 MOOT: Final = (sys.executable, "-P", "-m", "moot")
@@ -41,7 +42,7 @@ class _Output(Struct):
 def summary_of(job: Job) -> Summary | None:
     """The stored result of a run, or None if the run is still needed. Runs that could not finish are repeated."""
     try:
-        (summary,) = msgspec.json.decode((job.folder / OUTPUT).read_bytes(), type=_Output).runs
+        (summary,) = decode_json((job.folder / OUTPUT).read_bytes(), _Output).runs
     except (FileNotFoundError, msgspec.DecodeError):
         return None
     has_history = any(job.folder.glob("*.jsonl"))

@@ -8,10 +8,10 @@ from types import MappingProxyType
 from typing import Final, Self
 
 from msgspec import DecodeError, Struct
-from msgspec.msgpack import Decoder
 from msgspec.structs import replace
 
 from moot.gossip.config import META_MAX
+from moot.gossip.decoding import msgpack_decoder
 from moot.gossip.errors import CommandError, ConfigError, TagsTooLarge, WireError
 from moot.gossip.messages.member import Member
 from moot.gossip.pack import check_text, pack, text_map_of, text_size, unpack
@@ -20,7 +20,7 @@ from moot.gossip.swim.members import NameIndex, PagedTable, Pages
 
 MAGIC: Final = b"\xff"
 """First byte of encoded tags. Metadata without it is a plain role name, the format used before Serf protocol 3."""
-_tags_decoder: Final = Decoder(dict[str, str])
+_tags_decoder: Final = msgpack_decoder(dict[str, str])
 
 
 def encode_tags(tags: Mapping[str, str]) -> bytes:

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple, TypeVar
 import msgspec
 import trio
 
+from moot.gossip.decoding import decode_json
 from moot.gossip.errors import CommandError
 from moot.gossip.net.disk.thread import DiskThread
 from moot.gossip.net.per_member import PerMember
@@ -194,7 +195,7 @@ class AgentApi:
         pretty = request.query.flag("pretty")
         if pretty not in self._members:
             # Raw cannot be encoded beside a name that is not UTF-8
-            head = msgspec.json.decode(encode(without_members(agent.identity)))
+            head = decode_json(encode(without_members(agent.identity)))
             self._members[pretty] = json_response({**head, "Members": self._rows.values()}, request)
         return self._members[pretty]
 

@@ -17,6 +17,7 @@ from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeAlias, get_a
 
 import msgspec
 
+from moot.gossip.decoding import convert
 from moot.gossip.errors import ConfigError
 from moot.lab.checks.run import Run
 from moot.lab.checks.verdicts import Evidence, NotApplicable, Outcome, Verdict
@@ -109,7 +110,7 @@ def _converted(value: object, kind: object) -> object:
     choices = (kind, *get_args(kind))
     if isinstance(value, str) and float in choices and str not in choices:
         return parse_seconds(value)
-    return msgspec.convert(value, kind)
+    return convert(value, kind)
 
 
 def _check_verdict(verdict: object) -> None:

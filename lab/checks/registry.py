@@ -2,8 +2,7 @@
 
 from typing import Final
 
-import msgspec
-
+from moot.gossip.decoding import convert
 from moot.lab.checks import accuracy, convergence, detection, membership, services, traffic, values
 from moot.lab.checks.checker import Checker
 from moot.lab.model.amounts import decode_seconds
@@ -34,4 +33,4 @@ CHECKERS: Final[dict[str, type[Checker]]] = {checker.check_name(): checker for c
 
 def checker_for(expect: Expect) -> Checker:
     """The built-in checker that an expectation names, with the expectation's bounds."""
-    return msgspec.convert(expect.bounds, CHECKERS[expect.check], dec_hook=decode_seconds)
+    return convert(expect.bounds, CHECKERS[expect.check], dec_hook=decode_seconds)

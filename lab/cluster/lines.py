@@ -4,15 +4,14 @@ msgspec's own JSON codec is not used, because it rejects the lone surrogates tha
 """
 
 import json
-import threading
 from collections.abc import AsyncIterable, AsyncIterator
-from typing import Final, TypeVar
+from typing import TypeVar
 
-from msgspec import convert, to_builtins
+from msgspec import to_builtins
+
+from moot.gossip.decoding import convert
 
 T = TypeVar("T")
-DECODING: Final = threading.Lock()
-"""msgspec analyses a type on its first use, and can crash the process if two threads do that at the same time."""
 
 
 def encode_line(message: object) -> bytes:
@@ -21,8 +20,7 @@ def encode_line(message: object) -> bytes:
 
 def decode_line(line: bytes | str, kind: type[T]) -> T:
     """Raises ValueError if the line is not a message of this type."""
-    with DECODING:
-        return convert(json.loads(line), kind)
+    return convert(json.loads(line), kind)
 
 
 async def read_lines(stream: AsyncIterable[bytes | bytearray]) -> AsyncIterator[list[bytes]]:

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from moot.gossip.record import Transport
 from moot.lab.cluster.clock import ClusterClock
 from moot.lab.cluster.directory import HISTORY
-from moot.lab.cluster.lines import DECODING
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.goals import Agreed, Goal, Groups
 from moot.lab.model.history import History, decode_record
@@ -228,8 +227,7 @@ class HistoryLocation(Struct):
         """Client agents are omitted, because checkers would mistake them for missing members. Raises OSError."""
         with (folder / HISTORY).open("rb") as file:
             *lines, _unfinished = file.read(self.size).split(b"\n")
-        with DECODING:
-            decoded = [decode_record(line) for line in lines]
+        decoded = [decode_record(line) for line in lines]
         records = [record for record in decoded if not isinstance(record, Life) or record.agent in self.names]
         records.sort(key=lambda record: record.at)  # busy agents report late
         return History(

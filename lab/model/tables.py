@@ -11,6 +11,7 @@ from typing import Any, Final, Literal, TypeAlias, TypeVar, Union, get_args, get
 import msgspec
 from msgspec import Struct
 
+from moot.gossip.decoding import convert
 from moot.gossip.errors import ConfigError
 from moot.lab.model.amounts import decode_seconds
 from moot.lab.model.errors import InvalidField
@@ -56,7 +57,7 @@ class TomlValue:
         if choices and isinstance(self.raw, str) and self.raw not in choices:
             raise Mistake(self.place, f"invalid value {self.raw!r}{suggestion(self.raw, choices)}")
         with errors_at(self.place):
-            return msgspec.convert(self.raw, kind, dec_hook=decode_seconds)
+            return convert(self.raw, kind, dec_hook=decode_seconds)
 
     def parse(self, parse: Callable[[str], T]) -> T:
         """Read a string, and parse it."""

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 import trio
 from msgspec import MsgspecError, Struct
-from msgspec.json import decode
 
+from moot.gossip.decoding import decode_json
 from moot.gossip.errors import ConfigError, GossipError
 from moot.http.client.api import ApiClient, ApiError
 from moot.http.messages import JSON, TEXT, HttpError, Parameters, Request, Response
@@ -89,7 +89,7 @@ class LivePage:
         if request.headers.get("content-type") != "application/json":
             raise HttpError(415, "send application/json")
         try:
-            body = decode(request.body, type=OperationRequest)
+            body = decode_json(request.body, OperationRequest)
         except MsgspecError as error:
             raise HttpError(400, str(error)) from None
         try:

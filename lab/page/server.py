@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import Final
 
 import trio
-from msgspec.json import decode, encode
+from msgspec.json import encode
 
+from moot.gossip.decoding import decode_json
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.record import Address
 from moot.http.hosts import check_origin, is_local
@@ -122,7 +123,7 @@ def records_handlers(
         """Serve all records so far. The first line gives the position from which to stream newer ones."""
         first, *lines = records.history([]).dump()
         live = {"live": True, "now": records.now(), "position": records.position}
-        return Response("\n".join([encode(decode(first) | header() | live).decode(), *lines]).encode(), LINES)
+        return Response("\n".join([encode(decode_json(first) | header() | live).decode(), *lines]).encode(), LINES)
 
     async def stream(request: Request) -> Response:
         """Stream arrays of new records as Server-Sent Events. Also send the current time once a second."""

@@ -11,6 +11,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from moot.gossip.decoding import convert
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.model import LinkFault
 from moot.lab.checks.verdicts import Outcome
@@ -131,7 +132,7 @@ def _parse_value(name: str, text: str) -> Setting:
     if name in ("loss", "latency"):
         _baseline({name: text})
     try:
-        value: Setting = msgspec.convert(text, TYPES[name], strict=False, dec_hook=decode_seconds)
+        value: Setting = convert(text, TYPES[name], strict=False, dec_hook=decode_seconds)
     except msgspec.ValidationError as error:
         hint = suggestion(text, get_args(TYPES[name])) or f": {error}"
         raise ConfigError(f"{text!r} is not a value for {name}{hint}") from None

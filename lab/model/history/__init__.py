@@ -18,8 +18,9 @@ from collections.abc import Iterable, Iterator
 from hashlib import blake2b
 from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 
-from msgspec import Meta, Struct, ValidationError, convert, to_builtins
+from msgspec import Meta, Struct, ValidationError, to_builtins
 
+from moot.gossip.decoding import convert
 from moot.gossip.errors import ConfigError
 from moot.lab.model.goals import format_goal
 from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Record, Seen, Time, Waited

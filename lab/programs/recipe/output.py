@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from moot.gossip.decoding import decode_json
 from moot.gossip.errors import GossipError
 from moot.lab.model.views import IP_ADDRESS
 from moot.lab.programs.recipe.model import JsonPath, ListedStatus, MemberList, ValueSource
@@ -75,7 +76,7 @@ def parse_value(how: ValueSource, output: bytes) -> str | None:
         text = output.decode(errors="replace").strip()
         if not how.pattern and (text == "null" or text.startswith('"')):
             try:
-                text = _text(msgspec.json.decode(text, type=str | None))
+                text = _text(decode_json(text, str | None))
             except msgspec.DecodeError:
                 return _shortened(text)
     if how.pattern:
@@ -151,7 +152,7 @@ def _status(how: MemberList, word: str) -> ListedStatus:
 
 def _decode(output: bytes, remedy: str) -> object:
     try:
-        return msgspec.json.decode(output)
+        return decode_json(output)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         raise Mismatch(f"the output is not JSON; {remedy}") from None
 

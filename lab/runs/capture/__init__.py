@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec import Struct
 
+from moot.gossip.decoding import convert
 from moot.gossip.errors import ConfigError
 from moot.gossip.record import Address
 from moot.lab.cluster.network.namespaces.packets import Pieces
@@ -225,7 +226,7 @@ def _keys(history: History, history_file: Path) -> list[bytes]:
     words = []
     if file := library.scenario_beside(history_file, history):
         try:
-            cluster = msgspec.convert(tomllib.loads(file.read_text()), _ScenarioKeys).cluster
+            cluster = convert(tomllib.loads(file.read_text()), _ScenarioKeys).cluster
         except (OSError, ValueError, RecursionError, msgspec.ValidationError) as error:
             raise ConfigError(f"cannot read the gossip keys in {file}: {error}") from None
         words += [] if cluster is None else cluster.keys
