@@ -37,7 +37,7 @@ def _nomad_routes(agent: ApiAgent, leader_timeout: float) -> list[Route]:
     return [
         Route(GET, "/v1/agent/members", nomad.members, allows_cors=True, checks_query=True),
         Route(GET | PUT, "/v1/agent/self", nomad.self_, allows_cors=True),
-        Route(PUT, "/v1/agent/join", nomad.join, role="server", needs_token=False, parameters=["address"]),
+        Route(PUT, "/v1/agent/join", nomad.join, role="server", parameters=["address"]),
         Route(PUT, "/v1/agent/force-leave", nomad.force_leave, role="server", parameters=["node", "prune"]),
         Route(
             GET | PUT,

@@ -16,7 +16,7 @@ from tests.http.servers import RunningServer, serving_api
 
 TOKEN = "c69af909-9ad4-4dc1-a098-90e50bf82496"
 OPEN = {
-    *("/v1/agent/join", "/v1/agent/health", "/v1/status/leader", "/v1/status/peers", "/v1/regions", "/v1/metrics"),
+    *("/v1/agent/health", "/v1/status/leader", "/v1/status/peers", "/v1/regions", "/v1/metrics"),
     *("/v1/moot/product", "/v1/moot/openapi", "/ui/"),
 }
 """Paths that need no token."""
@@ -53,7 +53,7 @@ def test_tokens_are_read_from_either_header(headers: dict[str, str], token: str)
     assert sent_token(Request("GET", "/", headers=headers)) == token
 
 
-async def test_all_routes_need_the_token_except_those_that_nomad_leaves_open() -> None:
+async def test_all_routes_need_the_token_except_some_that_only_read() -> None:
     agent = guarded()
     refusals = {"": "Permission denied", "wrong": "ACL token not found", "\xff": "ACL token not found"}
     async with serving_api(agent) as live:
