@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 import click
 
 from moot.cli.console import DURATION, echo, exit_on_signal, json_option, print_json, usage_errors
-from moot.cli.lab.findings import finding_json, follow, print_finding, save
+from moot.cli.lab.findings import FindingFiles, earlier_result, finding_json, follow, print_finding, save
 from moot.cli.lab.options import program_option, speed_option
 from moot.cli.lab.search import (
     CORES,
@@ -171,13 +171,14 @@ def explore(
         source = _generated(target, numbers)
         echo(f"{subject}: drawing from {', '.join(target.kinds)}", err=True)
     out.mkdir(parents=True, exist_ok=True)
+    files = FindingFiles()
 
     def is_new(name: str) -> bool:
         return name not in known_names
 
     def file_of(finding: Finding) -> Path | None:
-        """A known finding keeps the files of the search that has shrunk it."""
-        return out / f"{library.file_name(finding.name)}{library.SUFFIX}" if is_new(finding.name) else None
+        wanted = out / f"{library.file_name(finding.name)}{library.SUFFIX}"
+        return files.reserve(wanted) if is_new(finding.name) else None
 
     with exit_on_signal("the findings so far are saved"), setting.runner() as runner:
         search = Search(runner, source, shrinks=is_new)
@@ -255,7 +256,10 @@ def _conclude(search: Search, subject: str, file_of: Callable[[Finding], Path | 
 @click.option("--symptom", metavar="NAME", help="The symptom to keep, as `explore` names it.  [default: the first]")
 @click.option("--for", "seconds", type=DURATION, metavar="TIME", help="Stop after this time.")
 @click.option(
-    "--out", type=click.Path(dir_okay=False, path_type=Path), metavar="FILE", help="[default: NAME-small.toml]"
+    "--out",
+    type=click.Path(dir_okay=False, path_type=Path),
+    metavar="FILE",
+    help="A new file for the result.  [default: NAME-small.toml, or NAME-small-2.toml and so on]",
 )
 @jobs_option
 @dask_option
@@ -278,10 +282,14 @@ def shrink(
     so that Ctrl-C keeps the smallest one so far. A scenario for moot's own agents runs in the simulator, unless you
     give --program.
     """
+    if out and (taken := earlier_result(out)):
+        raise click.UsageError(f"{taken} already exists; remove it, or choose another --out")
     (scenario,) = _adapted({name: runnable_scenario(name)}, program)
     setting = _Setting(_real_programs([scenario], program), speed, jobs, dask)
     subject = setting.check([scenario])
-    file = out or Path(f"{library.file_name(scenario.name)}-small{library.SUFFIX}")
+    reserve = partial(
+        FindingFiles().reserve, out or Path(f"{library.file_name(scenario.name)}-small{library.SUFFIX}")
+    )
     seeds = range(seed, seed + (FIRST_ATTEMPTS if setting.programs else 1))
     trials = (Trial(expand_random_steps(scenario, number), number) for number in seeds)
 
@@ -295,13 +303,13 @@ def shrink(
             shrinks=lambda found: wanted() is None and symptom in (None, found),
         )
         try:
-            follow(search, inf if seconds is None else seconds, lambda each: file if each is wanted() else None)
+            follow(search, inf if seconds is None else seconds, lambda each: reserve() if each is wanted() else None)
         finally:
             if (finding := wanted()) is not None and as_json:
-                print_json({"subject": subject, **finding_json(finding, file, save(finding, file))})
+                print_json({"subject": subject, **finding_json(finding, reserve(), save(finding, reserve()))})
             elif finding is not None:
                 echo(f"{subject}: {text.count(search.shrinking_runs, 'run')} for shrinking")
-                print_finding(finding, file, save(finding, file), [])
+                print_finding(finding, reserve(), save(finding, reserve()), [])
     if wanted() is None:
         raise ConfigError(f"{name} {_why_nothing(search, symptom)}")
 

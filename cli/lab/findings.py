@@ -1,5 +1,7 @@
 """Follows a search for `moot lab explore` and `shrink`: shows its progress, and saves and prints its findings."""
 
+import itertools
+import os
 import shlex
 import shutil
 import sys
@@ -28,6 +30,43 @@ from moot.lab.search.stories import story_of, title_of
 
 SUGGESTED_REPEATS: Final = 10
 ERASE_LINE: Final = "\r\x1b[K"
+
+
+class FindingFiles:
+    """Gives each finding of one search a file that no earlier result has: `NAME.toml`, `NAME-2.toml` and so on."""
+
+    def __init__(self) -> None:
+        self._chosen: dict[Path, Path] = {}
+
+    def reserve(self, wanted: Path) -> Path:
+        """The file to use in place of `wanted`. Later calls return the same one. Raises ConfigError."""
+        if wanted not in self._chosen:
+            numbered = (wanted.with_stem(f"{wanted.stem}-{number}") for number in itertools.count(2))
+            self._chosen[wanted] = next(file for file in itertools.chain([wanted], numbered) if _create(file))
+        return self._chosen[wanted]
+
+
+def earlier_result(file: Path) -> Path | None:
+    """The existing file or folder that saving a finding in `file` would change, if there is one."""
+    return next(filter(os.path.lexists, (file, _report_folder(file))), None)
+
+
+def _report_folder(file: Path) -> Path:
+    return file.with_name(f"{file.stem}-report")
+
+
+def _create(file: Path) -> bool:
+    """Create an empty file for a finding, unless the name is taken. Raises ConfigError."""
+    if earlier_result(file):
+        return False
+    try:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.touch(exist_ok=False)
+    except OSError as error:
+        if os.path.lexists(file):  # another search has just taken it
+            return False
+        raise ConfigError(f"cannot write {file}: {error.strerror}") from None
+    return True
 
 
 def follow(search: Search, seconds: float, file_of: Callable[[Finding], Path | None]) -> None:
@@ -101,21 +140,19 @@ def _renamed(finding: Finding) -> Result:
 
 def _write(file: Path, content: str) -> None:
     try:
-        file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(content, encoding="utf-8")
     except OSError as error:
         raise ConfigError(f"cannot write {file}: {error.strerror}") from None
 
 
 def save(finding: Finding, file: Path) -> Path:
-    """Write a finding's scenario, and a report beside it. Returns the report's page. Raises ConfigError."""
+    """Write a finding into a reserved file, and a report beside it. Returns the report's page. Raises ConfigError."""
     result = _renamed(finding)
     _write(file, dump(result.scenario))
-    folder = file.with_name(f"{file.stem}-report")
+    folder = _report_folder(file)
     (name,) = library.run_names([(finding.name, result.history.source, result.history.seed)])
     logs = folder / "logs" / name
     try:
-        shutil.rmtree(logs, ignore_errors=True)  # those of an earlier search with the same seed
         if result.logs:
             logs.mkdir(parents=True)
         copies = {agent: Path(shutil.copy(log, logs)) for agent, log in result.logs.items()}

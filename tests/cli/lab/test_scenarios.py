@@ -294,6 +294,21 @@ def test_a_violation_is_found_shrunk_and_reproduced() -> None:
     lab_prints(1, "shrink", "dead-seed", "--jobs", "1")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("command", "stem"), [("explore --seeds=1", "findings/dead-as-alive"), ("shrink", "hasty-small")]
+)
+def test_a_search_never_replaces_an_earlier_result(command: str, stem: str) -> None:
+    earlier = [Path(f"{stem}.toml"), Path(f"{stem}-2-report/summary.md")]
+    for file in earlier:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text("edited")
+    assert f"moot lab run {stem}-3.toml" in moot("lab", *command.split(), "hasty.toml", "--jobs=1").stdout
+    for out in (f"{stem}.toml", f"{stem}-2.toml"):
+        assert "already exists" in moot("lab", "shrink", "hasty.toml", "--out", out).stderr
+    assert [file.read_text() for file in earlier] == ["edited", "edited"]
+
+
 def test_generated_cases_find_a_planted_bug_which_is_then_known(monkeypatch: pytest.MonkeyPatch) -> None:
     options = ["explore", "--seeds", "12", "--jobs", "1"]
     assert lab_prints(0, *options) == "moot, simulated: 12 runs (12 held), 0 findings\n"
