@@ -3,6 +3,7 @@
 import os
 import socket
 import struct
+import sys
 from collections.abc import Iterator
 from contextlib import closing
 
@@ -10,6 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from moot.lab.cluster.model import Endpoint
+from moot.lab.cluster.network.namespaces.forwarding import ReservedPorts
 from moot.lab.cluster.network.namespaces.http_gate import HEAD_MAX, Forbidden, HttpGate
 from moot.lab.cluster.network.namespaces.owner import OwnerCheck
 
@@ -109,3 +112,18 @@ def test_a_connection_of_another_user_has_another_owner(check: OwnerCheck, monke
     monkeypatch.setattr(check, "_user", os.geteuid() + 1)  # without root, a test cannot become another user
     with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as client:
         assert not check.is_owner(client.getsockname(), server.getsockname())
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has namespaces")
+async def test_a_forwarded_port_stays_reserved_while_nothing_listens() -> None:
+    with closing(ReservedPorts(Endpoint("127.0.0.1", {"http": 0}))) as reserved:
+        address = "127.0.0.1", reserved.ports[0]
+        for _ in range(2):  # before the member's first start, and after its exit
+            for host in ("127.0.0.1", "0.0.0.0"):
+                with pytest.raises(OSError, match="in use"):
+                    socket.create_server((host, address[1]))
+            with pytest.raises(ConnectionRefusedError):
+                socket.create_connection(address)
+            async with reserved.listen(0) as listener:
+                with socket.create_connection(address):
+                    await (await listener.accept()).aclose()

@@ -12,7 +12,7 @@ from typing import Final
 
 import trio
 
-from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.model import ClusterAgent, Endpoint
 from moot.lab.cluster.network import HttpExchange
 from moot.lab.cluster.network.addresses import FALLBACK_OFFSET
 from moot.lab.cluster.network.namespaces.http_gate import Forbidden, HttpGate, MemberPorts
@@ -31,8 +31,37 @@ RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 """The value of SO_LINGER that makes `close` reset a connection."""
 
 
+class ReservedPorts:
+    """Holds a port of the machine for each port of an endpoint except `gossip`, until `close`. Raises OSError.
+
+    While the agent is down, the ports refuse connections, and no other user can take them to receive its requests.
+    """
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self._sockets: dict[int, socket.socket] = {}
+        wanted = set(endpoint.ports.values()) - {endpoint.ports.get("gossip")}
+        try:
+            for port in sorted(wanted, reverse=True):  # so that a port that moves cannot take another one's number
+                self._sockets[port] = _reserve(endpoint.host, port)
+        except OSError:
+            self.close()
+            raise
+        self.ports: dict[int, int] = {port: held.getsockname()[1] for port, held in self._sockets.items()}
+        """The machine's port for each of the endpoint's."""
+
+    def listen(self, port: int) -> trio.SocketListener:
+        """Listen on the machine for connections to one of the endpoint's ports. Raises OSError."""
+        address = self._sockets[port].getsockname()
+        listening = socket.create_server(address, backlog=socket.SOMAXCONN, reuse_port=True)
+        return trio.SocketListener(trio.socket.from_stdlib_socket(listening))
+
+    def close(self) -> None:
+        for held in self._sockets.values():
+            held.close()
+
+
 class ForwardedPorts:
-    """Listens on the machine until `close`, on all ports of an agent except `gossip`. Raises OSError.
+    """Listens on the reserved ports of an agent until `close`. Raises OSError.
 
     `connect` opens a connection to a port on the agent's host. `ports` maps its ports to those of the machine.
     """
@@ -40,13 +69,14 @@ class ForwardedPorts:
     def __init__(
         self,
         agent: ClusterAgent,
+        reserved: ReservedPorts,
         connect: Callable[[int], Awaitable[trio.SocketStream]],
         owner: OwnerCheck,
         members: Callable[[], MemberPorts],
         scheduler: Scheduler,
     ) -> None:
         self.agent = agent
-        self.ports: dict[int, int] = {}
+        self.ports = reserved.ports
         self.http_watcher: Callable[[HttpExchange], None] | None = None
         """The function that learns of the requests to the port `http`."""
         self._owner = owner
@@ -55,11 +85,8 @@ class ForwardedPorts:
         self._serving: list[trio.CancelScope] = []
         self._listeners: dict[int, trio.SocketListener] = {}
         try:
-            # From the top, so that a port that moves cannot take the number of another one.
-            for port in sorted(set(agent.ports.values()) - {agent.gossip_port}, reverse=True):
-                listening = _listen(agent.host, port)
-                self.ports[port] = listening.getsockname()[1]
-                self._listeners[port] = trio.SocketListener(trio.socket.from_stdlib_socket(listening))
+            for port in self.ports:
+                self._listeners[port] = reserved.listen(port)
         except OSError:
             self.close()
             raise
@@ -124,13 +151,27 @@ class ForwardedPorts:
             nursery.start_soon(_copy, server, client, nursery.cancel_scope, from_server)
 
 
-def _listen(host: str, port: int) -> socket.socket:
-    """Listen at this port if the machine allows it, and otherwise at another one."""
+def _reserve(host: str, port: int) -> socket.socket:
+    """Bind a socket to this port if the machine allows it, and otherwise to another one."""
     for candidate in (port, port + FALLBACK_OFFSET):
         if candidate <= PORT_MAX:
             with suppress(OSError):  # it is taken, or reserved for root
-                return socket.create_server((host, candidate), backlog=socket.SOMAXCONN)
-    return socket.create_server((host, 0), backlog=socket.SOMAXCONN)
+                return _bind(host, candidate)
+    return _bind(host, 0)
+
+
+def _bind(host: str, port: int) -> socket.socket:
+    """A socket that shares its port only with those of the same user that set SO_REUSEPORT; see socket(7)."""
+    bound = socket.socket()
+    try:
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # an earlier cluster's connections may linger
+        bound.bind((host, port))
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)  # with it, any user could listen there
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)  # last, so that a port in use is not shared
+    except OSError:
+        bound.close()
+        raise
+    return bound
 
 
 async def _refuse(client: trio.SocketStream, reason: str) -> None:

@@ -18,7 +18,7 @@ from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command
 from moot.lab.cluster.network.feed import FaultFeed
 from moot.lab.cluster.network.flood import check_flood, flood
-from moot.lab.cluster.network.namespaces.forwarding import ForwardedPorts
+from moot.lab.cluster.network.namespaces.forwarding import ForwardedPorts, ReservedPorts
 from moot.lab.cluster.network.namespaces.hosts import Host, Hosts
 from moot.lab.cluster.network.namespaces.http_gate import MemberPorts
 from moot.lab.cluster.network.namespaces.owner import OwnerCheck
@@ -84,6 +84,7 @@ class Namespaces:
         self._feed = FaultFeed(scheduler)
         self._hosts = Hosts(folder)
         self._host_of: dict[str, Host] = {}
+        self._reserved: dict[str, ReservedPorts] = {}
         self._forwarded: dict[str, ForwardedPorts] = {}
         self._victims: list[ClusterAgent] = []
         self._is_flooding = False
@@ -139,6 +140,13 @@ class Namespaces:
     async def attach(self, name: str, ports: Mapping[str, int], needs: HostNeeds) -> Endpoint:
         endpoint = Endpoint(self._addresses.next_host(name), dict(ports))
         await self._add_host(name, endpoint, needs)
+        try:
+            reserved = ReservedPorts(endpoint)
+        except OSError as error:
+            raise ClusterError(f"cannot reserve the ports of {name} on this machine: {error.strerror}") from None
+        if name in self._reserved:  # the agent has moved
+            self._reserved[name].close()
+        self._reserved[name] = reserved
         return endpoint
 
     async def wipe(self, agent: ClusterAgent) -> None:
@@ -148,7 +156,12 @@ class Namespaces:
         await self._switch.ask(ResetTraffic(agent.name))
         self.release(agent)
         forwarded = self._forwarded[agent.name] = ForwardedPorts(
-            agent, partial(self.connect, agent), self._owner, self._forwarded_ports, self._scheduler
+            agent,
+            self._reserved[agent.name],
+            partial(self.connect, agent),
+            self._owner,
+            self._forwarded_ports,
+            self._scheduler,
         )
         agent.moved_ports = {
             name: forwarded.ports[port]
