@@ -296,7 +296,7 @@ def find(name: str | None = None) -> Cluster:
     can_start = directory.clusters_in(Phase.STOPPED, Phase.DEAD)
     shown = chosen or next(iter(can_start), directory.DEFAULT_NAME)
     named = directory.name_suffix(shown)
-    if shown in can_start:
+    if shown in (*can_start, *directory.clusters_in(Phase.ELSEWHERE)):
         raise ConfigError(describe_end(shown))
     if chosen is None and running:
         raise ConfigError(f"only scenarios or tests have clusters; choose one with --name: {', '.join(running)}")

@@ -1,10 +1,12 @@
 """Finds the clusters in the state folder, `$XDG_STATE_HOME/moot`. Nothing here changes a file; `folder` does that.
 
 A cluster lives in `NAME/` from its start: the agents' files, their logs, the history, and the supervisor's socket.
-A stop, a crash and a reboot therefore all leave the same folder, from which the cluster can start again. Three things
+A stop, a crash and a reboot therefore all leave the same folder, from which the cluster can start again. Four things
 tell what has become of it:
 
 - A running supervisor holds a lock on the folder. The kernel releases that, however the supervisor ends.
+- `host` names the machine that has started the cluster, until it is stopped or shut down. Machines may share the
+  state folder, but NFS does not share the lock of a folder, so only that machine can tell whether the cluster runs.
 - `running.json` or `stopped.json` says how to start the cluster again. `moot cluster stop` renames the first to
   the second, so `running.json` in an unlocked folder means that the cluster has died.
 - `run.json` says how to read the logs and the history. A folder with nothing more is an old run.
@@ -30,6 +32,7 @@ SOCKET = "supervisor.sock"
 LOG = "supervisor.log"
 PID = "supervisor.pid"
 PURPOSE = "purpose"
+HOST = "host"
 HISTORY = "history.jsonl"
 RUN = "run.json"
 RUNNING = "running.json"
@@ -66,6 +69,8 @@ class Phase(enum.Enum):
     """It has ended without a request, and can start again like a stopped one."""
     ENDED = "ended"
     """It is an old run."""
+    ELSEWHERE = "elsewhere"
+    """Another host has started it, and has not stopped it. It may still be running there."""
 
 
 def may_be_in_cluster(address: str) -> bool:
@@ -89,6 +94,8 @@ def phase_of(folder: Path) -> Phase | None:
     """None if the folder does not exist, or if its cluster was killed before it had started anything."""
     if _is_locked(folder):
         return Phase.RUNNING
+    if folder.suffix != PREVIOUS and host_of(folder) not in (None, this_host()):
+        return Phase.ELSEWHERE
     if not os.path.exists(folder / RUN):
         return None
     if folder.suffix == PREVIOUS:
@@ -98,6 +105,26 @@ def phase_of(folder: Path) -> Phase | None:
     if os.path.exists(folder / RUNNING) and purpose_of(folder) is Purpose.USER:
         return Phase.DEAD
     return Phase.ENDED
+
+
+def this_host() -> str:
+    return os.uname().nodename
+
+
+def host_of(folder: Path) -> str | None:
+    """The name of the host that has started a cluster and has not stopped it, if there is one."""
+    try:
+        return os.fsdecode((folder / HOST).read_bytes())
+    except OSError:
+        return "(unknown)" if os.path.exists(folder / HOST) else None
+
+
+def describe_elsewhere(folder: Path) -> str:
+    """Say why a cluster in the phase `ELSEWHERE` cannot be used here, and what to do next."""
+    return (
+        f"cluster {folder.name} was started on the host {host_of(folder)}, and may still be running there; "
+        f"if you are sure that it is not, run `moot cluster take-over --name {folder.name}`"
+    )
 
 
 def has_replaced_dead_cluster(folder: Path) -> bool:

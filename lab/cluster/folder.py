@@ -1,5 +1,6 @@
 """Creates, changes and removes the folders of clusters; `directory` describes them. All calls block."""
 
+import errno
 import fcntl
 import itertools
 import os
@@ -13,7 +14,7 @@ from typing import Final, Self
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import replace_file
 from moot.lab.cluster import directory
-from moot.lab.cluster.directory import PREVIOUS, RUN, RUNNING, SOCKET, STOPPED, Phase, Purpose, phase_of
+from moot.lab.cluster.directory import HOST, PREVIOUS, RUN, RUNNING, SOCKET, STOPPED, Phase, Purpose, phase_of
 
 RUNS_MAX: Final = 5
 """How many old runs are kept. Stopped and dead clusters do not count, and are never removed."""
@@ -27,6 +28,7 @@ class ClusterFolder:
 
     def __init__(self, path: Path, purpose: Purpose) -> None:
         self.path = path
+        _record_host(path)
         self.set_purpose(purpose)
         replace_file(path / directory.PID, b"%d" % os.getpid())
         (path / SOCKET).unlink(missing_ok=True)
@@ -45,14 +47,15 @@ class ClusterFolder:
         directory.check_name(name)
         with _explaining_errors(), _changing_folders() as root:
             _tidy_old_runs()
-            path = _unused_folder(root, name, purpose) if numbered else root / name
-            _make_room(path)
-            try:
-                path.mkdir(mode=0o700)
-                return cls(path, purpose)
-            except OSError:
-                _restore_previous(path)
-                raise
+            while True:  # another host may take the name at the same moment
+                path = _unused_folder(root, name, purpose) if numbered else _make_room(root / name)
+                try:
+                    if _create_folder(path, purpose):
+                        return cls(path, purpose)
+                except OSError:
+                    if phase_of(path) is None:
+                        _restore_previous(path)
+                    raise
 
     @classmethod
     def reopen(cls, name: str) -> Self:
@@ -95,7 +98,10 @@ class ClusterFolder:
         (self.path / RUNNING).rename(self.path / STOPPED)
 
     def release(self) -> None:
-        """Leave all files as they are."""
+        """Leave the cluster's files as they are. If it is stopped, any host may start it from now on."""
+        with suppress(OSError):  # it then stays with this host
+            if self.exists and (self.path / STOPPED).exists():
+                (self.path / HOST).unlink()
         os.close(self._lock)
 
     def end_as_old_run(self) -> None:
@@ -127,10 +133,39 @@ def discard(name: str) -> None:
         _tidy_old_runs()
 
 
+def take_over(name: str) -> None:
+    """Treat a cluster of another host as if it had died on this one. Raises ConfigError."""
+    with _explaining_errors(), _changing_folders() as root:
+        if phase_of(root / name) is not Phase.ELSEWHERE:
+            raise ConfigError(f"no other host has a cluster {name}; see `moot cluster status`")
+        _record_host(root / name)
+
+
 def create_state_folder() -> Path:
     """Raises ConfigError or OSError."""
     directory.state_folder().mkdir(mode=0o700, parents=True, exist_ok=True)
     return directory.state_folder()
+
+
+def _record_host(path: Path) -> None:
+    replace_file(path / HOST, os.fsencode(directory.this_host()))
+
+
+def _create_folder(path: Path, purpose: Purpose) -> bool:
+    """Create a folder that names its host from the first moment. Returns False if the name is taken."""
+    new = path.with_name(f".new-{directory.this_host()}")
+    remove_tree(new)
+    try:
+        new.mkdir(mode=0o700)
+        _record_host(new)
+        replace_file(new / directory.PURPOSE, purpose.encode())
+        new.rename(path)
+    except OSError as error:
+        remove_tree(new)
+        if error.errno in (errno.ENOTEMPTY, errno.EEXIST):
+            return False
+        raise
+    return True
 
 
 def _check_can_start(path: Path) -> None:
@@ -140,12 +175,19 @@ def _check_can_start(path: Path) -> None:
 
 def _unused_folder(root: Path, name: str, purpose: Purpose) -> Path:
     """Experiments all ask for the same name, so they also spare each other's old runs."""
-    replaceable = (None,) if purpose is Purpose.EXPERIMENT else (None, Phase.ENDED)
     names = itertools.chain([name], (f"{name[:35]}-{number}" for number in itertools.count(2)))
-    return next(root / each for each in names if phase_of(root / each) in replaceable)
+    while True:
+        path = root / next(names)
+        if not os.path.lexists(path):
+            return path
+        if purpose is not Purpose.EXPERIMENT and phase_of(path) is Phase.ENDED:
+            return _make_room(path)
 
 
-def _make_room(path: Path) -> None:
+def _make_room(path: Path) -> Path:
+    """Free a path for a new cluster, and return it. Raises ConfigError."""
+    if not os.path.lexists(path):  # so a folder that another host creates just now is never taken for a leftover
+        return path
     name = path.name
     match phase_of(path):
         case Phase.RUNNING:
@@ -158,6 +200,8 @@ def _make_room(path: Path) -> None:
                 f"cluster {name} is stopped; start it with `moot cluster start --name {name}`, discard it with "
                 f"`moot cluster down --name {name}`, or choose another --name"
             )
+        case Phase.ELSEWHERE:
+            raise ConfigError(f"{directory.describe_elsewhere(path)}, or else choose another --name")
         case Phase.DEAD | Phase.ENDED:
             remove_tree(_previous(path))
             os.utime(path / RUN)  # it is the latest old run now
@@ -166,10 +210,11 @@ def _make_room(path: Path) -> None:
             if os.path.isdir(path) and any(path.iterdir()) and not _has_had_supervisor(path):
                 raise ConfigError(f"{path} is not the folder of a cluster; move it, or choose another --name")
             remove_tree(path)
+    return path
 
 
 def _has_had_supervisor(path: Path) -> bool:
-    return any(path.glob(f"{directory.PURPOSE}*"))  # the first file, which may still have its temporary name
+    return (path / directory.PURPOSE).exists()
 
 
 def _previous(path: Path) -> Path:
@@ -199,8 +244,9 @@ def _reduce_to_run(path: Path) -> None:
     for description in (RUNNING, STOPPED):  # first, so that a cluster never starts with half of its files
         (path / description).unlink(missing_ok=True)
     for entry in path.iterdir():
-        if entry.suffix != ".log" and entry.name not in (RUN, directory.HISTORY):
+        if entry.suffix != ".log" and entry.name not in (RUN, directory.HISTORY, HOST):
             remove_tree(entry)
+    (path / HOST).unlink(missing_ok=True)  # last, because other hosts may now replace the folder
 
 
 def remove_tree(path: Path) -> None:
@@ -218,7 +264,7 @@ def remove_tree(path: Path) -> None:
 
 @contextmanager
 def _changing_folders() -> Iterator[Path]:
-    """Yield the state folder, while no other process creates, moves or removes a folder in it."""
+    """Yield the state folder, while no other process of this host creates, moves or removes a folder in it."""
     root = create_state_folder()
     lock = _lock(root)
     try:

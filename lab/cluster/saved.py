@@ -13,6 +13,7 @@ from moot.lab.model.history.records import Command, Ended
 
 T = TypeVar("T")
 NO_REASON: Final = "its supervisor was killed, or the machine went down"
+_OVER: Final = (Phase.STOPPED, Phase.DEAD, Phase.ENDED)
 
 
 class SavedRun:
@@ -56,7 +57,7 @@ class SavedRun:
 
 def last_run(name: str | None) -> SavedRun | None:
     """The latest run that is over, of one cluster or of any. Raises ConfigError."""
-    over = [folder for folder in directory.folders() if phase_of(folder) not in (None, Phase.RUNNING)]
+    over = [folder for folder in directory.folders() if phase_of(folder) in _OVER]
     superseded = [folder.with_suffix(PREVIOUS) for folder in over if folder.suffix != PREVIOUS]
     runs = [folder for folder in over if name in (None, folder.stem) and folder not in superseded]
     return SavedRun(directory.latest_first(runs)[0]) if runs else None
@@ -72,6 +73,8 @@ def describe_end(name: str) -> str:
     """Say what has become of a cluster that is not running, and what to do next. Raises ConfigError."""
     folder = directory.state_folder() / name
     phase = phase_of(folder)
+    if phase is Phase.ELSEWHERE:
+        return directory.describe_elsewhere(folder)
     start = f"`moot cluster start{name_suffix(name)}` starts it again"
     if phase is Phase.STOPPED:
         return f"cluster {name} is stopped; {start}"
@@ -91,4 +94,7 @@ def _read(path: Path, kind: type[T]) -> T:
     except OSError as error:
         raise ConfigError(f"{path}: {error.strerror}") from None
     except (ValueError, RecursionError):
-        raise ConfigError(f"{path} is damaged, or another version of moot wrote it; remove {path.parent}") from None
+        raise ConfigError(
+            f"cannot read {path}. If another version of moot wrote it, use that version for this cluster. Otherwise "
+            f"the file is damaged; move {path.parent} elsewhere to keep the members' data and free the name"
+        ) from None

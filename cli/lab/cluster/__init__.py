@@ -18,6 +18,7 @@ cluster = click.Group(
         lifecycle.stop,
         lifecycle.start,
         lifecycle.down,
+        lifecycle.take_over_command,
         inspection.status,
         inspection.views,
         inspection.logs,

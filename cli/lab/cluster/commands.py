@@ -50,7 +50,8 @@ def exec_command(member: str, command: tuple[str, ...], name: str | None) -> int
 
     MEMBER is a name or a number. The cluster must use `--network namespaces`. COMMAND reaches only the cluster's
     agents, and the variables of `moot cluster env` point to MEMBER. Signals and exit codes are as for
-    `moot cluster run`. COMMAND is killed when the cluster ends.
+    `moot cluster run`. If COMMAND is still running when the cluster ends, it is killed with its children. If it exits
+    earlier, its background processes outlive the cluster.
     """
     from moot.lab.cluster.network.namespaces.entry import visiting  # slow to import
 

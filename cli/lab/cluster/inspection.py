@@ -52,17 +52,17 @@ def status(name: str | None, as_json: bool) -> int:
             if each in running_clusters():  # otherwise it has just ended
                 raise
     problems += [describe_end(each) for each in clusters_in(Phase.DEAD) if name in (None, each)]
-    stopped = [describe_end(each) for each in clusters_in(Phase.STOPPED) if name in (None, each)]
-    if name is not None and not (statuses or stopped or problems):
+    others = [describe_end(each) for each in clusters_in(Phase.STOPPED, Phase.ELSEWHERE) if name in (None, each)]
+    if name is not None and not (statuses or others or problems):
         statuses.append(find(name).status())  # this explains that there is no such cluster
     if as_json:
         print_json([status_json(status) for status in statuses])
     else:
         for status in statuses:
             _print_status(status)
-    for line in (*stopped, *problems):
+    for line in (*others, *problems):
         echo(line, err=as_json)
-    if not (as_json or statuses or stopped or problems):
+    if not (as_json or statuses or others or problems):
         click.echo("no cluster is running; `moot cluster up` starts one")
     return 1 if problems else 0
 

@@ -46,7 +46,7 @@ from moot.lab.cluster.directory import (
     running_clusters,
     selected_cluster,
 )
-from moot.lab.cluster.folder import discard
+from moot.lab.cluster.folder import discard, take_over
 from moot.lab.cluster.model import ClusterStatus
 from moot.lab.cluster.saved import describe_end, load_cluster
 from moot.lab.model.errors import ClusterError
@@ -343,12 +343,26 @@ def _choose_stopped(name: str | None) -> str:
     chosen = choose(name, stopped, "stopped") or next(iter(default_clusters()), None)
     if chosen in running_clusters():
         raise ConfigError(f"cluster {chosen} is already running; to start one of its agents, use `moot chaos start`")
+    if (chosen or DEFAULT_NAME) in clusters_in(Phase.ELSEWHERE):
+        raise ConfigError(describe_end(chosen or DEFAULT_NAME))
     if chosen is None or chosen not in stopped:
         which = "no cluster" if chosen is None else f"no cluster {chosen}"
         raise ConfigError(
             f"{which} is stopped; `moot cluster up{name_suffix(chosen or DEFAULT_NAME)}` starts a new one"
         )
     return chosen
+
+
+@click.command("take-over")
+@click.option("--name", required=True, metavar="NAME", type=parsed_by(check_name), help="The cluster's name.")
+def take_over_command(name: str) -> None:
+    """Declare that a cluster of another host has died, so that this host can start or discard it.
+
+    Hosts that share a home cannot see whether each other's clusters still run. Make sure that this one does not,
+    or its members' data may be lost. A cluster that was stopped needs no such step.
+    """
+    take_over(name)
+    echo(describe_end(name))
 
 
 @click.command("down")
@@ -364,6 +378,8 @@ def down(name: str | None, everything: bool) -> None:
         _end_all()
         for each in not_running:
             click.echo(_keeps_state(each))
+        for each in clusters_in(Phase.ELSEWHERE):
+            echo(describe_end(each))
         return
     if name is not None and name in not_running:
         discard(name)

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from moot.gossip.errors import ConfigError
+from moot.lab.cluster import directory
 from moot.lab.cluster.directory import (
     RUN,
     RUNNING,
@@ -16,7 +17,8 @@ from moot.lab.cluster.directory import (
     running_clusters,
     state_folder,
 )
-from moot.lab.cluster.folder import RUNS_MAX, ClusterFolder, discard
+from moot.lab.cluster.folder import RUNS_MAX, ClusterFolder, discard, take_over
+from moot.lab.cluster.saved import last_run, load_cluster
 
 
 @pytest.fixture(autouse=True)
@@ -108,3 +110,64 @@ def test_a_folder_that_moot_did_not_make_is_never_removed() -> None:
     with pytest.raises(ConfigError, match="is not the folder of a cluster"):
         running("notes")
     assert files("notes") == ["notes: data"]
+
+
+def move_to(host: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Another host sees no locks, so to it a folder that was released looks like one that is in use."""
+    monkeypatch.setattr(directory, "this_host", lambda: host)
+
+
+@pytest.mark.parametrize("purpose", Purpose)
+def test_a_cluster_of_another_host_is_left_alone_until_it_is_taken_over(
+    purpose: Purpose, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    move_to("first", monkeypatch)
+    running("a", purpose).release()
+    move_to("second", monkeypatch)
+    with pytest.raises(ConfigError, match=r"on the host first.*moot cluster take-over --name a"):
+        running("a")
+    for change in (discard, ClusterFolder.reopen):
+        with pytest.raises(ConfigError):
+            change("a")
+    for each in Purpose:
+        running("a", each, numbered=True).remove()
+    assert (files("a"), last_run("a")) == (["a: 1.log", "a: data"], None)
+    take_over("a")
+    assert clusters_in(Phase.DEAD if purpose is Purpose.USER else Phase.ENDED) == ["a"]
+    with pytest.raises(ConfigError, match="no other host has a cluster a"):
+        take_over("a")
+
+
+def test_stopped_clusters_and_old_runs_belong_to_no_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    running("ended").end_as_old_run()
+    folder = running("a")
+    folder.mark_stopped()
+    folder.release()
+    move_to("second", monkeypatch)
+    assert clusters_in(Phase.ELSEWHERE) == []
+    folder = ClusterFolder.reopen("a")
+    folder.listener.close()
+    folder.begin_run()
+    folder.release()
+    move_to("third", monkeypatch)
+    assert clusters_in(Phase.ELSEWHERE) == ["a"]
+
+
+def test_a_name_that_another_host_takes_at_the_same_moment_stays_with_that_host(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def this_host() -> str:  # it is first called once the name has been chosen
+        if not (state_folder() / "a").exists():
+            (state_folder() / "a").mkdir()
+            (state_folder() / "a" / directory.HOST).write_text("first")
+        return "second"
+
+    monkeypatch.setattr(directory, "this_host", this_host)
+    running("a", Purpose.COMMAND, numbered=True).release()
+    assert (clusters_in(Phase.ELSEWHERE), clusters_in(Phase.ENDED)) == (["a"], ["a-2"])
+
+
+def test_the_advice_for_an_unreadable_cluster_keeps_its_data() -> None:
+    running("a").release()
+    with pytest.raises(ConfigError, match=r"another version of moot wrote it, use that version.*keep the members"):
+        load_cluster("a")
