@@ -3,6 +3,7 @@
 import datetime
 import json
 import re
+import string
 from bisect import bisect
 from collections import deque
 from collections.abc import Iterator, Mapping
@@ -11,11 +12,9 @@ from math import inf
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from moot.gossip.credentials import HIDDEN
 from moot.gossip.text import count, natural, printable
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.cluster.processes.logs import LOG_MAX, read_newest
-from moot.lab.cluster.processes.secrets import Secrets
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, Life, Seen, Value
 from moot.lab.model.values import ID
@@ -31,12 +30,9 @@ SAME_TIME: Final = 1.0
 """Equal lines of several agents are shown as one if they are at most this many seconds apart."""
 STAMP_WITHIN: Final = 80
 """A time that comes after this many characters is part of the message."""
+_WORD_CHARACTERS: Final = f"{string.ascii_letters}{string.digits}+/=_.-"
 _ISO_STAMP: Final = re.compile(r"\d{4}([-/])\d\d\1\d\d[T ]\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:?\d\d)?")
 _REDIS_STAMP: Final = re.compile(r"\d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d\.\d+")
-_LIKE_A_KEY: Final = re.compile(
-    r"[A-Za-z0-9+/]{22,}={1,2}|(?<!\w)[A-Za-z0-9+/]{32}(?!\w)|\b\w{8}(?:-\w{4}){3}-\w{12}\b"
-)
-"""Gossip keys in base64, and UUIDs, which Nomad and Consul use as tokens."""
 
 
 class LogLine(NamedTuple):
@@ -67,7 +63,7 @@ def mentions(history: History, logs: Mapping[str, Path], evidence: Evidence | No
     """A few lines that name the member that some evidence is about, from the first operation until the evidence.
 
     Of lines that differ only in numbers, the first after each operation appears. If there are too many, those
-    nearest to a change of the member's status remain. Secrets are hidden.
+    nearest to a change of the member's status remain.
     """
     if evidence is None or evidence.symptom is None:
         return []
@@ -95,13 +91,22 @@ def mentions(history: History, logs: Mapping[str, Path], evidence: Evidence | No
 def _read(agent: str, path: Path, began: float) -> Iterator[LogLine]:
     at = 0.0
     for line in read_newest(path, 0, LOG_MAX).data.splitlines():
-        text = line[:LINE_LENGTH_MAX].decode(errors="replace").strip()
+        text = shortened(line[: 4 * LINE_LENGTH_MAX].decode(errors="replace"), LINE_LENGTH_MAX).strip()
         if stamp := _stamp_of(text):
             text = text.removeprefix(stamp.text).lstrip()
             if not at - 1 < stamp.time - began < at:  # some lines of a log may have only whole seconds
                 at = stamp.time - began
         if text:
-            yield LogLine(round(at, 3), agent, printable(text)[:LINE_LENGTH_MAX], has_stamp=stamp is not None)
+            yield LogLine(
+                round(at, 3), agent, shortened(printable(text), LINE_LENGTH_MAX), has_stamp=stamp is not None
+            )
+
+
+def shortened(text: str, limit: int) -> str:
+    """Cut a text between two words if possible, because no filter would recognise the first half of a secret."""
+    if len(text) <= limit:
+        return text
+    return text[: limit + 1].rstrip(_WORD_CHARACTERS)[:-1] or text[:limit]
 
 
 def _stamp_of(line: str) -> _Stamp | None:
@@ -134,15 +139,10 @@ def _distance(at: float, times: list[float]) -> float:
 
 
 def _merged(lines: list[LogLine]) -> LogLine:
-    """The first of some lines that are alike, without secrets, and with all agents that wrote the same then."""
+    """The first of some lines that are alike, with all agents that wrote the same then."""
     first = min(lines)
     same = [line for line in lines if line.text == first.text and line.at - first.at <= SAME_TIME]
     agents = ", ".join(sorted((line.agent for line in same), key=natural))
     if len(same) > NAMES_MAX:
         agents = f"{first.agent} and {count(len(same) - 1, 'other')}"
-    return LogLine(first.at, agents, without_secrets(first.text))
-
-
-def without_secrets(line: str) -> str:
-    """Hide the values with names such as `token`, and the words that look like keys."""
-    return _LIKE_A_KEY.sub(HIDDEN, Secrets([line], {}).hide(line))
+    return LogLine(first.at, agents, first.text)

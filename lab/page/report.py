@@ -15,7 +15,7 @@ from moot.lab.checks.verdicts import Outcome, Verdict, took
 from moot.lab.model.history import History
 from moot.lab.model.scenario import Expect
 from moot.lab.page.bundle import one_file
-from moot.lab.page.logs import log_records, mentions
+from moot.lab.page.logs import log_records
 from moot.lab.page.summary import Reported, command_lines, setup_of, summary
 from moot.lab.runs.headlines import format_tally, headline_of, known_problem
 from moot.lab.runs.library import run_names
@@ -60,10 +60,7 @@ def write_report(runs: Sequence[Result], directory: Path) -> Path:
     try:
         directory.mkdir(parents=True, exist_ok=True)
         (directory / "junit.xml").write_bytes(_junit(runs, replays))
-        reported = [
-            Reported(result, replay, mentions(result.history, result.logs, headline_of(result).evidence))
-            for result, replay in zip(runs, replays, strict=True)
-        ]
+        reported = [Reported.of(result, replay) for result, replay in zip(runs, replays, strict=True)]
         _write(directory / "summary.md", summary(reported))
         for run, name in zip(reported, names, strict=True):
             result = run.result
@@ -96,7 +93,8 @@ def _lines(run: Reported) -> list[str]:
         "details": printable(headline.reason),
         "link": headline.link,
     }
-    additions = {"headline": shown, "mentions": [line._asdict() for line in run.mentions]}
+    mentions = [line._asdict() | {"text": run.redaction.hide(line.text)} for line in run.mentions]
+    additions = {"headline": shown, "mentions": mentions}
     return [json.dumps(result.history.header() | additions), *records]
 
 

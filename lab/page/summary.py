@@ -6,6 +6,7 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from moot import __version__
+from moot.gossip.errors import ConfigError
 from moot.gossip.text import count, printable
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.model.history import History
@@ -13,7 +14,8 @@ from moot.lab.model.history.records import Command, Life, LifeEvent, Seen
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.symptoms import Claim
-from moot.lab.page.logs import LogLine, without_secrets
+from moot.lab.page.logs import LogLine, mentions, shortened
+from moot.lab.page.redaction import Redaction
 from moot.lab.programs.recipe.file import built_in_recipes
 from moot.lab.runs.headlines import format_tally, headline_of
 from moot.lab.runs.results import Conclusion, Result
@@ -33,6 +35,15 @@ class Reported(NamedTuple):
     result: Result
     replay: str
     mentions: Sequence[LogLine]
+    redaction: Redaction
+
+    @classmethod
+    def of(cls, result: Result, replay: str) -> "Reported":
+        try:
+            redaction = Redaction(result.scenario)
+        except ConfigError:  # a recipe is gone, so its secrets could not be found in the logs
+            return cls(result, replay, [], Redaction())
+        return cls(result, replay, mentions(result.history, result.logs, headline_of(result).evidence), redaction)
 
 
 def setup_of(history: History) -> list[tuple[str, str]]:
@@ -73,23 +84,31 @@ def summary(runs: Sequence[Reported]) -> str:
 
 
 def _paragraphs(run: Reported, heading: str) -> Iterator[str]:
+    """Any text from the run passes through `prose` or `block`, which hide its secrets."""
+
+    def prose(text: str) -> str:
+        return _escaped(run.redaction.hide(text))
+
+    def block(lines: Iterable[str]) -> str:
+        return _block(map(run.redaction.hide, lines))
+
     result = run.result
     headline = headline_of(result)
-    yield f"{heading} {_escaped(without_secrets(headline.reason[:TEXT_MAX]) or str(result))}"
+    yield f"{heading} {prose(shortened(headline.reason, TEXT_MAX) or str(result))}"
     facts = [("Run", f"{result}: {headline.conclusion}"), *setup_of(result.history)]
     if headline.link:
         facts.append(("Known problem", headline.link))
-    yield "\n".join(f"- {_escaped(label)}: {_escaped(value)}" for label, value in facts)
+    yield "\n".join(f"- {prose(label)}: {prose(value)}" for label, value in facts)
     if result.scenario.story:
-        yield _escaped(result.scenario.story)
+        yield prose(result.scenario.story)
     if events := _events(run):
         yield "Timeline, with the log lines that name the member:" if run.mentions else "Timeline:"
-        yield _block(events)
+        yield block(events)
     yield f"To repeat this run, you need the chaos lab moot ({__version__}) and the scenario file of this report:"
-    yield _block([run.replay])
+    yield block([run.replay])
     if commands := command_lines(result.history):
         yield "The members' command lines:"
-        yield _block(commands)
+        yield block(commands)
     for program in sorted(set(result.scenario.cluster.programs).intersection(built_in_recipes())):
         yield f"`moot cluster recipe {program}` prints how moot configures them."
 
@@ -102,7 +121,7 @@ def _events(run: Reported) -> list[str]:
     events += [(line.at, f"  {line.agent}: {line.text}") for line in run.mentions]
     if evidence is not None:
         events += _view_changes(run.result.history, evidence)[-VIEW_CHANGES_MAX:]
-        events.append((evidence.at, without_secrets(evidence.text[:TEXT_MAX])))
+        events.append((evidence.at, shortened(evidence.text, TEXT_MAX)))
     lines = [f"{at:6.1f}s  {text}" for at, text in sorted(events)]
     omitted = len(commands) - OPERATIONS_MAX
     return [f"({count(omitted, 'earlier operation')})", *lines] if omitted > 0 else lines
@@ -122,7 +141,7 @@ def _view_changes(history: History, evidence: Evidence) -> list[tuple[float, str
 
 
 def _describe(command: Command) -> str:
-    operation = without_secrets(format_operation(without_key(command.operation))[:TEXT_MAX])
+    operation = shortened(format_operation(without_key(command.operation)), TEXT_MAX)
     return f"{operation} (failed)" if command.error else operation
 
 

@@ -5,7 +5,7 @@ A secret is recognised by its name, as in `--token=X`, `--password X`, `?api_key
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 from typing import Final
 
@@ -43,12 +43,16 @@ class Secrets:
         for word in (*words, *logins, *(f"{name}={value}" for name, value in environment.items())):
             for pattern in WITHIN_A_WORD:
                 found.update(group for match in pattern.finditer(word) for group in match.groups() if group)
-        self._values = sorted(filter(None, found), key=len, reverse=True)
+        self.values = found - {""}
 
     def hide(self, text: str) -> str:
-        for value in self._values:
-            pattern = re.escape(value)
-            if len(value) <= SHORT:  # the `1` of `--auth=1` must not disappear from addresses and names
-                pattern = rf"(?<![\w.-]){pattern}(?![\w-]|\.\w)"
-            text = re.sub(pattern, HIDDEN, text)
-        return text
+        return hide_values(text, self.values)
+
+
+def hide_values(text: str, values: Iterable[str]) -> str:
+    for value in sorted(values, key=len, reverse=True):
+        pattern = re.escape(value)
+        if len(value) <= SHORT:  # the `1` of `--auth=1` must not disappear from addresses and names
+            pattern = rf"(?<![\w.-]){pattern}(?![\w-]|\.\w)"
+        text = re.sub(pattern, HIDDEN, text)
+    return text

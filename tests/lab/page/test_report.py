@@ -182,3 +182,32 @@ def test_an_expected_violation_is_not_green_and_a_skipped_run_has_its_reason(tmp
     assert '"mark": "bad"' in (tmp_path / "by-hand-processes-1.jsonl").read_text()
     root = Xml.parse(tmp_path / "junit.xml").getroot()
     assert [root.get(key) for key in ("tests", "skipped")] == ["2", "2"]
+
+
+SECRET_RECIPE = """
+command = ["ring", "--password", "from_a_word"]
+environment = { LICENCE = "from_a_constant", API_TOKEN = "from_a_template-$number", LEVEL = "info", NODE = "$name" }
+files = { "ring.conf" = 'secret = "from_a_file"' }
+"""
+
+
+def test_the_summary_hides_the_secrets_of_a_recipe_wherever_they_appear(tmp_path: Path) -> None:
+    recipe = tmp_path / "ring.toml"
+    recipe.write_text(SECRET_RECIPE)
+    secrets = "from_a_word from_a_constant from_a_template-2 from_a_file pUqJrVyVRj5jsiYEkM/tFQ=="
+    result = violated()
+    records = [
+        replace(record, command=f"ring {secrets}") if isinstance(record, Life) else record
+        for record in result.history.records
+    ]
+    scenario = replace(result.scenario, story=secrets, cluster=build_spec(in_scenario=True, program=str(recipe)))
+    result = replace(result, scenario=scenario, history=replace(result.history, records=records))
+    log = f"1970-01-01T00:00:23Z info c {secrets}\n1970-01-01T00:00:24Z c {'x ' * 184}from_a_constant\n"
+    result = with_logs(result, tmp_path, a=log)
+    write_report([result], tmp_path)
+    text = (tmp_path / "summary.md").read_text()
+    assert "a: info c *** *** ***2 *** ***\n" in text
+    assert not re.search(r"from\\?_|pUqJ", text)
+    recipe.unlink()
+    write_report([result], tmp_path)
+    assert "info c" not in (tmp_path / "summary.md").read_text()

@@ -1,0 +1,68 @@
+"""The filter that keeps secrets out of the parts of a report that are meant to be published."""
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from moot.gossip.credentials import HIDDEN
+from moot.lab.cluster.processes.secrets import SHORT, Secrets, hide_values
+from moot.lab.model.scenario import Scenario
+from moot.lab.model.spec import program_name
+from moot.lab.programs.recipe.file import load_recipe
+from moot.lab.programs.recipe.model import Recipe, word_groups
+from moot.lab.programs.recipe.variables import fill, names_in
+from moot.lab.runs.library import recipes_of
+
+_LIKE_A_KEY: Final = re.compile(
+    r"""
+    [A-Za-z0-9+/]{22,}={1,2}                                      # 16 or 32 bytes in base64
+    | (?<!\w) (?=(?:[a-z0-9+/]*[A-Z]){3}) [A-Za-z0-9+/]{32} (?!\w)  # 24 bytes; a path has fewer capitals
+    | \b (?:[A-Za-z0-9]{32}){1,2} \b                              # 16 or 32 bytes in hex
+    | \b \w{8} (?:-\w{4}){3} - \w{12} \b                          # a UUID, which Nomad and Consul use as a token
+    """,
+    re.VERBOSE,
+)
+_GAP: Final = "\0"
+"""Stands for a variable, whose value differs between members and is no secret."""
+
+
+class Redaction:
+    """Hides the secrets of a scenario's recipes, values with names such as `token`, and words that look like keys.
+
+    Raises ConfigError if a recipe cannot be read. Without a scenario, it knows the secrets of no recipe.
+    """
+
+    def __init__(self, scenario: Scenario | None = None) -> None:
+        self._values: set[str] = set()
+        if scenario is None:
+            return
+        programs = recipes_of(scenario)
+        for recipe in map(load_recipe, programs):
+            for each in filter(None, (recipe, recipe.clients)):
+                self._values.update(_secrets_of(each))
+        self._values -= {scenario.name, *scenario.cluster.names, *map(program_name, programs)}
+
+    def hide(self, line: str) -> str:
+        named = Secrets([line], {}).values
+        return _LIKE_A_KEY.sub(HIDDEN, hide_values(line, self._values | named))
+
+
+def _secrets_of(recipe: Recipe) -> Iterator[str]:
+    """Any constant in the environment may be a secret, whatever its name. Elsewhere, the name must show that."""
+    actions = recipe.actions().values()
+    commands = [recipe.command, recipe.first.arguments, recipe.added.arguments, *(each.run for each in actions)]
+    words = [word for command in commands for group in word_groups(command) for word in group]
+    words += [each.http for each in actions]
+    words += [f"{name}: {value}" for each in actions for name, value in each.headers.items()]
+    for text in (recipe.files | recipe.initial_files).values():
+        words += [re.sub(r"\s*=\s*", "=", line) for line in text.splitlines()]
+    environment = {name: _with_gaps(text) for name, text in recipe.environment.items()}
+    named = Secrets(list(map(_with_gaps, words)), environment).values
+    yield from (value for value in named if _GAP not in value)
+    for value in named | {value for value in environment.values() if _GAP not in value}:
+        parts = map(str.strip, value.replace(_GAP, "\n").splitlines())
+        yield from (part for part in parts if len(part) > SHORT)
+
+
+def _with_gaps(text: str) -> str:
+    return fill(text, dict.fromkeys(names_in(text), _GAP))
