@@ -6,13 +6,16 @@ on every start, so nothing is cached on disk.
 
 import codecs
 import re
+from collections.abc import Collection
 from functools import cache
+from itertools import zip_longest
 from textwrap import dedent
 from typing import Any, Final
 
 from lark import Lark, Token, Tree, UnexpectedCharacters, UnexpectedToken
 
 GRAMMAR: Final = r"""
+    hcl_or_json: body | _block
     body: (item ","?)*
     item: _key ("=" | ":") _value | _key+ _block
     _key: NAME | STRING | NULL
@@ -54,9 +57,73 @@ def parse(text: str) -> dict[str, Any]:
 
     Raises ValueError with the position and the cause. The message quotes no input, which may be secret.
     """
+    return _body(_tree(text.replace("\r\n", "\n"), "body"), depth=0)
+
+
+def without(text: str, keys: Collection[str]) -> tuple[str, set[str]]:
+    """Remove dotted keys from a file in HCL or JSON, and return the rest with the keys that were found.
+
+    Like Nomad and Consul, this ignores the case of keys. All other settings stay as they were written, in the same
+    lines. Raises ValueError, as `parse` does.
+    """
     text = text.replace("\r\n", "\n")
+    removal = _Removal(text, keys)
+    removal.visit(_tree(text, "hcl_or_json"), (), depth=0)
+    return "".join(removal.characters), removal.found
+
+
+class _Removal:
+    """Replaces the items with certain keys by spaces. Each character keeps its index, which the parser reports."""
+
+    def __init__(self, text: str, keys: Collection[str]) -> None:
+        self.characters = list(text)
+        self.found: set[str] = set()
+        self._keys = {tuple(key.casefold().split(".")): key for key in keys}
+        self._is_json = text.lstrip().startswith("{")
+
+    def visit(self, node: Tree[Token], path: tuple[str, ...], depth: int) -> None:
+        if depth > DEPTH_MAX:
+            raise ValueError("the blocks are nested too deeply")
+        children = [child for child in node.children if isinstance(child, Tree)]
+        if node.data != "body":
+            for child in children:
+                self.visit(child, path, depth + 1)
+            return
+        kept: list[Tree[Token]] = []
+        for item, following in zip_longest(children, children[1:]):
+            inner = (*path, *(_key(str(name)).casefold() for name in item.children[:-1]))
+            if found := {key for prefix, key in self._keys.items() if inner[: len(prefix)] == prefix}:
+                self.found |= found
+                if following is not None:
+                    self._erase(item.meta.start_pos, following.meta.start_pos)
+                else:  # JSON allows no comma after the last item
+                    self._erase(kept[-1].meta.end_pos if kept else item.meta.start_pos, node.meta.end_pos)
+            else:
+                kept.append(item)
+                self.visit(item, inner, depth + 1)
+        # In JSON, Nomad takes the keys of a block that has only blocks for labels, and refuses them. A list of one
+        # block means the same as the block, and prevents that.
+        if self._is_json and path and 0 < len(kept) < len(children) and all(map(_is_block, kept)):
+            self._put_in_list(kept[0])
+
+    def _erase(self, start: int, end: int) -> None:
+        self.characters[start:end] = ["\n" if each == "\n" else " " for each in self.characters[start:end]]
+
+    def _put_in_list(self, item: Tree[Token]) -> None:
+        name = item.children[0]
+        assert isinstance(name, Token)
+        self.characters[self.characters.index("{", item.meta.start_pos + len(name))] = "[{"
+        self.characters[item.meta.end_pos - 1] = "}]"
+
+
+def _is_block(item: Tree[Token]) -> bool:
+    value = item.children[-1]
+    return isinstance(value, Tree) and value.data == "body"
+
+
+def _tree(text: str, start: str) -> Tree[Token]:
     try:
-        return _body(_parser().parse(text), depth=0)
+        return _parser(start).parse(text)
     except UnexpectedCharacters as error:
         causes = (cause for start, cause in UNFINISHED.items() if text.startswith(start, error.pos_in_stream))
         raise ValueError(f"line {error.line}, column {error.column}: {next(causes, NO_EXPRESSIONS)}") from None
@@ -65,8 +132,8 @@ def parse(text: str) -> dict[str, Any]:
 
 
 @cache
-def _parser() -> Lark:
-    return Lark(GRAMMAR, start="body", parser="lalr", lexer="basic")
+def _parser(start: str) -> Lark:
+    return Lark(GRAMMAR, start=start, parser="lalr", lexer="basic", propagate_positions=True)
 
 
 def _cause_of(error: UnexpectedToken) -> str:
@@ -88,7 +155,7 @@ def _body(body: Tree[Token], depth: int) -> dict[str, Any]:
     for item in body.children:
         assert isinstance(item, Tree)
         *keys, node = item.children
-        name, *labels = (_unescape(key[1:-1]) if key.startswith('"') else key for key in map(str, keys))
+        name, *labels = (_key(str(key)) for key in keys)
         value = _value(node, depth + len(keys))
         for label in reversed(labels):  # `a "b" { … }` is short for `a { b { … } }`
             value = {label: value}
@@ -114,6 +181,10 @@ def _value(node: Tree[Token] | Token, depth: int) -> object:
         case "NUMBER":
             return _number(node)
     return KEYWORDS[node.type]
+
+
+def _key(text: str) -> str:
+    return _unescape(text[1:-1]) if text.startswith('"') else text
 
 
 def _unescape(text: str) -> str:

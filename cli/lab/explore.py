@@ -287,9 +287,8 @@ def shrink(
     (scenario,) = _adapted({name: runnable_scenario(name)}, program)
     setting = _Setting(_real_programs([scenario], program), speed, jobs, dask)
     subject = setting.check([scenario])
-    reserve = partial(
-        FindingFiles().reserve, out or Path(f"{library.file_name(scenario.name)}-small{library.SUFFIX}")
-    )
+    file = out or Path(f"{library.file_name(scenario.name)}-small{library.SUFFIX}")
+    reserve = partial(FindingFiles().reserve, file)
     seeds = range(seed, seed + (FIRST_ATTEMPTS if setting.programs else 1))
     trials = (Trial(expand_random_steps(scenario, number), number) for number in seeds)
 

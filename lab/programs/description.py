@@ -2,9 +2,10 @@
 
 import secrets
 from base64 import b64encode
+from collections.abc import Iterable
 from typing import Any
 
-from moot.lab.model.spec import ClusterSpec, Group, build_spec
+from moot.lab.model.spec import USE_NAMESPACES, ClusterSpec, Group, build_spec, program_name
 
 
 def local_spec(*, encrypt: bool = False, **given: Any) -> ClusterSpec:
@@ -23,8 +24,32 @@ def local_spec(*, encrypt: bool = False, **given: Any) -> ClusterSpec:
 
 def config_warnings(spec: ClusterSpec, group: Group) -> list[str]:
     """Name the settings in a group's configuration file that will have no effect. Raises ConfigError."""
-    if group.config is None or group.program != "moot":
+    if group.config is None or group.program == "serf":
         return []
+    if group.program != "moot":
+        return _recipe_warnings(group)
     from moot.lab.programs.moot.group_file import GroupFile, check_group  # slow to import
 
     return check_group(spec, GroupFile(group.config).complete(group))
+
+
+def _recipe_warnings(group: Group) -> list[str]:
+    from moot.lab.programs.recipe.file import load_recipe  # slow to import
+    from moot.lab.programs.recipe.requirements import recipe_for
+    from moot.lab.programs.recipe.user_config import user_config
+
+    config = user_config(recipe_for(load_recipe(group.program), group.role), group)
+    if config is None or not config.ignored:
+        return []
+    return [f"{group.config}: the cluster overrides these settings: {', '.join(sorted(config.ignored))}"]
+
+
+def network_warnings(spec: ClusterSpec, groups: Iterable[Group]) -> list[str]:
+    """Warn if nothing keeps others away from these groups' programs. Only moot's agents refuse web pages."""
+    programs = dict.fromkeys(program_name(group.program) for group in groups if group.program != "moot")
+    if spec.network_kind != "loopback" or not programs:
+        return []
+    return [
+        f"on the loopback network, other users of this machine and web pages can reach {' and '.join(programs)}, "
+        f"and may be able to run commands as you; to keep them out, {USE_NAMESPACES}"
+    ]

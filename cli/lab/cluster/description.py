@@ -29,7 +29,7 @@ from moot.lab.model.spec import (
     Start,
 )
 from moot.lab.model.spec_file import load_cluster
-from moot.lab.programs.description import config_warnings, local_spec
+from moot.lab.programs.description import config_warnings, local_spec, network_warnings
 
 Command = TypeVar("Command", bound=Callable[..., object])
 _WITH_A_FILE: Final = ("network", "no_join", "start")
@@ -70,7 +70,7 @@ agent_options = _together(
         multiple=True,
         callback=_one_path,
         metavar="PATH",
-        help="Your configuration for the agents. The cluster overrides its names, addresses and joins.",
+        help="Your configuration for the agents. The cluster overrides its names, addresses, paths and joins.",
     ),
     click.option(
         "--region", metavar="NAME", type=parsed_by(partial(check_name, kind="region")), help="The agents' region."
@@ -161,28 +161,26 @@ class Description:
             )
         for warning in spec.warnings():
             echo(f"warning: {warning}", err=True)
-        for group in spec.groups:
-            _warn_about_config(spec, group)
+        warn_about_groups(spec, spec.groups)
         return spec
 
 
 def with_config_file(operation: Add, spec: ClusterSpec) -> Add:
     """Take the region and datacenter of new agents from their file, unless they are given. Raises ConfigError."""
-    roster = Roster(spec)
-    group = roster.group_for(operation)
+    group = Roster(spec).group_for(operation)
     if operation.config is None or group.program != "moot":
         return operation
     from moot.lab.programs.moot.group_file import GroupFile  # slow to import
 
     given = replace(group, region=operation.region, datacenter=operation.datacenter)
     completed = GroupFile(operation.config).complete(given)
-    operation = replace(operation, region=completed.region, datacenter=completed.datacenter)
-    _warn_about_config(spec, roster.group_for(operation))
-    return operation
+    return replace(operation, region=completed.region, datacenter=completed.datacenter)
 
 
-def _warn_about_config(spec: ClusterSpec, group: Group) -> None:
-    for warning in config_warnings(spec, group):
+def warn_about_groups(spec: ClusterSpec, groups: Sequence[Group]) -> None:
+    """Print the warnings about agents that are about to start. Raises ConfigError."""
+    about_configs = [warning for group in groups for warning in config_warnings(spec, group)]
+    for warning in dict.fromkeys([*about_configs, *network_warnings(spec, groups)]):
         echo(f"warning: {warning}", err=True)
 
 

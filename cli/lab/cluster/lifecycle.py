@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 import click
+from msgspec.structs import replace
 
 from moot.cli.console import (
     Interrupted,
@@ -26,6 +27,7 @@ from moot.cli.lab.cluster.description import (
     agent_options,
     cluster_options,
     size_or_file,
+    warn_about_groups,
     with_config_file,
 )
 from moot.cli.lab.cluster.tables import majority, print_notes, print_warnings, status_json, table, web_interfaces
@@ -52,8 +54,10 @@ from moot.lab.cluster.saved import describe_end, load_cluster
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Agreed
 from moot.lab.model.operations import Add
+from moot.lab.model.roster import Roster
 from moot.lab.model.spec import LOCAL_SIZE_MAX
 from moot.lab.model.views import alive_in, groups
+from moot.lab.programs.description import network_warnings
 
 POLL_INTERVAL = 1.0
 """Seconds between status requests while a command watches a cluster."""
@@ -275,7 +279,10 @@ def add(
     cluster = find(name)
     operation = Add(count, program, no_join, region, datacenter, config, tuple(tags.items()), clients)
     before = cluster.status()
-    names = cluster.do(with_config_file(operation, before.spec)).agents
+    operation = with_config_file(operation, before.spec)
+    group = Roster(before.spec).group_for(operation)
+    warn_about_groups(before.spec, [replace(group, config=config)])  # an inherited file has had its warning
+    names = cluster.do(operation).agents
     click.echo(f"cluster {cluster.name}: added {', '.join(names)}")
     print_notes(note for note in cluster.status().notes if note not in before.notes)
 
@@ -319,6 +326,8 @@ def start(name: str | None, timeout: float | None, in_browser: bool, page_host: 
     """
     name = _choose_stopped(name)
     saved = load_cluster(name)
+    for warning in network_warnings(saved.spec, saved.spec.groups):
+        echo(f"warning: {warning}", err=True)
     began = time.monotonic()
     within = timeout or saved.spec.start_timeout
     try:

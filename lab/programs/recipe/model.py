@@ -145,6 +145,8 @@ class Recipe(Struct, frozen=True, kw_only=True):
     files: dict[str, str] = {}
     initial_files: dict[str, str] = {}
     """Like `files`, but written only if they are missing, because the program changes them."""
+    config_ignores: list[str] = []
+    """Dotted keys that the cluster decides. `$config` is then a copy of the user's HCL or JSON files without them."""
     ports: dict[str, int] = {}
     member: str = "$name"
     """The name under which the pool lists an agent."""

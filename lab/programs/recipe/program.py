@@ -61,6 +61,7 @@ from moot.lab.programs.recipe.requirements import (
     paths_of,
     recipe_for,
 )
+from moot.lab.programs.recipe.user_config import UserConfig, user_config
 from moot.lab.programs.recipe.variables import (
     Variables,
     fill,
@@ -236,11 +237,14 @@ class RecipeProgram:
         variables = variables_of(
             recipe, spec, folder=folder, pool=pool, peers=to_join, members=members, speed=self._speed
         )
+        config = await trio.to_thread.run_sync(user_config, recipe, spec.group) if spec.group.config else None
+        if config is not None:
+            variables = {**variables, "config": [str(config.path_in(folder))]}
         command = fill_words(recipe.command, variables)
         command[0] = executable_of(recipe) or command[0]
         if any(other.name == original_of(agent.name) for other in pool[: recipe.first.count]):
             command += fill_words(recipe.first.arguments, variables)
-        await trio.to_thread.run_sync(_prepare_folder, folder, recipe, variables, startup.wipe)
+        await trio.to_thread.run_sync(_prepare_folder, folder, recipe, variables, config, startup.wipe)
         self._known.refresh()
         is_new = not await trio.Path(folder / MEMBER_MARK).exists()
         is_entering = is_new and startup.is_later
@@ -549,10 +553,14 @@ class RecipeProgram:
         return agent.has_ended
 
 
-def _prepare_folder(folder: Path, recipe: Recipe, variables: Variables, wipe: bool) -> None:
+def _prepare_folder(
+    folder: Path, recipe: Recipe, variables: Variables, config: UserConfig | None, wipe: bool
+) -> None:
     if wipe and folder.exists():
         shutil.rmtree(folder)
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if config is not None:
+        config.copy_to(folder)
     missing = {name: text for name, text in recipe.initial_files.items() if not (folder / name).exists()}
     for name, text in (missing | recipe.files).items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)

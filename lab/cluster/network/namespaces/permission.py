@@ -27,5 +27,6 @@ def enter_user_namespace() -> None:
             "  on Ubuntu 24.04 and GitHub's runners: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0\n"
             "  in Docker: start the container with --security-opt seccomp=unconfined\n"
             "  elsewhere: make sure that the sysctl user.max_user_namespaces is not 0\n"
-            "  or use --network loopback, where link faults work only between moot agents"
+            "  or use --network loopback, where link faults work only between moot agents, and other users can "
+            "reach the members"
         ) from None

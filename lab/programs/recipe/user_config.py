@@ -1,0 +1,65 @@
+"""The user's own configuration for a recipe's program, without the settings in the recipe's `config_ignores`.
+
+A later file of ours could not override those: programs such as Nomad and Consul add up the lists of all their files,
+including the addresses to join, and cannot turn a role off again. All functions block.
+"""
+
+import shutil
+from collections.abc import Collection
+from pathlib import Path
+from typing import Final
+
+from moot.gossip.errors import ConfigError
+from moot.gossip.net.disk.files import open_regular
+from moot.lab.model.spec import Group
+from moot.lab.programs.recipe.model import Recipe
+
+SUFFIXES: Final = (".hcl", ".json")
+"""Only files with these suffixes are read from a directory."""
+COPIES: Final = ".moot-config"
+"""The folder for the copy, inside an agent's folder."""
+
+
+class UserConfig:
+    """A file in HCL or JSON, or a directory of them. `ignores` are dotted keys. Raises ConfigError."""
+
+    def __init__(self, path: Path, ignores: Collection[str]) -> None:
+        from moot.agent.config import hcl  # loading the parser takes 0.1 s
+
+        self.ignored: set[str] = set()
+        """Those of `ignores` that the user has set."""
+        self._contents: dict[str, bytes] = {}
+        self._file_name = None if path.is_dir() else path.name
+        file = path
+        try:
+            for file in [path] if self._file_name else filter(_is_config_file, sorted(path.iterdir())):
+                with open_regular(file) as opened:
+                    text, found = hcl.without(opened.read().decode("utf-8-sig", "surrogateescape"), ignores)
+                self._contents[file.name] = text.encode(errors="surrogateescape")
+                self.ignored |= found
+        except OSError as error:
+            raise ConfigError(f"{file}: {error.strerror or error}") from None
+        except ValueError as error:
+            raise ConfigError(f"{file}: {error}") from None
+
+    def copy_to(self, agent_folder: Path) -> None:
+        """Write the copy at `path_in(agent_folder)`, in place of any earlier one. Raises OSError."""
+        copies = agent_folder / COPIES
+        if copies.exists():
+            shutil.rmtree(copies)
+        copies.mkdir(mode=0o700)
+        for name, content in self._contents.items():
+            (copies / name).write_bytes(content)
+
+    def path_in(self, agent_folder: Path) -> Path:
+        """The file or directory to give to the program."""
+        return agent_folder / COPIES / (self._file_name or "")
+
+
+def user_config(recipe: Recipe, group: Group) -> UserConfig | None:
+    """None if the group has no configuration, or if the program gets it as it is. Raises ConfigError."""
+    return UserConfig(Path(group.config), recipe.config_ignores) if group.config and recipe.config_ignores else None
+
+
+def _is_config_file(entry: Path) -> bool:
+    return entry.suffix in SUFFIXES and not entry.name.startswith(".#") and not entry.is_dir()  # Emacs's locks

@@ -1,0 +1,159 @@
+"""The user's configuration for Nomad and Consul loses the settings that the cluster decides, and nothing else."""
+
+import json
+import select
+import socket
+import urllib.request
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from moot.agent.config import hcl
+from moot.gossip.errors import ConfigError
+from moot.lab.model.spec import NetworkKind, build_spec
+from moot.lab.programs.description import network_warnings
+from moot.lab.programs.recipe.user_config import UserConfig
+from tests.cli.commands import moot
+from tests.conftest import require_tool
+
+IGNORES = ["dir", "server.join"]
+
+
+@pytest.mark.parametrize(
+    ("text", "rest"),
+    [
+        ('dir = "x" # why\nkept = "dir = ${a}"', 'kept = "dir = ${a}"'),
+        ('a = 1, "DIR" = "x",', "a = 1"),
+        ("dir = <<END\nx\nEND\na = <<END\ndir = 1\nEND\n", "a = <<END dir = 1 END"),
+        (
+            'server {\r\n  join = [\r\n"a",\r\n]\r\n}\r\nserver { join { a = 1 } dir = 2 }',
+            "server { } server { dir = 2 }",
+        ),
+        ('server "join" { a = 1 }\nserver "other" { join = 1 }', 'server "other" { join = 1 }'),
+        ('{"server": {"{": {"b": 1}, "c": {}, "join": 1}}', '{"server": {"{": [{"b": 1}], "c": {} }}'),
+        ("server = [{ join = 1 }]", "server = [{ }]"),
+        ('{"dir": 1, "a": "\\/", "a": null, "dir": [], "d\\u0069r": {}}', '{ "a": "\\/", "a": null }'),
+        ('{"server": [{"join": 1}, {"a": 1.5e3, "join": 2}], "dir": 3}', '{"server": [{ }, {"a": 1.5e3 }] }'),
+    ],
+)
+def test_keys_are_removed_however_they_are_written(text: str, rest: str) -> None:
+    result, found = hcl.without(text, IGNORES)
+    assert " ".join(result.split()) == rest
+    assert result.count("\n") == text.count("\n")
+    assert found
+
+
+def test_the_copy_of_a_directory_follows_the_original(tmp_path: Path) -> None:
+    original = tmp_path / "conf.d"
+    original.mkdir()
+    for name, text in {"a.hcl": "dir = 1", "b.json": "{}", "notes.txt": "?"}.items():
+        (original / name).write_text(text)
+    UserConfig(original, IGNORES).copy_to(tmp_path)
+    (original / "b.json").unlink()
+    config = UserConfig(original, IGNORES)
+    config.copy_to(tmp_path)
+    assert {file.name: file.read_text().strip() for file in config.path_in(tmp_path).iterdir()} == {"a.hcl": ""}
+    assert config.ignored == {"dir"}
+    (original / "c.hcl").write_text("server {")
+    with pytest.raises(ConfigError, match=r"c\.hcl: line 1.*closing \} is missing"):
+        UserConfig(original, IGNORES)
+
+
+@pytest.mark.parametrize(
+    ("program", "network", "count"),
+    [("nomad", "loopback", 1), ("serf", "loopback", 1), ("moot", "loopback", 0), ("nomad", "namespaces", 0)],
+)
+def test_other_programs_on_the_loopback_network_get_a_warning(program: str, network: NetworkKind, count: int) -> None:
+    spec = build_spec(in_scenario=False, program=program, network=network)
+    assert len(network_warnings(spec, spec.groups)) == count
+
+
+NOMAD = {
+    "server.hcl": """
+        name = "prod"
+        region = "eu"
+        data_dir = "REAL/data"
+        log_file = "REAL/nomad.log"
+        addresses { http = "192.0.2.1" }
+        advertise { rpc = "192.0.2.1" }
+        ports { serf = 1 }
+        consul { address = "TRAP" }
+        server {
+          enabled = true
+          bootstrap_expect = 5
+          data_dir = "REAL/server"
+          retry_join = ["TRAP"]
+          server_join { start_join = ["TRAP"] }
+          raft_multiplier = 2
+        }
+    """,
+    "client.json": """{
+        "client": {
+            "enabled": true, "state_dir": "REAL/state", "alloc_dir": "REAL/alloc", "servers": ["TRAP"],
+            "server_join": {"retry_join": ["TRAP"]}, "host_volume": {"certs": {"path": "/usr"}},
+            "meta": {"rack": "kept"}, "reserved": {"cpu": 7}
+        },
+        "server": {"enabled": true, "default_scheduler_config": {"scheduler_algorithm": "spread"}}
+    }""",
+}
+CONSUL = {
+    "server.hcl": """
+        node_name = "prod"
+        node_id = "c69af909-9ad4-4dc1-a098-90e50bf82496"
+        datacenter = "west"
+        data_dir = "REAL/data"
+        log_file = "REAL/consul.log"
+        pid_file = "REAL/consul.pid"
+        advertise_addr = "192.0.2.1"
+        server = true
+        bootstrap = true
+        ports { serf_wan = 8302 }
+        start_join = ["TRAP"]
+        performance { raft_multiplier = 2 }
+    """,
+    "more.json": '{"retry_join": ["TRAP"], "node_meta": {"rack": "kept"}, "retry_join_wan": ["TRAP"]}',
+}
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.parametrize(("program", "files"), [("nomad", NOMAD), ("consul", CONSUL)], ids=["nomad", "consul"])
+def test_a_configuration_from_production_reaches_neither_its_data_nor_its_servers(
+    program: str, files: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    require_tool(program, f"conda-forge's package {program}")
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    real, config = tmp_path / "real", tmp_path / "conf.d"
+    real.mkdir()
+    config.mkdir()
+    with socket.create_server(("127.0.0.1", 0)) as trap:
+        for name, text in files.items():
+            address = f"127.0.0.1:{trap.getsockname()[1]}"
+            (config / name).write_text(text.replace("REAL", str(real)).replace("TRAP", address))
+        options = ["--program", program, "--clients=1", "--network=loopback", "--config", str(config)]
+        done = moot("cluster", "up", "2", *options, "--timeout=120", "--detach", "--json")
+        try:
+            assert done.returncode == 0, done.stderr
+            server, _, client = (own_description(agent["http"]) for agent in json.loads(done.stdout)["agents"])
+        finally:
+            moot("cluster", "down")
+        assert select.select([trap], [], [], 0)[0] == []
+    assert list(real.iterdir()) == []
+    assert "the cluster overrides these settings: " in done.stderr
+    assert "other users of this machine" in done.stderr
+    if program == "nomad":
+        assert (server["config"]["Client"]["Enabled"], client["config"]["Server"]["Enabled"]) == (False, False)
+        assert server["config"]["Server"]["RaftMultiplier"] == 2
+        assert server["config"]["Server"]["DefaultSchedulerConfig"]["SchedulerAlgorithm"] == "spread"
+        assert client["config"]["Client"]["Meta"]["rack"] == "kept"
+        assert [volume["Name"] for volume in client["config"]["Client"]["HostVolumes"]] == ["certs"]
+    else:
+        assert (server["Config"]["Server"], client["Config"]["Server"]) == (True, False)
+        assert server["DebugConfig"]["ConsulRaftElectionTimeout"] == "2s"
+        assert client["Meta"]["rack"] == "kept"
+
+
+def own_description(url: str) -> dict[str, Any]:
+    with urllib.request.urlopen(f"{url}/v1/agent/self") as response:
+        return dict(json.load(response))
