@@ -40,7 +40,7 @@ EXIT_TIMEOUT: Final = 2.0
 """How many seconds a supervisor may need between closing its connections and releasing its folder."""
 SERVER: Final = (sys.executable, "-P", "-m", "moot.lab.supervise")
 """The supervisor's command line. The option -P prevents imports from the current directory."""
-FILES_PER_AGENT: Final = {"loopback": 3, "namespaces": 8}
+FILES_PER_AGENT: Final = {"loopback": 3, "namespaces": 10}
 FILES_SPARE: Final = 64
 """The supervisor needs this many file descriptors, besides those for its agents."""
 

@@ -1,6 +1,6 @@
 """The user's own configuration for a recipe's program, without the settings in the recipe's `config_ignores`.
 
-A later file of ours could not override those: programs such as Nomad and Consul add up the lists of all their files,
+A later file could not override them all: programs such as Nomad and Consul add up the lists of all their files,
 including the addresses to join, and cannot turn a role off again. All functions block.
 """
 
