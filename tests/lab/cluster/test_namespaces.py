@@ -223,7 +223,10 @@ def test_ports_close_with_their_agent_and_an_old_address_drops_packets() -> None
     with run_cluster(pool="serf", size=2, network="namespaces") as cluster, HostSockets(cluster, "moot-1") as one:
         old = cluster.status().agents[1]
         do(cluster, "kill 2")
-        socket.create_server((old.host, old.http_port)).close()
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((old.host, old.http_port))
+        with pytest.raises(OSError, match="in use"):
+            socket.create_server((old.host, old.http_port))
         with pytest.raises(ConnectionRefusedError):
             one.tcp().connect((old.host, old.http_port))
         do(cluster, "move 2")
