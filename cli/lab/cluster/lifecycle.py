@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 import click
+from msgspec.structs import replace
 
 from moot.cli.console import (
     Interrupted,
@@ -26,6 +27,7 @@ from moot.cli.lab.cluster.description import (
     agent_options,
     cluster_options,
     size_or_file,
+    warn_about_groups,
     with_config_file,
 )
 from moot.cli.lab.cluster.tables import majority, print_notes, print_warnings, status_json, table, web_interfaces
@@ -46,14 +48,16 @@ from moot.lab.cluster.directory import (
     running_clusters,
     selected_cluster,
 )
-from moot.lab.cluster.folder import discard
+from moot.lab.cluster.folder import discard, take_over
 from moot.lab.cluster.model import ClusterStatus
 from moot.lab.cluster.saved import describe_end, load_cluster
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Agreed
 from moot.lab.model.operations import Add
+from moot.lab.model.roster import Roster
 from moot.lab.model.spec import LOCAL_SIZE_MAX
 from moot.lab.model.views import alive_in, groups
+from moot.lab.programs.description import network_warnings
 
 POLL_INTERVAL = 1.0
 """Seconds between status requests while a command watches a cluster."""
@@ -275,7 +279,10 @@ def add(
     cluster = find(name)
     operation = Add(count, program, no_join, region, datacenter, config, tuple(tags.items()), clients)
     before = cluster.status()
-    names = cluster.do(with_config_file(operation, before.spec)).agents
+    operation = with_config_file(operation, before.spec)
+    group = Roster(before.spec).group_for(operation)
+    warn_about_groups(before.spec, [replace(group, config=config)])  # an inherited file has had its warning
+    names = cluster.do(operation).agents
     click.echo(f"cluster {cluster.name}: added {', '.join(names)}")
     print_notes(note for note in cluster.status().notes if note not in before.notes)
 
@@ -319,6 +326,8 @@ def start(name: str | None, timeout: float | None, in_browser: bool, page_host: 
     """
     name = _choose_stopped(name)
     saved = load_cluster(name)
+    for warning in network_warnings(saved.spec, saved.spec.groups):
+        echo(f"warning: {warning}", err=True)
     began = time.monotonic()
     within = timeout or saved.spec.start_timeout
     try:
@@ -343,12 +352,26 @@ def _choose_stopped(name: str | None) -> str:
     chosen = choose(name, stopped, "stopped") or next(iter(default_clusters()), None)
     if chosen in running_clusters():
         raise ConfigError(f"cluster {chosen} is already running; to start one of its agents, use `moot chaos start`")
+    if (chosen or DEFAULT_NAME) in clusters_in(Phase.ELSEWHERE):
+        raise ConfigError(describe_end(chosen or DEFAULT_NAME))
     if chosen is None or chosen not in stopped:
         which = "no cluster" if chosen is None else f"no cluster {chosen}"
         raise ConfigError(
             f"{which} is stopped; `moot cluster up{name_suffix(chosen or DEFAULT_NAME)}` starts a new one"
         )
     return chosen
+
+
+@click.command("take-over")
+@click.option("--name", required=True, metavar="NAME", type=parsed_by(check_name), help="The cluster's name.")
+def take_over_command(name: str) -> None:
+    """Declare that a cluster of another host has died, so that this host can start or discard it.
+
+    Hosts that share a home cannot see whether each other's clusters still run. Make sure that this one does not,
+    or its members' data may be lost. A cluster that was stopped needs no such step.
+    """
+    take_over(name)
+    echo(describe_end(name))
 
 
 @click.command("down")
@@ -364,6 +387,8 @@ def down(name: str | None, everything: bool) -> None:
         _end_all()
         for each in not_running:
             click.echo(_keeps_state(each))
+        for each in clusters_in(Phase.ELSEWHERE):
+            echo(describe_end(each))
         return
     if name is not None and name in not_running:
         discard(name)
