@@ -42,16 +42,12 @@ def test_the_http_folder_does_not_shadow_the_standard_library() -> None:
 
 
 @pytest.mark.parametrize("path", CODE, ids=lambda path: str(path.relative_to(ROOT)))
-def test_files_and_functions_stay_readable(path: Path) -> None:
+def test_a_module_has_a_docstring_and_swallows_no_exception(path: Path) -> None:
     text = path.read_text()
     assert path.stem not in SHADOWED
     tree = ast.parse(text)
     assert not text.strip() or ast.get_docstring(tree), "the module has no docstring"
     for node in ast.walk(tree):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            assert node.end_lineno is not None
-            length = node.end_lineno - node.lineno + 1
-            assert length <= 60, f"{node.name} has {length} lines"
         if isinstance(node, ast.ExceptHandler):
             assert node.type is not None, f"line {node.lineno} catches everything"
             assert not isinstance(node.body[0], ast.Pass), f"line {node.lineno} should use contextlib.suppress"

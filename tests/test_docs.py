@@ -160,7 +160,7 @@ def test_every_sample_file_loads(tmp_path: Path) -> None:
     secret = tmp_path / "secret"
     secret.write_text("cGVlbGVkIG9yYW5nZXMhIQ==")
     for page, language, content in samples:
-        if page == LAB:
+        if page == LAB or page.name == "checkers.md":
             assert scenario_file.load(content).name
         elif page.name == "recipes.md":
             (tmp_path / "recipe.toml").write_text(content)

@@ -1,0 +1,43 @@
+"""Recorded runs of real programs, planted bugs and correct services keep their verdicts.
+
+`verdicts.json` has, for each history, the checkers that hold and the symptoms of those that are violated. After an
+intended change, run this file with `--rewrite`, and explain each difference in the commit.
+"""
+
+import json
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab.checks.registry import CHECKERS
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Outcome
+from moot.lab.runs.library import history_of
+
+CORPUS = Path(__file__).parents[2] / "fixtures" / "lab" / "corpus"
+VERDICTS = CORPUS / "verdicts.json"
+WITHIN = {"convergence": 30.0, "detection": 30.0, "left-stays-left": 20.0}
+"""The runs ended soon after the bounds of their scenarios, which are tighter than the defaults."""
+
+
+def verdicts_of(file: Path) -> dict[str, str]:
+    review = Review(history_of(file))
+    found = {}
+    for name, kind in CHECKERS.items():
+        durations = kind().durations() | ({"within": WITHIN[name]} if name in WITHIN else {})
+        checker = replace(kind(), **{key: seconds * review.world.pace for key, seconds in durations.items()})
+        verdict = checker.verdict(review)
+        if verdict.outcome in (Outcome.HOLDS, Outcome.VIOLATED):
+            symptoms = sorted({piece.symptom.name for piece in verdict.evidence if piece.symptom})
+            found[name] = " ".join([verdict.outcome, *symptoms])
+    return found
+
+
+@pytest.mark.parametrize("file", sorted(CORPUS.glob("*.jsonl")), ids=lambda file: file.stem)
+def test_a_recorded_run_keeps_its_verdicts(file: Path, request: pytest.FixtureRequest) -> None:
+    recorded = json.loads(VERDICTS.read_text())
+    if request.config.getoption("--rewrite"):
+        recorded[file.stem] = verdicts_of(file)
+        VERDICTS.write_text(json.dumps(recorded, indent=2, sort_keys=True) + "\n")
+    assert verdicts_of(file) == recorded[file.stem]
