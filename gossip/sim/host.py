@@ -16,6 +16,7 @@ from moot.gossip.sim.network import Network, RequestStream
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import JoinDone, MergeRefused
+from moot.gossip.swim.packets import split_packet
 from moot.gossip.wire.keyring import Keyring
 
 Done: TypeAlias = CommandDone | JoinDone | KeysDone | QueryDone
@@ -209,6 +210,14 @@ class Host:
         timers = [(call, args) for call, args in deferred if call == self.core.on_timer]
         for call, args in messages + timers:
             self.process(call, *args)
+
+    def on_packet(self, now: float, source: Address, messages: Sequence[PacketMessage]) -> None:
+        """Pass a packet to the core, in the same parts as a real node does."""
+        urgent, others = split_packet(messages)
+        if urgent:
+            self.core.on_packet(now, source, urgent)
+        for part in others:
+            self.core.on_packet(now, source, part)
 
     def on_request(self, now: float, stream: RequestStream, message: StreamMessage) -> None:
         """Reply to a request, or close its stream."""

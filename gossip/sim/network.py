@@ -59,6 +59,7 @@ class Endpoint(Protocol):
 
     def receive(self, call: Callable[..., None], *args: object) -> None: ...
     def process(self, call: Callable[..., None], *args: object) -> None: ...
+    def on_packet(self, now: float, source: Address, messages: Sequence[PacketMessage]) -> None: ...
     def on_request(self, now: float, stream: "RequestStream", message: StreamMessage) -> None: ...
     def on_stream_end(self, now: float, ticket: Ticket, result: StreamResult) -> None: ...
 
@@ -150,7 +151,7 @@ class Network:
     def _deliver_packet(self, source: Endpoint, to: Address, messages: Sequence[PacketMessage]) -> None:
         target = self.hosts[to]
         if target.alive:
-            target.receive(target.core.on_packet, source.address, messages)
+            target.receive(target.on_packet, source.address, messages)
         elif source.alive and not target.host_down:
             self._refuse_packet(source, to)
 

@@ -6,7 +6,8 @@ The driver must follow these rules:
 2. Pass `now` in seconds of one monotonic clock that never goes back.
 3. Fire every timer once, possibly late but never early. The core ignores timers that it has cancelled; to avoid
    needless wake-ups a driver may ask `is_pending(kind, token)` and drop them.
-4. Do not change messages after passing them to the core. Packets may be lost, duplicated or reordered.
+4. Divide each packet with `split_packet`, and pass its urgent part first. Do not change messages after passing them
+   to the core. Packets may be lost, duplicated or reordered.
 5. Call `on_stream_end` exactly once for each call of `open_stream`, with the same ticket.
 6. Pass each incoming stream to `on_stream` with a new ticket. The core calls `reply_stream` during that call or not
    at all. If there is no reply, close the stream.
