@@ -112,6 +112,32 @@ def test_the_latest_of_two_replacements_gets_the_name(node: Pool) -> None:
     assert node.address() == NEWER
 
 
+@pytest.mark.parametrize("after", [0.2, SOON], ids=["during a check", "between checks"])
+@pytest.mark.parametrize("answers", [True, False])
+def test_a_third_address_must_answer_for_itself(node: Pool, after: float, answers: bool) -> None:
+    hosts: dict[Address, Behaviour] = {NEW: "udp", NEWER: "udp" if answers else "silent"}
+    node.receive(alive("b", at=NEW))
+    node.wait(after, hosts)
+    node.receive(alive("b", at=NEWER))
+    successors = set()
+    for _ in range(40):
+        successors.add(node.swim.address_changes.successor("b"))
+        node.wait(0.1, hosts)
+    assert (member("b", at=NEWER) in successors) is answers
+    node.receive(Dead(5, "b", "c"))
+    node.wait(2 * SOON, hosts)
+    assert node.address() == (NEWER if answers else OLD)
+
+
+def test_a_third_address_is_checked_although_the_second_has_used_up_its_attempts(node: Pool) -> None:
+    node.receive(Dead(5, "b", "c"), alive("b", at=NEW))
+    node.wait(2.0, {})
+    assert node.dialled.count(NEW) == ATTEMPTS
+    node.receive(alive("b", at=NEWER))
+    node.wait(5.0, {NEWER: "udp"})
+    assert node.address() == NEWER
+
+
 @pytest.mark.parametrize("has_failed", [False, True])
 def test_a_paused_member_keeps_its_name(node: Pool, has_failed: bool) -> None:
     node.receive(alive("b", 9, at=NEW), *[Dead(5, "b", "c")] * has_failed)
@@ -162,9 +188,10 @@ def test_an_outdated_message_does_not_revive_a_dead_member(node: Pool) -> None:
     assert (node.status("b"), node.dialled.count(NEW)) == (Status.DEAD, ATTEMPTS)
 
 
-def test_a_member_that_left_moves_without_an_answer(node: Pool) -> None:
-    node.receive(Dead(5, "b", "b"), alive("b", at=NEW), alive("b", 6, at=NEW))
-    node.wait(SOON, {OLD: "stalls"})
+@pytest.mark.parametrize(("first", "seconds"), [(NEW, SOON), (NEWER, 2 * SOON)], ids=["second", "third"])
+def test_a_member_that_left_moves_without_an_answer(node: Pool, first: Address, seconds: float) -> None:
+    node.receive(Dead(5, "b", "b"), alive("b", at=first), alive("b", 6, at=NEW))
+    node.wait(seconds, {OLD: "stalls"})
     assert node.member("b") == member("b", 6, at=NEW)
 
 

@@ -219,9 +219,9 @@ def test_forged_reports_start_a_limited_number_of_checks(node: Pool) -> None:
 def test_reports_are_ignored_for_a_while_after_a_proven_crash(node: Pool) -> None:
     node.crash()
     node.receive(alive("b", 2, at=B))
-    node.crash()
+    node.keep_refusing(2 * WAIT)
     assert len(node.take(CrashProven)) == 1
-    node.run(8.0)
+    node.run(5.0)
     node.receive(alive("b", 9, at=B))
     node.crash()
     assert node.status("b") is Status.DEAD

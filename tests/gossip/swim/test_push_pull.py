@@ -8,9 +8,9 @@ from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
 from moot.gossip.messages.member import Member, Status
-from moot.gossip.messages.swim import Ack, Dead, ErrorReply, PushPull
+from moot.gossip.messages.swim import Ack, Dead, ErrorReply, PushPull, Suspect
 from moot.gossip.swim.delegate import Delegate
-from moot.gossip.swim.events import JoinDone, MergeRefused, PushPullFailed
+from moot.gossip.swim.events import JoinDone, MemberSuspected, MergeRefused, Origin, PushPullFailed
 from moot.gossip.swim.push_pull import JOIN_STREAMS_MAX, versions_conflict
 from moot.gossip.swim.state import Contact
 from tests.support.swim import ME, PEER, REFUSED, SwimDriver, address, member
@@ -122,6 +122,14 @@ def test_a_periodic_push_pull_goes_to_an_alive_member_and_its_result_is_recorded
     assert node.contacts.get("b", "stream") == Contact(30.0, True, 30.0, None)
     node.fail(second)
     assert node.take(PushPullFailed) == [PushPullFailed(first.to, "refused")]
+
+
+def test_events_from_a_reply_have_the_peer_as_their_origin() -> None:
+    node = SwimDriver("b", "c")
+    node.swim.join(0.0, [address(20)])
+    node.reply(node.streams[0], PushPull(True, [member("b", status=Status.SUSPECT)]))
+    node.swim.member_states.apply_suspect(0.0, Suspect(1, "c", "me"))  # as a failed probe does
+    assert [event.origin for event in node.take(MemberSuspected)] == [Origin(address(20), "stream"), None]
 
 
 def after_joins(*peers: str, extra_push_pulls_max: int = 6) -> SwimDriver:
