@@ -32,7 +32,7 @@ from moot.gossip.serf.members import MemberStatus, SerfMember, SerfTable, decode
 from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.pools import MergeGuard, is_consul_agent
 from moot.gossip.serf.received_queries import ReceivedQueries
-from moot.gossip.serf.rejoin import NameCheck, PruneRecovery, Rejoin
+from moot.gossip.serf.rejoin import NameCheck, Rejoin
 from moot.gossip.serf.reports import MemberDetails, Stats
 from moot.gossip.serf.sent_queries import SentQueries
 from moot.gossip.serf.user_events import UserEvents
@@ -54,10 +54,11 @@ from moot.gossip.swim.state import Contacts
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.serf_codec import decode_coordinate, encode_coordinate
 
-PRUNE_LEAD = 8
-"""How far to advance the Lamport clock before pruning a member that has left.
+PRUNE_LEAD = 1000
+"""How far to advance the Lamport clock before a prune, so that it is newer than the intents that we have missed.
 
-Deviation: Serf agents raise such a member's Lamport time with every push/pull, and would otherwise ignore the prune.
+Deviation: Serf uses the current time. A peer that has an equal or later time for the member ignores the prune, and no
+push/pull repairs that. Serf agents also raise the time of a member that has left with every push/pull.
 """
 
 
@@ -114,7 +115,6 @@ class Serf(Delegate):
         self.sent_queries = SentQueries(context, self.received_queries)
         self._rejoin = Rejoin(context)
         self.name_check = NameCheck(context)
-        self._prune_recovery = PruneRecovery(context, self.membership)
         self.moves_coordinate = True
         """Whether probes update the coordinate. A large simulation saves that time; its acks keep their size."""
         self._joins: set[Ticket] = set()
@@ -183,7 +183,7 @@ class Serf(Delegate):
         check_text(name)
         if self.is_in_first_join:
             raise CommandError("this member is still joining its pool; try again when the join has finished")
-        if prune and name in self.table.left:
+        if prune:
             self.membership.clock.witness(self.membership.clock.time + PRUNE_LEAD)
         ticket = self.swim.new_ticket()
         finish = partial(self._finish, ticket, "node removal")
@@ -379,10 +379,6 @@ class Serf(Delegate):
         self.user_events.merge(now, state, alone=alone)
         self._has_pool_state |= not alone
         self._resume_leave()
-
-    def on_push_pull_reply(self, now: float, peer: Member, reply: PushPull, /) -> None:
-        """Check whether the peer has pruned this member."""
-        self._prune_recovery.check(now, peer, reply)
 
     def guard_merge(self, members: Collection[Member], /) -> Refusal | None:
         return self._guard(members) if self._guard is not None else None

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from moot.gossip.messages.member import Member
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, SerfPushPull
-from moot.gossip.messages.swim import Ack, StreamResult, User
+from moot.gossip.messages.swim import Ack, Alive, StreamResult, User
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import MemberChange, MemberEvent, MemberLeaving
 from moot.gossip.serf.lamport import LTIME_MAX, LamportClock
@@ -110,7 +110,7 @@ class PrunedMembers(dict[str, Pruned]):
             if (pruned := self.get(member.name)) is not None:
                 self[member.name] = replace(pruned, incarnation=-1)
             self._answered = member
-            self._context.swim.accept_alive(now, member)
+            self._context.swim.member_states.apply_alive(now, Alive(member))
             self._answered = None
         elif other is not None:
             self._check_soon(other)

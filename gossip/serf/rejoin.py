@@ -1,17 +1,14 @@
-"""Returning to a pool after a restart, a name conflict or a prune."""
+"""Returning to a pool after a restart, and detecting name conflicts."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 
 from moot.gossip.messages.member import Member
-from moot.gossip.messages.serf import JoinIntent, SerfPushPull
-from moot.gossip.messages.swim import Ack, Dead, PushPull, StreamResult, User
-from moot.gossip.rate_limit import RateLimiter
+from moot.gossip.messages.swim import Ack, StreamResult
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import NameInUse, RejoinAbandoned
 from moot.gossip.serf.members import MemberStatus
-from moot.gossip.serf.membership import Membership
 
 BATCH_DELAY = 1.0
 """Seconds after which the next members of a snapshot are tried, if the earlier ones have not responded."""
@@ -145,44 +142,3 @@ class NameCheck:
             self._context.swim.member_states.announce_self(now, above=other.incarnation)
         elif self._context.config.conflict == "exit":
             self._context.effects.notify(NameInUse(other.address))
-
-
-REANNOUNCE_DELAY = 0.2
-"""Delay in seconds between our dead and alive messages, so that the peer processes them in that order."""
-RECOVERY_INTERVAL = 10.0
-"""Minimum number of seconds between two attempts to recover from a prune."""
-
-
-class PruneRecovery:
-    """Restores the local member on peers that have pruned it.
-
-    Swim on such a peer considers the member alive, but Serf does not list it. A dead message followed by an alive
-    message makes the peer list the member again.
-    """
-
-    def __init__(self, context: SerfContext, membership: Membership) -> None:
-        self._context = context
-        self._membership = membership
-        self._limiter = RateLimiter(1 / RECOVERY_INTERVAL, 1)
-
-    def check(self, now: float, peer: Member, reply: PushPull) -> None:
-        """Start a recovery if Swim's part of a push/pull reply lists this member, but Serf's part does not."""
-        context = self._context
-        if (
-            context.state is not SerfState.ALIVE
-            or not isinstance(reply.state, SerfPushPull)
-            or context.name in reply.state.status_ltimes
-            or not any(member.name == context.name and member.is_live for member in reply.members)
-            or not self._limiter.allow(now)
-        ):
-            return
-        me = context.swim.me
-        # the intent goes first, so that the peer does not apply an old leave intent when it lists this member again
-        intent = JoinIntent(self._membership.clock.time, me.name)
-        self._membership.broadcast_join(now)
-        context.swim.send(peer.address, User(intent), Dead(me.incarnation, me.name, me.name))
-        context.timers.set(REANNOUNCE_DELAY, self._reannounce)
-
-    def _reannounce(self, now: float) -> None:
-        if self._context.state is SerfState.ALIVE:
-            self._context.swim.member_states.announce_self(now)

@@ -77,7 +77,7 @@ class Swim(SwimState):
         self.push_pulls.start()
 
     def on_packet(self, now: float, source: Address, messages: Sequence[PacketMessage]) -> None:
-        """Handle the messages of one datagram, in order."""
+        """Handle the messages of one part of a datagram (see `split_packet`), in order."""
         self._detect_pause(now)
         self.origin = Origin(source, "packet")
         try:
@@ -187,11 +187,6 @@ class Swim(SwimState):
         self._stream_ping_seq = self.rng.getrandbits(32)
         ping = Ping(self._stream_ping_seq, member.name)
         self.open_stream(member.address, ping, self.config.stream_timeout, on_end, member.name)
-
-    def accept_alive(self, now: float, member: Member) -> None:
-        """Apply an alive message that was held back until the member answered `ping_member`."""
-        self._unreachable_ports.on_heard(now, member.address)
-        self.member_states.apply_alive(now, Alive(member))
 
     def check_invariants(self) -> None:
         """Raise AssertionError if a running total or an index disagrees with its table. Call this between inputs."""

@@ -37,9 +37,6 @@ class Delegate:
     def merge_remote_state(self, now: float, remote: PushPull, join: Ticket | None, /) -> None:
         """Merge `remote.state`, after Swim has merged the members. `join` is set if `remote` answers our join."""
 
-    def on_push_pull_reply(self, now: float, peer: Member, reply: PushPull, /) -> None:
-        """Called when a peer replies to a push/pull that was not a join."""
-
     def guard_merge(self, members: Collection[Member], /) -> Refusal | None:
         """Return a reason to refuse a join that involves these members, or None to allow it."""
         return None

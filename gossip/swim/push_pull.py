@@ -237,8 +237,6 @@ class PushPullSync:
             self._state.delegate.on_event(now, PushPullFailed(peer.address, failure.detail))
         if done is not None:
             done(now, reply)
-        if isinstance(reply, PushPull) and refusal is None:
-            self._state.delegate.on_push_pull_reply(now, peer, reply)
 
     def _interval(self) -> float:
         return push_pull_scale(self._state.config.push_pull_interval, len(self._state.members))

@@ -70,22 +70,6 @@ def test_serf_learns_from_moot_of_a_crash_that_the_host_confirms(pool: SerfPool)
     assert "Marking m2 as failed" not in serf.log_text()
 
 
-def test_a_member_that_real_agents_prune_while_it_is_alive_comes_back(pool: SerfPool) -> None:
-    """Serf forgets the member although it refutes. The member notices at a push/pull, and announces itself."""
-    config = pool.folder / "agent.json"  # by default, it can take minutes until the right peer is chosen
-    config.write_text(json.dumps({"moot": {"timing": {"push_pull_interval": "2s"}}}))
-    moot_agent = pool.start("moot", "m", f"-config={config}")
-    others = start_joined(pool, "s0 s1 s2")
-
-    def is_forgotten() -> bool:
-        others[0].call("force-leave", Node="m", Prune=True)
-        return within(5, lambda: any("m" not in agent.view() for agent in others))
-
-    until(is_forgotten, "a real agent forgets it")
-    pool.wait_for_view(pool.all_alive)
-    assert moot_agent.process.poll() is None
-
-
 def test_a_name_that_is_too_long_for_moot_does_not_hide_the_state_of_a_real_agent(pool: SerfPool) -> None:
     serf_agent = pool.start("serf", "s")
     at = (serf_agent.host, GOSSIP_PORT)

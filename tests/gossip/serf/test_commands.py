@@ -170,16 +170,17 @@ def test_force_leave_is_refused_during_the_first_join_only(node: SerfDriver) -> 
         node.serf.force_leave(0.0, "c", prune=True)
     answer_join(node, push_pull(ltime=20))
     node.serf.join(0.0, [address(3)])
-    node.serf.force_leave(0.0, "c", prune=True)
-    assert LeaveIntent(21, "c", True) in node.gossip()
+    node.serf.force_leave(0.0, "c")
+    assert LeaveIntent(21, "c") in node.gossip()
 
 
 def test_the_local_member_refutes_its_own_force_leave() -> None:
     node = SerfDriver("b")
     node.serf.force_leave(0.0, "me", prune=True)
+    after_prune = node.clock()
     node.gossip_all()
     node.run(0.3)
-    assert (node.own_state(), node.status("me"), node.ltime("me")) == (SerfState.ALIVE, ALIVE, 2)
+    assert (node.own_state(), node.status("me"), node.ltime("me")) == (SerfState.ALIVE, ALIVE, after_prune)
 
 
 def test_force_leave_reports_that_it_could_not_be_gossiped() -> None:

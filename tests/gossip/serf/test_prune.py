@@ -10,6 +10,7 @@ from moot.gossip.messages.serf import LeaveIntent
 from moot.gossip.messages.swim import Ack, Ping
 from moot.gossip.record import Address
 from moot.gossip.serf import membership
+from moot.gossip.serf.core import PRUNE_LEAD
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.membership import PRUNED_MAX, Pruned
 from moot.gossip.swim.effects import Timer
@@ -220,6 +221,10 @@ def test_a_prune_is_not_repeated_if_the_member_may_have_restarted_through_the_pe
     assert node.gossip() == []
 
 
+PRUNED_AT = PRUNE_LEAD + 2
+"""The Lamport time of a new member's first prune."""
+
+
 def after_unnoticed_prune() -> SerfDriver:
     """`b` was pruned although it is running, because it received no leave intent."""
     node = SerfDriver("b")
@@ -235,17 +240,17 @@ def after_unnoticed_prune() -> SerfDriver:
 def test_a_running_member_receives_the_prune_again_and_is_listed_after_two_minutes() -> None:
     node = after_unnoticed_prune()
     node.sync(push_pull({"b": 0, "me": 0}), [member("b")])
-    assert node.gossip() == [LeaveIntent(1, "b", True)]
+    assert node.gossip() == [LeaveIntent(PRUNED_AT, "b", True)]
     node.run(115.0, Timer.REAP)
     assert node.status("b") is None
     node.run(15.0)
-    assert (node.status("b"), node.ltime("b")) == (ALIVE, 1)
+    assert (node.status("b"), node.ltime("b")) == (ALIVE, PRUNED_AT)
 
 
 def test_a_running_member_is_not_listed_again_without_room(monkeypatch: pytest.MonkeyPatch) -> None:
     node = after_unnoticed_prune()
     monkeypatch.setattr(membership, "TABLE_BYTES_MAX", 18)
-    node.join_intent("b", 10)
+    node.join_intent("b", PRUNED_AT + 1)
     assert node.status("b") is None
 
 

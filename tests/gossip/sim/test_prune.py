@@ -3,12 +3,9 @@
 import pytest
 
 from moot.gossip.config import LAN, LOCAL, SwimConfig
-from moot.gossip.serf.events import MemberEvent
-from moot.gossip.serf.members import SerfMember
-from moot.gossip.serf.membership import Membership
-from moot.gossip.serf.rejoin import PruneRecovery
+from moot.gossip.faults.model import LinkFault, MessageKind
 from moot.gossip.sim.cluster import VirtualPool
-from tests.support.simulated import joined, settled
+from tests.support.simulated import failures, settled
 
 
 def pruned(seed: int, swim: SwimConfig = LAN, *, missed_by: str = "") -> VirtualPool:
@@ -45,48 +42,24 @@ def test_a_running_member_that_was_pruned_while_it_was_cut_off_returns() -> None
     assert cluster.run_until(cluster.converged, 120.0) < 60.0
 
 
-def behave_like_serf(patch: pytest.MonkeyPatch, *, but: str) -> None:
-    """All members but one prune immediately, remember no prunes, and do not list a running member again."""
-    remove, prune = Membership._remove_pruned, Membership._prune
-
-    def remove_and_forget(self: Membership, now: float, member: SerfMember) -> None:
-        remove(self, now, member)
-        if self._name != but:
-            self.pruned.pop(member.name, None)
-
-    def prune_immediately(self: Membership, now: float, member: SerfMember) -> None:
-        (prune if self._name == but else remove_and_forget)(self, now, member)
-
-    patch.setattr(Membership, "_remove_pruned", remove_and_forget)
-    patch.setattr(Membership, "_prune", prune_immediately)
-    patch.setattr(Membership, "_relist", lambda self, name, ltime: False)
+def test_a_running_member_that_misses_its_prune_returns_and_never_fails() -> None:
+    cluster = settled(3, 1)
+    cluster.faults.links["intents"] = LinkFault(to=frozenset({"n2"}), drops=MessageKind.LEAVE_INTENT)
+    cluster.force_leave("n0", "n2", prune=True)
+    cluster.run_until(lambda: "n2" not in cluster.view("n0") | cluster.view("n1"), 10.0)
+    cluster.run_for(60.0)  # its push/pulls show it that the others do not list it
+    cluster.faults.clear()
+    cluster.run_until(cluster.converged, 60.0)
+    assert failures(cluster) == set()
 
 
-@pytest.mark.parametrize("recovers", [True, False])
-def test_a_running_member_that_agents_like_serf_have_pruned_makes_them_list_it_again(
-    recovers: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    behave_like_serf(monkeypatch, but="n3")
-    if not recovers:
-        monkeypatch.setattr(PruneRecovery, "check", lambda self, now, peer, reply: None)
-    cluster = settled(5, 1)
-    cluster.force_leave("n0", "n3", prune=True)
-    cluster.run_for(7.0)
-    assert not any("n3" in cluster.view(name) for name in cluster.hosts if name != "n3")
-    cluster.run_for(75.0)  # it notices at its next push/pull
-    assert cluster.converged() is recovers
-    cluster.run_for(60.0)
-    assert cluster.converged() is recovers
-    last = max(at for at, _, event in cluster.events_of(MemberEvent) if event.member.name == "n3")
-    assert last < cluster.now - 60.0
-
-
-def test_without_a_prune_no_member_announces_itself_again() -> None:
-    cluster = joined(30, swim=LOCAL)
-    cluster.faults.partition(cluster.names[:10])
-    cluster.run_for(100.0)
+def test_a_prune_arrives_although_its_sender_has_missed_intents() -> None:
+    cluster = settled(3, 1)
+    cluster.faults.partition(["n0"])
+    for _ in range(20):
+        cluster.finish("n2", cluster.join("n2", ["n1"]))
+    cluster.crash("n2")
     cluster.faults.heal()
-    cluster.run_until(cluster.converged, 600.0)
-    before = {name: cluster.serf(name).swim.me.incarnation for name in cluster.hosts}
-    cluster.run_for(200.0)
-    assert {name: cluster.serf(name).swim.me.incarnation for name in cluster.hosts} == before
+    assert cluster.serf("n0").stats().member_time == 1
+    cluster.force_leave("n0", "n2", prune=True)
+    cluster.run_until(lambda: cluster.all_see({"n2": None}), 10.0)
