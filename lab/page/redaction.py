@@ -11,7 +11,7 @@ from moot.lab.model.spec import program_name
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.model import Recipe, word_groups
 from moot.lab.programs.recipe.variables import fill, names_in
-from moot.lab.runs.library import recipes_of
+from moot.lab.runs.standing import recipes_of
 
 _LIKE_A_KEY: Final = re.compile(
     r"""
