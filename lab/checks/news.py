@@ -1,4 +1,4 @@
-"""Who can hear of a leave, a force-leave, a prune or a user event.
+"""Finds the observers that can hear of a leave, a force-leave, a prune or a user event.
 
 Members detect a crash by themselves, but they learn of these only from each other. So an observer is blamed only for
 news that a running process still has, and that has a path to it.

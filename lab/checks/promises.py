@@ -55,7 +55,7 @@ class Hindrance:
 
 
 Premise: TypeAlias = Disturbance | Hindrance | None
-"""What the observer has to react to, or why it need not do so now. None if the promise does not concern it."""
+"""The disturbance to which an observer must react, or the reason why it need not. None if it is not concerned."""
 
 
 class Term(NamedTuple):
@@ -147,7 +147,7 @@ class Reaction(NamedTuple):
 
 @dataclass
 class Tally:
-    """What became of all terms."""
+    """The results of all terms."""
 
     late: list[Evidence] = field(default_factory=list)
     kept: int = 0

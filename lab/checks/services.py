@@ -312,7 +312,7 @@ class Exits(Checker):
         return holds(summary, exits=len(exits)).noting(f"allowed: {', '.join(allowed)}" if allowed else "")
 
     def _reason_to_exit(self, review: Review, ended: Life) -> str:
-        """What allows a process to exit by itself, or an empty string."""
+        """The reason why a process may exit by itself, or an empty string."""
         world = review.world
         aftermath = Span(ended.at - AFTERMATH * world.pace, ended.at)
         if ended.agent != original_of(ended.agent):

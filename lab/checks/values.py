@@ -8,6 +8,8 @@ from math import inf
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count
 from moot.lab.checks.gaps import doubted, only_default, reporters, unreadable_value, value_gaps, while_running
@@ -19,7 +21,7 @@ from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Value
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.values import named_by
-from moot.lab.model.world.epochs import Electorate, Epoch
+from moot.lab.model.world.epochs import Electorate, Epoch, System
 from moot.lab.model.world.processes import Process, Span
 
 
@@ -117,7 +119,7 @@ class _Vote:
         found: dict[str, list[Mistake]] = {}
         for span, values in self._states():
             for agent, evidence in () if self._has_majority(values) else self._dissenters(span.began, values):
-                found.setdefault(agent, []).append(Mistake(span, partial(_as_is, evidence)))
+                found.setdefault(agent, []).append(Mistake(span, partial(replace, evidence)))
         return found
 
     def _states(self) -> Iterator[tuple[Span, Mapping[str, Value]]]:
@@ -186,10 +188,6 @@ class _Vote:
         return _Flaw(f"although {member} {truth.predicate}", member, truth, Claim.NAMED)
 
 
-def _as_is(evidence: Evidence) -> Evidence:
-    return evidence
-
-
 class AtMost(Checker):
     """At most `most` members have the value `equals` at the same time, except for `grace` seconds in a row.
 
@@ -212,7 +210,7 @@ class AtMost(Checker):
         held = [(process, span) for process in reporters(review, self.name) for span in self._held(review, process)]
         if not held and (self.most or self.name not in review.value_names):
             return unknown(f"no member ever had the {self.name} {self.equals!r}")
-        systems: dict[object, list[tuple[Process, Span]]] = {}
+        systems: dict[System, list[tuple[Process, Span]]] = {}
         for process, span in held:
             systems.setdefault(review.epochs.last.system_of(process.agent), []).append((process, span))
         excesses = [excess for system in systems.values() for excess in self._excesses(system)]

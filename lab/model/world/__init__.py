@@ -297,7 +297,7 @@ class World:
         return {agent for agent, each in self.latest.items() if each.listings and not each.listings[-1].is_readable}
 
     def misplacement(self, seen: Seen, at: float) -> Claim | None:
-        """What is wrong with the address in the entry of a running member, if anything."""
+        """The wrong claim that the address in a running member's entry makes, or None if it is right."""
         processes = self.by_member.get(seen.subject, ())
         if not seen.address or any(process.address == seen.address and process.covers(at) for process in processes):
             return None

@@ -1,4 +1,4 @@
-"""What each observer has said about each member."""
+"""The claims of each observer about each member."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterator, Set

@@ -1,4 +1,4 @@
-"""Who has a reason to doubt a member. This is the only kind of excuse for a wrong claim.
+"""Rumours are reasons to doubt a member. They are the only kind of excuse for a wrong claim.
 
 A cause, such as a cut, gives some agents a reason to think that a member is gone. They are the origin of a rumour. It
 spreads from them along the links that work, and a process forgets it when it exits. `Rumours._causes` creates all
@@ -55,7 +55,7 @@ class Rumour:
     span: Span
     origin: Set[str]
     holders: list[Set[str]] = field(default_factory=list)
-    """Who can have heard it in each epoch from its first on, as far as anyone has asked."""
+    """The agents that can have heard it, for each epoch from its first on. `Rumours.has_heard` extends this."""
 
 
 class _Cause(NamedTuple):

@@ -29,6 +29,15 @@ def test_sides_that_do_not_try_to_reconnect_are_not_excused(monkeypatch: pytest.
     assert outcomes(do("partition 1,2"), do("event x", after=60.0)) == [Outcome.VIOLATED, Outcome.VIOLATED]
 
 
+@pytest.mark.parametrize(("peers", "outcome"), [((), Outcome.HOLDS), (("a",), Outcome.VIOLATED)])
+def test_a_moved_member_is_expected_back_only_if_it_has_an_address_to_join(
+    peers: tuple[str, ...], outcome: Outcome
+) -> None:
+    noticed = saw(8, "a", "c", "failed"), saw(8, "b", "c", "failed")
+    moved = started(11, "c", address="new:1", peers=peers), saw(11, "c", "c", "alive", address="new:1")
+    assert verdict(history(crash(5, "c"), *noticed, *moved), "convergence", excuse_splits=True).outcome is outcome
+
+
 @pytest.mark.parametrize(("error", "outcome"), [("the pool did not take c", Outcome.HOLDS), ("", Outcome.VIOLATED)])
 def test_a_member_may_stay_alone_only_if_its_start_has_failed(error: str, outcome: Outcome) -> None:
     noticed = saw(8, "a", "c", "failed"), saw(8, "b", "c", "failed")

@@ -147,6 +147,26 @@ def test_a_group_cannot_span_a_partition() -> None:
     assert not dataclasses.replace(state, faults=(Partition((("a",),)),)).is_reached(Groups(2))
 
 
+@pytest.mark.parametrize(
+    ("majority_view", "with_quorum", "reached"),
+    [
+        (view("ab", c="failed"), {"a", "b"}, ["groups 2", "c failed"]),
+        (view("abc"), {"a", "b"}, []),
+        (view("abc"), set(), ["groups 2", "agreed"]),
+    ],
+)
+def test_no_goal_waits_for_a_list_that_lacks_its_majority(
+    majority_view: View, with_quorum: set[str], reached: list[str]
+) -> None:
+    state = dataclasses.replace(
+        state_of({"a": majority_view, "b": majority_view, "c": view("abc")}),
+        coverage=dict.fromkeys("abc", replace(INEXACT, needs_majority=True)),
+        faults=(Partition((("c",),)),),
+        with_quorum=with_quorum,
+    )
+    assert [goal for goal in ("groups 2", "c failed", "agreed") if state.is_reached(parse_goal(goal))] == reached
+
+
 def test_a_list_that_cannot_be_read_reaches_no_goal() -> None:
     assert not dataclasses.replace(state_of({"a": view("a")}), unreadable={"a"}).is_reached(Agreed())
 

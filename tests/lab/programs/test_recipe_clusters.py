@@ -4,11 +4,14 @@ import json
 import re
 import shutil
 import sys
+from contextlib import suppress
 from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
 
+from moot.lab.checks.review import Review
+from moot.lab.checks.services import Exits
 from moot.lab.cluster.client import find
 from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.goals import parse_goal
@@ -102,6 +105,26 @@ def test_a_service_is_observed_and_takes_operations(tmp_path: Path) -> None:
         for operation in ("prune 2", "call read", "clock 1 +5s", "key list"):
             with pytest.raises(Refused):
                 cluster.do(operation)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("handler", "leave", "events"),
+    [
+        ("exit 143", 'signal = "SIGTERM"', "leaving left"),
+        ("exit 2", 'signal = "SIGTERM"', "leaving ended"),
+        ("kill -SEGV $$$$", 'signal = "SIGTERM"', "leaving killed"),
+        ("exit 0", 'run = "false"', "leaving stayed"),
+    ],
+)
+def test_the_history_says_how_a_leave_has_ended(tmp_path: Path, handler: str, leave: str, events: str) -> None:
+    script = f"trap '{handler}' TERM; while :; do sleep 0.1; done"
+    with cluster_of(tmp_path, f'command = ["sh", "-c", "{script}"]\npace = 0.1\noperations.leave.{leave}') as cluster:
+        with suppress(ClusterError):
+            cluster.do("leave 1")
+        history = cluster.history()
+        assert [life.what for life in history.of(Life)[1:]] == events.split()
+        assert bool(Exits().verdict(Review(history))) == events.endswith(("left", "stayed"))
 
 
 @pytest.mark.slow
@@ -300,7 +323,7 @@ def test_the_list_shows_what_applies_to_a_service_without_udp(tmp_path: Path) ->
     reasons = {entry["name"]: entry["reason"] for entry in json.loads(done.stdout)}
     assert reasons["dark-host"] == ""
     for name, reason in {
-        "tcp-cut": "needs UDP",
+        "tcp-cut": "a feature of memberlist",
         "mtu-black-hole": "needs user events",
         "hostile-peer-plain": "memberlist's protocol",
         "key-rotation": "the cluster's keys",
