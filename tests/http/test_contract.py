@@ -25,6 +25,9 @@ CASES["force_leave/only-other-alive-stays-leaving"]["then_status"] = {"s2.global
 # Deviation: a 404 says what to use instead. Nomad's has an empty body.
 for unknown in ("plumbing/unknown-path", "plumbing/extra-slash"):
     CASES[unknown]["response"] = {"status": 404, "body_text": UNKNOWN}
+# Deviation: a join changes the pool, so it needs the token. Nomad accepts it from anyone.
+for unauthorized in ("acl/v1-agent-join-anonymous", "acl/v1-agent-join-unknown-token"):
+    CASES[unauthorized]["response"] = {"status": 403}
 
 PLACEHOLDERS = {
     "any": ".*",

@@ -66,13 +66,13 @@ async def finish_command(process: "subprocess.Popen[bytes]") -> subprocess.Compl
 
 
 async def _wait_for_exit(process: "subprocess.Popen[bytes]") -> None:
-    """On Linux, this does not reap the process, so that the id of its group cannot be reused yet."""
-    if sys.platform == "linux":
+    """With a pidfd, this does not reap the process, so that the id of its group cannot be reused yet."""
+    if sys.platform == "linux" and hasattr(os, "pidfd_open"):  # conda's Python lacks it
         exited = os.pidfd_open(process.pid)
         try:
             await trio.lowlevel.wait_readable(exited)
         finally:
             os.close(exited)
     else:
-        while process.poll() is None:  # noqa: ASYNC110  # macOS has no pidfd
+        while process.poll() is None:  # noqa: ASYNC110  # nothing else reports the exit
             await trio.sleep(EXIT_POLL_INTERVAL)

@@ -3,7 +3,7 @@
 import pytest
 
 from moot.lab.model.history import load
-from moot.lab.model.history.records import Life, LifeEvent, Seen
+from moot.lab.model.history.records import Life, LifeEvent, Seen, Waited
 from moot.lab.model.views import Status
 from moot.lab.model.world import World
 from moot.lab.model.world.epochs import Epochs
@@ -28,8 +28,9 @@ def summary(world: World) -> object:
 def test_the_live_world_equals_the_one_that_is_read_from_the_history(name: str) -> None:
     scenario = library.scenario(name)
     session = SimulatedSession(scenario.cluster, 1)
-    result = run_on(session, scenario)
-    assert summary(session.simulator.interpreter.world) == summary(World.of(load(result.history.dump())))
+    saved = load(run_on(session, scenario).history.dump())
+    saved.records = [record for record in saved.records if not isinstance(record, Waited)]  # only the session waits
+    assert summary(session.simulator.interpreter.world) == summary(World.of(saved))
 
 
 def test_a_live_world_keeps_only_the_latest_claim() -> None:

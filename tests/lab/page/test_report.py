@@ -144,8 +144,8 @@ def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Pa
         "zombie": ["skipped"],
         "detection within=30.0": ["failure"],
         "delivery within=1000.0": ["error"],
-        "accuracy": [],
-        "resurrection": [],
+        "accuracy": ["system-out"],
+        "resurrection": ["system-out"],
     }
     failure = next(root.iter("failure")).text or ""
     assert "40s: b sees c as alive although it is dead, 30s after the crash" in failure
@@ -185,7 +185,7 @@ def test_an_expected_violation_is_not_green_and_a_skipped_run_has_its_reason(tmp
     assert "skipped<td>it needs UDP" in index
     assert '"mark": "bad"' in (tmp_path / "by-hand-processes-1.jsonl").read_text()
     root = Xml.parse(tmp_path / "junit.xml").getroot()
-    assert [root.get(key) for key in ("tests", "skipped")] == ["2", "2"]
+    assert [root.get(key) for key in ("tests", "skipped")] == ["4", "2"]
 
 
 SECRET_RECIPE = """

@@ -145,7 +145,7 @@ def test_expectations_of_the_other_driver_are_not_checked() -> None:
     assert result.outcome is Outcome.HOLDS
     result.history.source = "processes"
     verdicts = judge(result.scenario, result.history)
-    assert [verdict.outcome for _, verdict in verdicts] == [Outcome.UNKNOWN, Outcome.HOLDS]
+    assert [verdict.outcome for _, verdict in verdicts[:2]] == [Outcome.UNKNOWN, Outcome.HOLDS]
 
 
 @pytest.mark.slow

@@ -32,9 +32,9 @@ def verbs(scenario: Scenario) -> list[str]:
 
 def result_of(trial: Trial, *, fails: bool) -> Result:
     verdict = violated("wrong", [Evidence(500.0, "wrong", symptom=SYMPTOM)]) if fails else holds("right")
-    return Result(
-        trial.scenario, History(seed=trial.seed, source="processes"), ((Expect(check="convergence"), verdict),)
-    )
+    stated = (expect for expect in trial.scenario.expects if expect.check == "convergence")
+    expect = next(stated, Expect(check="convergence"))
+    return Result(trial.scenario, History(seed=trial.seed, source="processes"), ((expect, verdict),))
 
 
 def searched(run: Callable[[Trial], Result], *cases: Scenario) -> Search:
@@ -79,7 +79,7 @@ def test_an_invalid_run_is_not_a_repeat() -> None:
         result = result_of(trial, fails=trial.scenario == case)
         if trial.seed % 2:
             result.history.add(Overload(9.0, 5.0, "machine"))
-            return replace(result, verdicts=((case.expects[0], unknown("the lab stalled")),))
+            return replace(result, verdicts=((Expect(check="convergence"), unknown("the lab stalled")),))
         return result
 
     case = long_case()
