@@ -18,7 +18,7 @@ from moot.lab.checks.gaps import (
     unreadable_list,
 )
 from moot.lab.checks.review import Review
-from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, took
+from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, nothing_to_judge, took
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.world.rumours import Doubt
@@ -59,6 +59,8 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
         if verdict.outcome is Outcome.VIOLATED:
             verdict = self._beyond_doubt(observed, verdict)
         if Observable.MEMBERS in self.needs():
+            if verdict and Doubt.NOISE in review.excusing and review.epochs.last.noise is not None:
+                verdict = nothing_to_judge("the network was still noisy when the run ended")
             verdict = doubted(verdict, unreadable_list(observed)).noting(describe_brief_gaps(observed))
         unobserved = set(review.observers).difference(observed.observers)
         if ignored := sum(not review.world.coverage[agent].sends_heartbeats for agent in unobserved):

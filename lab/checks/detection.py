@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache, cached_property
-from itertools import pairwise, takewhile
+from itertools import pairwise
 from math import inf
 from statistics import median
 
@@ -117,8 +117,10 @@ class LossIsNoticed(MarkedAsGone):
         return Truth.UNREACHABLE if truth is Truth.RUNNING else truth
 
     def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:
-        noticed_at = self.world.claims.first_time(term.observer.agent, subject, GONE, term.span)
-        return takewhile(lambda mistake: mistake.span.began < noticed_at, super().mistakes(term, subject))
+        if first := next(super().mistakes(term, subject), None):
+            noticed_at = self.world.claims.first_time(term.observer.agent, subject, GONE, term.span)
+            if first.span.began < noticed_at:
+                yield Mistake(Span(first.span.began, noticed_at), first.describe)
 
 
 def _latencies(review: Review, reactions: Sequence[Reaction]) -> Iterator[list[float]]:

@@ -83,9 +83,14 @@ class Resurrection(Checker):
         is_held_up = any(each.faults or each.up.keys() - each.awake for each in review.epochs.during(recently))
         if gone.ended < recently.began and not is_held_up:
             return None
-        for rumour in review.rumours_during(gone.member, gone.ended - self.grace, gone.ended):
-            is_earlier = rumour.span.began < gone.stopped_at and rumour.doubt is not Doubt.OVERLOAD
-            if is_earlier and review.rumours.has_heard(back.observer, rumour, back.at):
+        for rumour in review.rumours_during(gone.member, gone.ended - self.grace, gone.ended + review.shortest):
+            # an observer that is paused just after the exit finds the member's last messages when it resumes
+            is_reason = rumour.span.began < gone.stopped_at or rumour.doubt is Doubt.CONFUSION
+            if (
+                is_reason
+                and rumour.doubt is not Doubt.OVERLOAD
+                and review.rumours.has_heard(back.observer, rumour, back.at)
+            ):
                 return rumour.cause
         if claims.at(back.observer, gone.member, gone.ended).status in GONE:
             return "news that was still on its way"

@@ -22,6 +22,7 @@ from moot.lab.model.views import GONE, Status
 from moot.lab.model.world import Removal, World
 from moot.lab.model.world.epochs import Disturbance, Epoch
 from moot.lab.model.world.processes import Process, Span
+from moot.lab.model.world.rumours import Doubt
 
 
 class Zombie(Checker):
@@ -83,7 +84,7 @@ class LeftStaysLeft(Checker):
 
     def judge(self, review: Review) -> Verdict:
         world = review.world
-        tally = kept(review, [LeaveIsShown(review), ForcedLeaveIsShown(review)], self.within)
+        tally = kept(review, [LeftIsGone(review), LeaveIsShown(review), ForcedLeaveIsShown(review)], self.within)
         success = holds("all views showed that a member left", judged=tally.kept)
         failure = f"{count(len(tally.late), 'view')} did not show that a member left"
         coverages = [world.as_shown(world.coverage[observer]) for observer in review.observers]
@@ -217,18 +218,8 @@ class ForcedLeaveIsShown(_RemovalIsShown):
         return Span(removal.at, self.world.next_start(removal.member, removal.at))
 
 
-class LeaveIsShown(MarkedAsGone):
-    """A member that has left is gone in every list, and left or unlisted in those of the witnesses of its leave."""
-
-    def __init__(self, review: Review) -> None:
-        super().__init__(review)
-        self._witnesses: Callable[[Process], set[Process]] = cache(self._find_witnesses)
-        self._shown_at: Callable[[Process], dict[Process, float]] = cache(
-            lambda left: shown_after(self.world, left.member, lambda _: [Status.LEFT], left.stopped_at)
-        )
-        self._news: Callable[[Process], News] = cache(
-            lambda left: News(self.world, _departure(left), self._witnesses(left), self._shown_at(left))
-        )
+class LeftIsGone(MarkedAsGone):
+    """A member that has left is gone in the list of every process that was up at that time."""
 
     def subjects(self, observer: str) -> Iterable[str]:
         return self._ever_left
@@ -244,11 +235,27 @@ class LeaveIsShown(MarkedAsGone):
         return _departure(last) if last is not None and last.has_left else None
 
     def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+        left = epoch.last_exit(member)
+        return None if left is None or observer.began > left.ended else super().condition(epoch, observer, member)
+
+
+class LeaveIsShown(LeftIsGone):
+    """It is not listed as failed by the witnesses of its leave, or by those that have already shown the leave."""
+
+    def __init__(self, review: Review) -> None:
+        super().__init__(review)
+        self._witnesses: Callable[[Process], set[Process]] = cache(self._find_witnesses)
+        self._shown_at: Callable[[Process], dict[Process, float]] = cache(
+            lambda left: shown_after(self.world, left.member, lambda _: [Status.LEFT, Status.NONE], left.stopped_at)
+        )
+        self._news: Callable[[Process], News] = cache(
+            lambda left: News(self.world, _departure(left), self._witnesses(left), self._shown_at(left))
+        )
+
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
         premise = super().condition(epoch, observer, member)
         left = epoch.last_exit(member)
-        if left is None or observer.began > left.ended:
-            return None
-        if isinstance(premise, Disturbance) and observer in self._witnesses(left):
+        if isinstance(premise, Disturbance) and left is not None and observer in self._witnesses(left):
             return self._news(left).premise(epoch, observer.agent)
         return premise
 
@@ -256,14 +263,15 @@ class LeaveIsShown(MarkedAsGone):
         left = term.epoch.last_exit(seen.subject)
         assert left is not None
         has_news = term.observer in self._witnesses(left) or self._shown_at(left).get(term.observer, inf) <= seen.at
-        accepted = _as_left(self.world, term.observer) if has_news else GONE
-        return None if seen.status in accepted else Claim.of(seen.status)
+        is_wrong = has_news and seen.status in GONE - _as_left(self.world, term.observer)
+        return Claim.of(seen.status) if is_wrong else None
 
     def _find_witnesses(self, left: Process) -> set[Process]:
         """The processes that were in touch with a member throughout its leave, and for a moment afterwards."""
         span = Span(left.stopped_at, left.ended + self.review.shortest)
         epochs = self.review.epochs.during(span)
-        if self.review.excusing_overloads(*span) or any(epoch.noise for epoch in epochs):
+        is_noisy = Doubt.NOISE in self.review.excusing and any(epoch.noise for epoch in epochs)
+        if is_noisy or self.review.excusing_overloads(*span):
             return set()
         agents = set(epochs[0].pool_of(left.agent)) - {left.agent}
         for epoch in epochs:

@@ -26,9 +26,9 @@ class Quiet(Checker):
     """At most `within` seconds after a disturbance, traffic is back below `factor` times the idle rate.
 
     A rate is the number of messages that an average member sends per second, measured over `window` seconds. The idle
-    rate is that of the window before the first operation. Every operation is a disturbance. Traffic is not judged
-    while a running member is paused or affected by a fault. Where the network counts packets, UDP is also judged by
-    itself, because a busy TCP protocol such as Raft would hide a storm of gossip.
+    rate is that of the window before the first operation, and grows with the number of peers. Every operation is a
+    disturbance. Traffic is not judged while a running member is paused or affected by a fault. Where the network
+    counts packets, UDP is also judged by itself, because a busy TCP protocol such as Raft would hide a storm.
     """
 
     within: Seconds = 25.0
@@ -56,6 +56,7 @@ class Quiet(Checker):
             return nothing_to_judge(
                 f"the idle rate is unknown; begin the first step after more than {took(self.window)}"
             )
+        idle_peers = max(1, len(review.epochs.at(disturbances[0] - self.window).up) - 1)
         loud = []
         rates = []
         decided_at = None
@@ -64,10 +65,11 @@ class Quiet(Checker):
             epoch = review.epochs.at(at + RESOLUTION)
             if not epoch.is_calm:
                 continue
+            growth = max(1.0, (len(epoch.up) - 1) / idle_peers)  # some programs send to every peer
             deadline = at + self.within + self.window
             for end in sorted({min(deadline, until), until}):
                 rate = traffic.rate(end - self.window, end) if end - self.window >= at else None
-                if rate is not None and rate <= self.factor * max(idle, IDLE_MIN):
+                if rate is not None and rate <= self.factor * growth * max(idle, IDLE_MIN):
                     rates.append(rate)
                 elif rate is not None and end >= deadline:
                     rates.append(rate)

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from functools import partial
+from functools import lru_cache, partial
 from math import inf
 from typing import Final, assert_never
 
@@ -98,8 +98,10 @@ class Interpreter:
         self._starts: Counter[str] = Counter()
         self._joining: dict[str, tuple[str, ...]] = {}
         """The members whose pool each agent that is about to start will join."""
+        self._last_epoch = lru_cache(maxsize=1)(lambda revision: Epochs(self.world).last)
+        self._founders = set(spec.names)
         self._planned: dict[str, Sequence[str]] = {name: pool for pool in spec.pools for name in pool}
-        """For each agent that has never been started, the members whose pool it is meant for."""
+        """For each agent that has had no chance to join yet, the members whose pool it is meant for."""
 
     # the state of the cluster
 
@@ -124,14 +126,15 @@ class Interpreter:
 
     @property
     def pools(self) -> Pools:
-        """The pools of the world, and in them the agents that have yet to start."""
+        """The pools of the world, and in them the agents that have yet to join."""
         pools = Pools(self.world.pools.split(self.roster.names))
+        for name, others in self._planned.items():
+            if len(pools.of(name)) == 1:
+                pools.move(name, [other for other in others if other not in self._planned][:1] or others[:1])
         for first, *rest in self._spec.pools:  # programs that cannot join each other still form one cluster
             for other in rest:
                 if not self._backend.can_join(other, first):
                     pools.merge(first, other)
-        for name, others in self._planned.items():
-            pools.move(name, [other for other in others if other not in self._planned][:1] or others[:1])
         return pools
 
     def views(self) -> Views:
@@ -159,7 +162,7 @@ class Interpreter:
         world = self.world
         coverage = {name: world.as_shown(self._backend.coverage(name)) for name in self.roster.members}
         needs_majority = any(each.needs_majority or each.sends_heartbeats for each in coverage.values())
-        epoch = Epochs(world).last if needs_majority else None
+        epoch = self._last_epoch(world.revision) if needs_majority else None
         return Situation(
             views=self.views(),
             members=self.roster.members,
@@ -192,7 +195,8 @@ class Interpreter:
 
     def on_starting(self, name: str, address: str, *, role: str = "", command: str = "") -> None:
         """Record that a process is about to start at this gossip address. The arguments are as in `Life`."""
-        self._planned.pop(name, None)
+        if self._joining.get(name) or name in self._founders:
+            self._planned.pop(name, None)
         self._starts[name] += 1
         self.roster.place(name, address)
         agent = self.roster.agents[name]

@@ -16,8 +16,8 @@ from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.review import Review
 from moot.lab.model.scenario import TIME_DIGITS, Expect, Scenario
 from moot.lab.model.spec import SERF_PROGRAMS
-from moot.lab.model.symptoms import Truth
 from moot.lab.model.walk import final_roster
+from moot.lab.model.world.epochs import Epoch
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.scenario_file import expects_of
 
@@ -74,14 +74,13 @@ def _names(expects: list[Expect], check: str) -> bool:
 
 
 def _is_same_promise(promise: Expect, stated: Expect) -> bool:
-    """Whether both name the same checker, and the scenario's table does not ask about another value."""
+    """Whether both name the same checker, and ask about the same value."""
     if promise.check != stated.check:
         return False
     defaults = CHECKERS[promise.check]() if promise.check in CHECKERS else None
     return all(
-        stated.bounds[key] == promise.bounds.get(key, getattr(defaults, key, None))
+        promise.bounds.get(key, getattr(defaults, key, None)) == stated.bounds.get(key, getattr(defaults, key, None))
         for key in ("name", "equals")
-        if key in stated.bounds
     )
 
 
@@ -90,6 +89,8 @@ def _default_bounds(check: str, scenario: Scenario, review: Review) -> dict[str,
     durations = CHECKERS[check]().durations()
     if check == "convergence":
         factor *= max(1, _most_dead(review, durations["within"] * factor))
+    elif check == "detection":
+        factor *= max(1.0, _most_lost_per_survivor(review))
     return {name: round(seconds * factor, TIME_DIGITS) for name, seconds in durations.items()}
 
 
@@ -107,4 +108,16 @@ def _pace(scenario: Scenario, review: Review) -> float:
 def _most_dead(review: Review, seconds: float) -> int:
     """How many members were dead at once for that long. Each wastes its share of the attempts to reconnect."""
     lasting = (epoch for epoch in review.epochs if epoch.span.lasts(seconds))
-    return max(sum(epoch.truth(member) is Truth.DEAD for member in review.world.by_member) for epoch in lasting)
+    return max(_count_dead(review, epoch) for epoch in lasting)
+
+
+def _most_lost_per_survivor(review: Review) -> float:
+    """After a mass outage, each survivor has to probe several members, one after the other."""
+    epochs = [epoch for epoch in review.epochs if epoch.awake and epoch.span.lasts(review.shortest)]
+    lost = {epoch: _count_dead(review, epoch) + len(epoch.up) - len(epoch.awake) for epoch in epochs}
+    return max((lost[epoch] / len(epoch.awake) for epoch in epochs), default=0.0)
+
+
+def _count_dead(review: Review, epoch: Epoch) -> int:
+    exits = (epoch.last_exit(member) for member in review.world.by_member.keys() - epoch.up.keys())
+    return sum(last is not None and not last.has_left for last in exits)

@@ -74,6 +74,8 @@ class World:
         self.names = names
         self.end = 0.0
         """The time of the latest record."""
+        self.revision = 0
+        """This changes whenever the facts do, so that a live cluster knows when its epochs are out of date."""
         self.formed_at: float | None = None
         """When the wait for the initial pools ended. A cluster that is operated by hand records no such wait."""
         self.processes: list[Process] = []
@@ -146,6 +148,9 @@ class World:
                 self.overloads.append(record)
         if self._change_pools(self.pools, record):
             self._pool_changes.append(record)
+            self.revision += 1
+        elif isinstance(record, Life | Sockets | FaultBegan | FaultEnded | Command | Waited):
+            self.revision += 1
 
     def _still_up(self, agent: str) -> Process | None:
         process = self.latest.get(agent)

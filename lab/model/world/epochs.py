@@ -2,11 +2,12 @@
 
 Each disturbance begins an epoch: a process starts, pauses, resumes, leaves or exits; a fault begins or ends; a member
 is asked to join, to force another one out, or to carry out a `call` that its recipe marks as disturbing. A pause or a
-fault that is shorter than `Epochs.shortest` is no disturbance, and the epochs ignore it.
+fault that is shorter than `Epochs.shortest` is no disturbance, and the epochs ignore it. Brief faults
+that follow each other without a break count together.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Iterator, Sequence
 from functools import cache, cached_property
 from itertools import pairwise
 from math import inf
@@ -18,7 +19,7 @@ from msgspec.structs import replace
 from moot.gossip.faults.model import MessageKind
 from moot.lab.model import operations as op
 from moot.lab.model.connectivity import Connectivity, is_block
-from moot.lab.model.history.records import Command, LifeEvent
+from moot.lab.model.history.records import RESOLUTION, Command, LifeEvent
 from moot.lab.model.symptoms import Truth
 from moot.lab.model.world import World, sent_at
 from moot.lab.model.world.processes import Process, Span
@@ -27,6 +28,8 @@ SHORTEST: Final = 1.0
 """The default of `Epochs.shortest` in seconds, at the pace 1."""
 NOISY_DELAY: Final = 0.25
 """The shortest delay of messages that counts as noise, in seconds at the pace 1."""
+REMOVAL_TO_STOP: Final = 30.0
+"""A server that is stopped within this many seconds of its removal counts as removed, at the pace 1."""
 STARTED: Final = "the cluster had started"
 """The text of the first disturbance, unless an operation has begun at the same moment."""
 _EXITS: Final = {LifeEvent.LEFT: "left", LifeEvent.KILLED: "was killed", LifeEvent.ENDED: "exited"}
@@ -61,18 +64,16 @@ class Electorate(NamedTuple):
 
 
 class Epoch:
-    """The truth between two disturbances. `retired` are the processes whose members no longer count as voters."""
+    """The truth between two disturbances."""
 
-    def __init__(
-        self, world: World, disturbance: Disturbance, ended: float, shortest: float, retired: Set[Process]
-    ) -> None:
+    def __init__(self, world: World, epochs: "Epochs", disturbance: Disturbance, ended: float) -> None:
         self.disturbance = disturbance
         self.began = disturbance.at
         self.ended = ended
         self.span = Span(self.began, ended)
         self._world = world
-        self._shortest = shortest
-        self._retired = retired
+        self._epochs = epochs
+        self._shortest = epochs.shortest
         self._electorates: dict[System, Electorate] = {}
         self._sides: dict[tuple[frozenset[str], frozenset[str]], frozenset[str]] = {}
         self._links_without: dict[MessageKind, Connectivity] = {}
@@ -120,8 +121,7 @@ class Epoch:
     @cached_property
     def faults(self) -> dict[op.Fault, float]:
         """The active faults, oldest first, and when each began."""
-        lasting = (entry for entry in self._world.faults if entry[0].lasts(self._shortest))
-        return {fault: span.began for span, fault in lasting if span.covers(self.began)}
+        return {fault: span.began for span, fault in self._epochs.faults if span.covers(self.began)}
 
     @cached_property
     def links(self) -> Connectivity:
@@ -156,7 +156,8 @@ class Epoch:
     def noise(self) -> op.Fault | None:
         """A fault that may or may not keep members from hearing each other in time, depending on the program."""
         for fault in self.faults:
-            if _is_noise(fault, NOISY_DELAY * self._world.pace):
+            is_idle = isinstance(fault, op.MemberOperation) and self.up.keys().isdisjoint(fault.members)
+            if not is_idle and _is_noise(fault, NOISY_DELAY * self._world.pace):
                 return fault
         for agent in sorted(self.up) if self.intact_links.has_cuts else ():
             if partly_blocked := self.intact_links.cuts(agent).either_way - self.links.cuts(agent).either_way:
@@ -238,13 +239,21 @@ class Epoch:
         return self._electorates[system]
 
     def _count(self, servers: Sequence[Process]) -> Electorate:
-        counted = [process for process in servers if process not in self._retired]
+        # in this order, each retirement finds the earlier ones already worked out
+        counted = [process for process in sorted(servers, key=attrgetter("ended")) if not self._is_retired(process)]
         size = len({process.member for process in counted})
         staying = (each for each in counted if each.covers(self.began) and not each.is_leaving(self.began))
         voters = frozenset(process.agent for process in staying) & self.awake
         clique = self.intact_links.clique(voters)
         majority = frozenset(clique if 2 * len(clique) > size else ())
         return Electorate(size, voters, majority, frozenset(self.intact_links.quorum(voters, size)))
+
+    def _is_retired(self, process: Process) -> bool:
+        """Whether a server no longer counts, because it was removed while a majority was there to record that."""
+        indexes = (self._epochs.index(at) for at in _removal_times(self._world, process) if at <= self.began)
+        return any(
+            not index or self._epochs.all[index - 1].electorate_of(process.agent).majority for index in indexes
+        )
 
     def has_quorum(self, agent: str) -> bool:
         """Whether an agent is certain to reach a leader that has a majority."""
@@ -274,15 +283,12 @@ class Epochs:
 
     def __init__(self, world: World, shortest: float | None = None) -> None:
         self.shortest = SHORTEST * world.pace if shortest is None else shortest
-        self.all: list[Epoch] = []
-        retirements = _retirements(world)
-        retired: frozenset[Process] = frozenset()
-        for disturbance, following in pairwise([*disturbances_of(world, self.shortest), Disturbance(inf, "")]):
-            removed = retirements.get(disturbance.at, ())
-            retired = retired.union(
-                process for process in removed if not self.all or self.all[-1].electorate_of(process.agent).majority
-            )
-            self.all.append(Epoch(world, disturbance, following.at, self.shortest, retired))
+        self.faults = _lasting(world.faults, self.shortest)
+        """The faults that have an effect, in the order in which they began."""
+        disturbances = [*_disturbances(world, self), Disturbance(inf, "")]
+        self.all = [
+            Epoch(world, self, disturbance, following.at) for disturbance, following in pairwise(disturbances)
+        ]
 
     def __iter__(self) -> Iterator[Epoch]:
         return iter(self.all)
@@ -312,9 +318,23 @@ def is_disturbing(world: World, command: Command) -> bool:
             return isinstance(operation, op.Join | op.ForceLeave | op.Prune)
 
 
-def disturbances_of(world: World, shortest: float) -> list[Disturbance]:
+def _lasting(faults: Sequence[tuple[Span, op.Fault]], shortest: float) -> list[tuple[Span, op.Fault]]:
+    """Leave out the brief faults, unless several of them last long enough without a break."""
+    series: list[list[Span]] = []
+    ended = -inf
+    for span in (span for span, _ in faults if not span.lasts(shortest)):
+        if span.began > ended + RESOLUTION:
+            series.append([])
+        series[-1].append(span)
+        ended = max(ended, span.ended)
+    unbroken = (spans for spans in series if Span(spans[0].began, max(each.ended for each in spans)).lasts(shortest))
+    together = {span for spans in unbroken for span in spans}
+    return [(span, fault) for span, fault in faults if span.lasts(shortest) or span in together]
+
+
+def _disturbances(world: World, epochs: Epochs) -> list[Disturbance]:
     """The disturbances in order, with one for each moment. The first stands for all starts of the initial members."""
-    found = list(_operations(world, shortest))
+    found = list(_operations(world, epochs))
     first_operation = min([*(each.at for each in found), *(each.began for each in world.commands)], default=inf)
     initial_starts = (process.began for process in world.processes if process.began <= first_operation)
     began = min(max(initial_starts, default=0.0) if world.formed_at is None else world.formed_at, first_operation)
@@ -323,21 +343,20 @@ def disturbances_of(world: World, shortest: float) -> list[Disturbance]:
     return list(by_time.values())
 
 
-def _operations(world: World, shortest: float) -> Iterator[Disturbance]:
+def _operations(world: World, epochs: Epochs) -> Iterator[Disturbance]:
     """Yield all disturbances but the starts."""
     name_of = cache(world.name_of)
-    for span, fault in world.faults:
-        if span.lasts(shortest):
-            yield Disturbance(span.began, f"`{name_of(fault)}` began")
-            if span.ended < inf:
-                yield Disturbance(span.ended, f"`{name_of(fault)}` ended")
+    for span, fault in epochs.faults:
+        yield Disturbance(span.began, f"`{name_of(fault)}` began")
+        if span.ended < inf:
+            yield Disturbance(span.ended, f"`{name_of(fault)}` ended")
     for command in world.commands:
         if is_disturbing(world, command):
             yield Disturbance(sent_at(command), f"`{name_of(command.operation)}`")
     for process in world.processes:
         agent = process.agent
         for pause in process.pauses:
-            if pause.lasts(shortest):
+            if pause.lasts(epochs.shortest):
                 yield Disturbance(pause.began, f"{agent} was paused")
                 if pause.ended < process.ended:
                     yield Disturbance(pause.ended, f"the pause of {agent}")
@@ -349,20 +368,15 @@ def _operations(world: World, shortest: float) -> Iterator[Disturbance]:
             yield Disturbance(process.ended, f"{agent} {_EXITS[process.exit.what]}")
 
 
-def _retirements(world: World) -> dict[float, list[Process]]:
-    """When each member stops counting as a voter, provided that a majority is there to record it.
-
-    That is when it leaves, when it is removed while it is down, or when it exits by itself after its removal.
-    """
-    found: dict[float, list[Process]] = {}
-    for process in world.processes:
-        back_at = world.next_start(process.member, process.ended)
-        removals = [each.at for each in world.removals if each.member == process.member and each.at >= process.began]
-        times = [at for at in removals if process.ended <= at < back_at]
-        if process.has_left or (process.exit is None and process.stopped_at < inf):
-            times.append(process.stopped_at)
-        elif process.exit and process.exit.what is LifeEvent.ENDED and any(at < process.ended for at in removals):
-            times.append(process.ended)
-        for at in times:
-            found.setdefault(at, []).append(process)
-    return found
+def _removal_times(world: World, process: Process) -> Iterator[float]:
+    """Yield when a process began to leave for good, was removed while it was down, or exited after its removal."""
+    if process.has_left or (process.exit is None and process.stopped_at < inf):
+        yield process.stopped_at
+    if process.exit is None:
+        return
+    # A member that keeps running may refute its removal, so a much later crash has nothing to do with that.
+    since = process.began if process.exit.what is LifeEvent.ENDED else process.ended - REMOVAL_TO_STOP * world.pace
+    back_at = world.next_start(process.member, process.ended)
+    for removal in world.removals:
+        if removal.member == process.member and max(since, process.began) <= removal.at < back_at:
+            yield max(removal.at, process.ended)

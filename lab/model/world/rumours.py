@@ -1,8 +1,8 @@
 """Rumours are reasons to doubt a member. They are the only kind of excuse for a wrong claim.
 
 A cause, such as a cut, gives some agents a reason to think that a member is gone. They are the origin of a rumour. It
-spreads from them along the links that work, and a process forgets it when it exits. `Rumours._causes` creates all
-rumours, so that is the place to correct a false alarm.
+spreads from them along the links that work, and a process that has only heard it forgets it when it exits.
+`Rumours._causes` and `_causes_about_all` create all rumours, so they are the place to correct a false alarm.
 """
 
 import enum

@@ -104,6 +104,14 @@ def test_traffic_must_return_to_the_idle_rate(loud_until: int, end: int, expecte
     assert outcome(covered(run, replace(POLLED, observables=(Observable.TRAFFIC,))), "quiet") == expected
 
 
+@pytest.mark.parametrize(("added", "expected"), [("", "violated"), ("de", "holds")])
+def test_traffic_may_grow_with_the_pool(added: str, expected: str) -> None:
+    samples = [Sample(at, "a", messages=4 * at + 10 * max(0, at - 20)) for at in range(1, 100)]
+    assert (
+        outcome(history(samples, prune(20, "c"), [life(21, name, "started") for name in added]), "quiet") == expected
+    )
+
+
 def test_busy_tcp_does_not_hide_a_storm_of_gossip() -> None:
     samples = [Sample(at, "a", messages=100 * at, datagrams=2 * at + 15 * max(0, at - 10)) for at in range(1, 100)]
     assert "17.0 datagrams/s" in verdict(history(samples, prune(10, "c")), "quiet").summary

@@ -313,6 +313,36 @@ def test_a_member_is_blamed_only_for_news_that_a_running_process_still_has() -> 
     assert symptoms(polled(*leave, told, failed[1], *restart), "left-stays-left") == ["c d left-as-failed"]
 
 
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        ([saw(11, "a", "c", "none"), crash(20, "b"), saw(60, "a", "c", "failed")], "a c left-as-failed"),
+        ([crash(20, "b")], "a c left-as-alive"),
+        ([lasting(5, "loss 1%"), saw(11, "b", "c", "left"), saw(15, "a", "c", "failed")], "a c left-as-failed"),
+    ],
+)
+def test_neither_an_exit_nor_noise_excuses_every_entry_of_a_member_that_left(
+    records: list[Record], expected: str
+) -> None:
+    assert symptoms(history(life(10, "c", "leaving"), life(11, "c", "left"), records), "left-stays-left") == [
+        expected
+    ]
+
+
+def test_brief_faults_without_a_break_are_an_excuse() -> None:
+    def judged(period: float) -> str:
+        cuts = [fault(30 + period * n, 30.9 + period * n, ["cut c", "partition c"][n % 2]) for n in range(12)]
+        return outcome(history(*cuts, FALSE_FAILURE), "accuracy")
+
+    assert (judged(0.75), judged(1.0)) == ("holds", "violated")
+
+
+def test_a_paused_observer_may_find_the_last_messages_of_a_member_that_has_crashed() -> None:
+    views = [saw(30.1, "b", "c", "failed"), saw(30.6, "b", "c", "alive"), saw(36, "b", "c", "failed")]
+    assert outcome(history(crash(10, "c"), pause(10.01, 30, "b"), views), "resurrection") == "holds"
+    assert outcome(history(crash(10, "c"), pause(20, 30, "b"), views), "resurrection") == "violated"
+
+
 def test_a_member_whose_leave_was_refused_is_judged_like_any_other() -> None:
     assert outcome(polled(life(10, "c", "leaving"), FALSE_FAILURE), "accuracy") == "holds"
     refused = life(10, "c", "leaving"), life(10.1, "c", "stayed")

@@ -94,6 +94,13 @@ def test_a_member_stops_counting_if_it_was_removed_while_a_majority_ran() -> Non
     assert symptoms(covered(run, POLLED, "abcdef"), "same-value", within=5.0) == expected
 
 
+@pytest.mark.parametrize(("stopped_after", "expected"), [(1, "violated"), (40, "unknown")])
+def test_a_server_that_is_removed_and_then_stopped_no_longer_counts(stopped_after: float, expected: str) -> None:
+    removed = [prune(5, "e"), crash(5 + stopped_after, "e"), prune(10, "d"), crash(10 + stopped_after, "d")]
+    run = history(leader(1, "c", "abcde"), removed, crash(60, "c"), names="abcde")
+    assert outcome(covered(run, POLLED, "abcde"), "same-value", within=5.0) == expected
+
+
 @pytest.mark.parametrize("removals", [[], [prune(60, "b"), prune(61, "c")]])
 def test_a_run_that_ends_without_a_majority_is_not_judged(removals: list[Record]) -> None:
     run = led_by_c(crash(10, "c"), *leader(12, "a", "ab"), crash(50, "b"), *leader(52, "", "a"), *removals)

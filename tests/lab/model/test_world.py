@@ -3,14 +3,14 @@
 import pytest
 
 from moot.lab.model.history import load
-from moot.lab.model.history.records import Life, LifeEvent, Seen, Waited
+from moot.lab.model.history.records import Life, LifeEvent, Record, Seen, Waited
 from moot.lab.model.views import Status
 from moot.lab.model.world import World
 from moot.lab.model.world.epochs import Epochs
 from moot.lab.runs import library
 from moot.lab.runs.simulated import run, run_on
 from moot.lab.session.simulated import SimulatedSession
-from tests.support.runs import crash, fault, history, pause, prune, saw, started
+from tests.support.runs import crash, fault, history, life, pause, prune, saw, started
 from tests.support.simulated import do, scenario_of, wait
 
 
@@ -65,3 +65,18 @@ def test_a_restart_keeps_pools_apart_after_a_member_has_moved_between_them() -> 
     move = do("leave 3"), do("start 3 via 4", after=90.0)
     restart = do("restart 5", after=15.0), wait("groups 2", after=30.0, within=1.0)
     assert run(scenario_of(*move, *restart, size=6, islands=(("1-3",), ("4-6",))), 1).as_expected
+
+
+def test_a_member_that_is_added_while_all_are_down_belongs_to_their_pool() -> None:
+    steps = [do(text, after=5.0) for text in ("kill all", "add 1", "start 1-4 fresh")]
+    assert run(scenario_of(*steps, wait("agreed")), 1).as_expected
+
+
+@pytest.mark.slow
+def test_a_long_series_of_replaced_servers_keeps_its_majority() -> None:
+    records: list[Record] = []
+    for number in range(3, 400):
+        records += [started(10 * number, f"s{number}", peers=(f"s{number - 1}",))]
+        records += [life(10 * number + 5, f"s{number - 3}", "left")]
+    world = World.of(history(records, names=["s0", "s1", "s2"], end=5000))
+    assert Epochs(world).last.electorate_of("s399").size == 3

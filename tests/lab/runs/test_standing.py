@@ -113,6 +113,7 @@ def test_the_pace_and_the_profile_stretch_the_bounds() -> None:
         ('check = "at-most"', SPLIT_BRAIN, [Expect(check="at-most", off=True)], []),
         ('check = "at-most"', SPLIT_BRAIN, [Expect(check="at-most", bounds={"most": 2})], []),
         ('check = "at-most"', SPLIT_BRAIN, [Expect(check="at-most", bounds={"equals": ""})], ["at-most"]),
+        ('check = "at-most"\nequals = ""\nmost = 0', SPLIT_BRAIN, [Expect(check="at-most", off=True)], ["at-most"]),
         ('check = "detection"\nwithin = "55s"', SLOW_DETECTION, [], []),
         ('check = "detection"\nwithin = "55s"', SLOW_DETECTION, [Expect(check="detection")], []),
         ('check = "accuracy"\noff = true', FALSE_FAILURE, [], []),
@@ -146,6 +147,20 @@ def test_a_run_goes_on_until_a_promise_is_decided(monkeypatch: pytest.MonkeyPatc
     assert outcomes(simulate(scenario, 1))["detection"] == "holds"
     no_probes(monkeypatch)
     assert "detection" in failures(simulate(scenario, 1))
+
+
+def test_a_promise_that_the_timeout_cuts_short_keeps_the_run_from_passing(monkeypatch: pytest.MonkeyPatch) -> None:
+    no_probes(monkeypatch)
+    assert simulate(replace(scenario_of(do("cut 3", "kill 3")), timeout=10.0), 1).exit_code == 2
+
+
+def test_the_survivor_of_a_mass_outage_gets_more_time() -> None:
+    assert simulate(scenario_of(do("pause 2-7"), size=7), 1).as_expected
+
+
+@pytest.mark.parametrize(("operation", "exit_code"), [("loss 1%", 2), ("slow c 1s", 1)])
+def test_lasting_noise_passes_no_run_and_ends_with_its_member(operation: str, exit_code: int) -> None:
+    assert result_of(history(fault(5, 999, operation)[:1], crash(10, "c"))).exit_code == exit_code
 
 
 def test_only_an_incidental_via_is_dropped_for_a_fixed_list_of_peers(tmp_path: Path) -> None:
