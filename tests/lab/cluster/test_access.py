@@ -116,14 +116,20 @@ def test_a_connection_of_another_user_has_another_owner(check: OwnerCheck, monke
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has namespaces")
 async def test_a_forwarded_port_stays_reserved_while_nothing_listens() -> None:
-    with closing(ReservedPorts(Endpoint("127.0.0.1", {"http": 0}))) as reserved:
-        address = "127.0.0.1", reserved.ports[0]
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+    with closing(ReservedPorts(Endpoint("127.0.0.1", {"http": port}))) as reserved:
+        address = "127.0.0.1", reserved.ports[port]
         for _ in range(2):  # before the member's first start, and after its exit
             for host in ("127.0.0.1", "0.0.0.0"):
                 with pytest.raises(OSError, match="in use"):
                     socket.create_server((host, address[1]))
+            with socket.socket() as other:  # once it is bound, Linux would also let it listen with SO_REUSEPORT
+                other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                with pytest.raises(OSError, match="in use"):
+                    other.bind(address)
             with pytest.raises(ConnectionRefusedError):
                 socket.create_connection(address)
-            async with reserved.listen(0) as listener:
+            async with reserved.listen(port) as listener:
                 with socket.create_connection(address):
                     await (await listener.accept()).aclose()

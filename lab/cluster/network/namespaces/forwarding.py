@@ -168,6 +168,8 @@ def _bind(host: str, port: int) -> socket.socket:
         bound.bind((host, port))
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)  # with it, any user could listen there
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)  # last, so that a port in use is not shared
+        # Until some socket has listened on the port, Linux remembers SO_REUSEADDR, and skips its check for conflicts.
+        socket.create_server(bound.getsockname(), reuse_port=True).close()
     except OSError:
         bound.close()
         raise
