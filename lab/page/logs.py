@@ -30,6 +30,8 @@ SAME_TIME: Final = 1.0
 """Equal lines of several agents are shown as one if they are at most this many seconds apart."""
 STAMP_WITHIN: Final = 80
 """A time that comes after this many characters is part of the message."""
+CUT: Final = " ..."
+"""Marks the end of a text that was shortened."""
 _WORD_CHARACTERS: Final = f"{string.ascii_letters}{string.digits}+/=_.-"
 _ISO_STAMP: Final = re.compile(r"\d{4}([-/])\d\d\1\d\d[T ]\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:?\d\d)?")
 _REDIS_STAMP: Final = re.compile(r"\d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d\.\d+")
@@ -106,7 +108,8 @@ def shortened(text: str, limit: int) -> str:
     """Cut a text between two words if possible, because no filter would recognise the first half of a secret."""
     if len(text) <= limit:
         return text
-    return text[: limit + 1].rstrip(_WORD_CHARACTERS)[:-1] or text[:limit]
+    room = limit - len(CUT)
+    return (text[: room + 1].rstrip(_WORD_CHARACTERS)[:-1] or text[:room]) + CUT
 
 
 def _stamp_of(line: str) -> _Stamp | None:

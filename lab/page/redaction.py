@@ -1,13 +1,17 @@
 """The filter that keeps secrets out of the parts of a report that are meant to be published."""
 
+import json
 import re
+import string
 from collections.abc import Iterator
 from typing import Final
 
 from moot.gossip.credentials import HIDDEN
+from moot.gossip.text import printable
 from moot.lab.cluster.processes.secrets import SHORT, Secrets, hide_values
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import program_name
+from moot.lab.page.logs import CUT
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.model import Recipe, word_groups
 from moot.lab.programs.recipe.variables import fill, names_in
@@ -15,7 +19,8 @@ from moot.lab.runs.standing import recipes_of
 
 _LIKE_A_KEY: Final = re.compile(
     r"""
-    [A-Za-z0-9+/]{22,}={1,2}                                      # 16 or 32 bytes in base64
+    [A-Za-z0-9+/]{43,} ={1,2}                                     # 32 bytes in base64
+    | [A-Za-z0-9+/]{22,} (?: == | =(?![\w/]) )                    # 16 bytes or more; a long option has a value
     | (?<!\w) (?=(?:[a-z0-9+/]*[A-Z]){3}) [A-Za-z0-9+/]{32} (?!\w)  # 24 bytes; a path has fewer capitals
     | \b (?:[A-Za-z0-9]{32}){1,2} \b                              # 16 or 32 bytes in hex
     | \b \w{8} (?:-\w{4}){3} - \w{12} \b                          # a UUID, which Nomad and Consul use as a token
@@ -41,10 +46,22 @@ class Redaction:
             for each in filter(None, (recipe, recipe.clients)):
                 self._values.update(_secrets_of(each))
         self._values -= {scenario.name, *scenario.cluster.names, *map(program_name, programs)}
+        self._values = {form for value in self._values for form in _forms_of(value)}
 
     def hide(self, line: str) -> str:
         named = Secrets([line], {}).values
-        return _LIKE_A_KEY.sub(HIDDEN, hide_values(line, self._values | named))
+        line = hide_values(line, self._values | named)
+        if CUT in line:  # perhaps within a secret
+            for value in self._values:
+                for length in range(len(value), SHORT, -1):
+                    line = line.replace(value[:length] + CUT, HIDDEN + CUT)
+        return _LIKE_A_KEY.sub(HIDDEN, line)
+
+
+def _forms_of(value: str) -> set[str]:
+    """A value as it is, within a shell's quotes and in JSON, each also with its control characters escaped."""
+    forms = {value, value.replace("'", "'\"'\"'"), json.dumps(value, ensure_ascii=False)[1:-1]}
+    return forms | set(map(printable, forms))
 
 
 def _secrets_of(recipe: Recipe) -> Iterator[str]:
@@ -59,9 +76,10 @@ def _secrets_of(recipe: Recipe) -> Iterator[str]:
     environment = {name: _with_gaps(text) for name, text in recipe.environment.items()}
     named = Secrets(list(map(_with_gaps, words)), environment).values
     yield from (value for value in named if _GAP not in value)
-    for value in named | {value for value in environment.values() if _GAP not in value}:
+    for value in named.union(environment.values()):
         parts = map(str.strip, value.replace(_GAP, "\n").splitlines())
-        yield from (part for part in parts if len(part) > SHORT)
+        padding = string.punctuation if _GAP in value and value not in named else ""  # as in `https://$host`
+        yield from (part for part in parts if len(part.strip(padding)) > SHORT)
 
 
 def _with_gaps(text: str) -> str:

@@ -30,7 +30,9 @@ def describe_exit(code: int | None) -> str:
 
 def describe_command(command: Sequence[str], secrets: Secrets) -> str:
     line = shlex.join(map(secrets.hide, command))
-    return line if len(line) <= COMMAND_MAX else f"{line[:COMMAND_MAX]} ..."
+    if len(line) <= COMMAND_MAX:
+        return line
+    return f"{line[:COMMAND_MAX].rsplit(' ', 1)[0]} ..."  # no later filter would recognise half of a key
 
 
 def log_excerpt(path: Path, after: int) -> list[str]:

@@ -1,0 +1,55 @@
+"""The filter of `summary.md` finds a secret in each form that the summary gives it, and spares other text."""
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+
+from moot.gossip.text import printable
+from moot.lab.cluster.processes.diagnosis import COMMAND_MAX, describe_command
+from moot.lab.cluster.processes.secrets import Secrets
+from moot.lab.model.scenario import Scenario
+from moot.lab.model.spec import build_spec
+from moot.lab.page.logs import shortened
+from moot.lab.page.redaction import Redaction
+
+SECRET = 'tulip\'s\t"orchid"!rose'
+KEY = "pUqJrVyVRj5jsiYEkM/tFQ=="
+
+
+@pytest.fixture
+def redaction(tmp_path: Path) -> Redaction:
+    recipe = tmp_path / "ring.toml"
+    recipe.write_text(f"""
+        command = "ring"
+        environment = {{ A = {json.dumps(SECRET)}, B = "marigold-$number", URL = "https://$host/" }}
+    """)
+    return Redaction(Scenario(name="s", cluster=build_spec(in_scenario=True, program=str(recipe))))
+
+
+@pytest.mark.parametrize(
+    ("line", "shown"),
+    [
+        (printable(f"with {SECRET}."), "with ***."),
+        (printable(shlex.join(["ring", SECRET])), "ring '***'"),
+        (json.dumps({"with": SECRET}), '{"with": "***"}'),
+        (shortened(f"with {SECRET}", 25), "with *** ..."),
+        ("with marigold-2", "with ***2"),
+        (f"-encrypt-with={KEY} {KEY}.", "-encrypt-with=*** ***."),
+    ],
+)
+def test_a_secret_is_hidden_even_if_it_is_escaped_or_cut(redaction: Redaction, line: str, shown: str) -> None:
+    assert redaction.hide(line) == shown
+
+
+@pytest.mark.parametrize(
+    "line", ["java -Dring.heartbeatIntervalMillis=300 --initialAdvertisePeerUrls=x", "https://example.com/ tulip's"]
+)
+def test_harmless_text_stays(redaction: Redaction, line: str) -> None:
+    assert redaction.hide(line) == line
+
+
+def test_a_long_command_line_is_not_cut_within_a_key(redaction: Redaction) -> None:
+    line = describe_command(["x" * (COMMAND_MAX - 20), KEY], Secrets([], {}))
+    assert KEY[:6] not in redaction.hide(line)
