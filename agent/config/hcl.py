@@ -68,8 +68,14 @@ def without(text: str, keys: Collection[str]) -> tuple[str, set[str]]:
     """
     text = text.replace("\r\n", "\n")
     removal = _Removal(text, keys)
-    removal.visit(_tree(text, "hcl_or_json"), (), depth=0)
+    parsed = text.replace("${", "_{") if is_json(text) else text  # in JSON, ${ does not protect a quote
+    removal.visit(_tree(parsed, "hcl_or_json"), (), depth=0)
     return "".join(removal.characters), removal.found
+
+
+def is_json(text: str) -> bool:
+    """Whether a file that is in HCL or JSON is the latter."""
+    return text.lstrip().startswith("{")
 
 
 class _Removal:
@@ -79,7 +85,7 @@ class _Removal:
         self.characters = list(text)
         self.found: set[str] = set()
         self._keys = {tuple(key.casefold().split(".")): key for key in keys}
-        self._is_json = text.lstrip().startswith("{")
+        self._is_json = is_json(text)
 
     def visit(self, node: Tree[Token], path: tuple[str, ...], depth: int) -> None:
         if depth > DEPTH_MAX:

@@ -15,7 +15,7 @@ from moot.lab.model.spec import Group
 from moot.lab.programs.recipe.model import Recipe
 
 SUFFIXES: Final = (".hcl", ".json")
-"""Only files with these suffixes are read from a directory."""
+"""Only files with these suffixes are read from a directory. Consul also skips any other file that it is given."""
 COPIES: Final = ".moot-config"
 """The folder for the copy, inside an agent's folder."""
 
@@ -29,13 +29,14 @@ class UserConfig:
         self.ignored: set[str] = set()
         """Those of `ignores` that the user has set."""
         self._contents: dict[str, bytes] = {}
-        self._file_name = None if path.is_dir() else path.name
+        self._is_directory = path.is_dir()
         file = path
         try:
-            for file in [path] if self._file_name else filter(_is_config_file, sorted(path.iterdir())):
+            for file in filter(_is_config_file, sorted(path.iterdir())) if self._is_directory else [path]:
                 with open_regular(file) as opened:
                     text, found = hcl.without(opened.read().decode("utf-8-sig", "surrogateescape"), ignores)
-                self._contents[file.name] = text.encode(errors="surrogateescape")
+                added_suffix = "" if file.suffix in SUFFIXES else ".json" if hcl.is_json(text) else ".hcl"
+                self._contents[file.name + added_suffix] = text.encode(errors="surrogateescape")
                 self.ignored |= found
         except OSError as error:
             raise ConfigError(f"{file}: {error.strerror or error}") from None
@@ -53,7 +54,8 @@ class UserConfig:
 
     def path_in(self, agent_folder: Path) -> Path:
         """The file or directory to give to the program."""
-        return agent_folder / COPIES / (self._file_name or "")
+        copies = agent_folder / COPIES
+        return copies if self._is_directory else copies / next(iter(self._contents))
 
 
 def user_config(recipe: Recipe, group: Group) -> UserConfig | None:

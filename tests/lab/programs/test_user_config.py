@@ -32,6 +32,7 @@ IGNORES = ["dir", "server.join"]
         ),
         ('server "join" { a = 1 }\nserver "other" { join = 1 }', 'server "other" { join = 1 }'),
         ('{"server": {"{": {"b": 1}, "c": {}, "join": 1}}', '{"server": {"{": [{"b": 1}], "c": {} }}'),
+        ('{"a": "${", "dir": 1, "b": "}"}', '{"a": "${", "b": "}"}'),
         ("server = [{ join = 1 }]", "server = [{ }]"),
         ('{"dir": 1, "a": "\\/", "a": null, "dir": [], "d\\u0069r": {}}', '{ "a": "\\/", "a": null }'),
         ('{"server": [{"join": 1}, {"a": 1.5e3, "join": 2}], "dir": 3}', '{"server": [{ }, {"a": 1.5e3 }] }'),
@@ -58,6 +59,17 @@ def test_the_copy_of_a_directory_follows_the_original(tmp_path: Path) -> None:
     (original / "c.hcl").write_text("server {")
     with pytest.raises(ConfigError, match=r"c\.hcl: line 1.*closing \} is missing"):
         UserConfig(original, IGNORES)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "copy"),
+    [("consul.conf", "a = 1", "consul.conf.hcl"), ("agent", " {}", "agent.json"), ("a.hcl", "{}", "a.hcl")],
+)
+def test_the_copy_of_a_file_has_a_suffix_that_consul_reads(name: str, text: str, copy: str, tmp_path: Path) -> None:
+    (tmp_path / name).write_text(text)
+    config = UserConfig(tmp_path / name, IGNORES)
+    config.copy_to(tmp_path)
+    assert (config.path_in(tmp_path).name, config.path_in(tmp_path).read_text()) == (copy, text)
 
 
 @pytest.mark.parametrize(
@@ -92,7 +104,7 @@ NOMAD = {
         "client": {
             "enabled": true, "state_dir": "REAL/state", "alloc_dir": "REAL/alloc", "servers": ["TRAP"],
             "server_join": {"retry_join": ["TRAP"]}, "host_volume": {"certs": {"path": "/usr"}},
-            "meta": {"rack": "kept"}, "reserved": {"cpu": 7}
+            "meta": {"rack": "kept"}, "reserved": {"cpu": 7}, "no_host_uuid": false
         },
         "server": {"enabled": true, "default_scheduler_config": {"scheduler_algorithm": "spread"}}
     }""",
@@ -147,6 +159,7 @@ def test_a_configuration_from_production_reaches_neither_its_data_nor_its_server
         assert server["config"]["Server"]["RaftMultiplier"] == 2
         assert server["config"]["Server"]["DefaultSchedulerConfig"]["SchedulerAlgorithm"] == "spread"
         assert client["config"]["Client"]["Meta"]["rack"] == "kept"
+        assert client["config"]["Client"]["NoHostUUID"]  # or else all clients would have the same id
         assert [volume["Name"] for volume in client["config"]["Client"]["HostVolumes"]] == ["certs"]
     else:
         assert (server["Config"]["Server"], client["Config"]["Server"]) == (True, False)
