@@ -17,6 +17,7 @@ from moot.lab.runs.library import history_of
 from moot.testing import BlockingCluster
 from tests.cli.commands import moot
 from tests.conftest import require_tool
+from tests.support.namespaces import HostSockets
 
 pytestmark = [pytest.mark.live, pytest.mark.usefixtures("own_state_folder"), pytest.mark.macos]
 SERVICE = """
@@ -149,6 +150,19 @@ def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
 def test_a_failed_start_says_why(tmp_path: Path, recipe: str, timeout: float, message: str) -> None:
     with pytest.raises(ClusterError, match=message), cluster_of(tmp_path, recipe, timeout=timeout):
         pass
+
+
+@pytest.mark.usefixtures("user_namespaces")
+def test_a_fault_in_namespaces_applies_to_an_unchanged_service(tmp_path: Path) -> None:
+    with (
+        BlockingCluster(2, program=write_service(tmp_path), network="namespaces") as cluster,
+        HostSockets(find("testing"), "moot-1") as one,
+    ):
+        service = (cluster.agent(2).host, 8080)
+        one.tcp().connect(service)
+        cluster.do("reject 1>2")
+        with pytest.raises(ConnectionRefusedError):
+            one.tcp().connect(service)
 
 
 @pytest.mark.slow
