@@ -313,7 +313,7 @@ class Simulator:
             host = self.cluster.hosts.get(name)
             if host is not None and host.keyring is None:
                 for _ in self.cluster.faults.packet(str(ATTACKER), name, self._flood_rng):
-                    host.receive(host.core.on_packet, ATTACKER, [message])
+                    host.receive(host.on_packet, ATTACKER, [message])
         self.cluster.queue.after(FLOOD_INTERVAL, self._send_forged)
 
 
