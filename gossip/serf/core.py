@@ -58,7 +58,8 @@ PRUNE_LEAD = 1000
 """How far to advance the Lamport clock before a prune, so that it is newer than the intents that we have missed.
 
 Deviation: Serf uses the current time. A peer that has an equal or later time for the member ignores the prune, and no
-push/pull repairs that. Serf agents also raise the time of a member that has left with every push/pull.
+push/pull repairs that. Serf agents also raise the time of a member that has left with every push/pull. The lead is
+not enough if we have missed another prune as well, because that has advanced the pool's clock just as far.
 """
 
 

@@ -63,3 +63,18 @@ def test_a_prune_arrives_although_its_sender_has_missed_intents() -> None:
     assert cluster.serf("n0").stats().member_time == 1
     cluster.force_leave("n0", "n2", prune=True)
     cluster.run_until(lambda: cluster.all_see({"n2": None}), 10.0)
+
+
+def test_a_prune_that_was_too_old_can_be_repeated_on_an_agent_that_ignored_it() -> None:
+    cluster = settled(4, 1)
+    cluster.faults.partition(["n0"])
+    cluster.force_leave("n1", "n2", prune=True)
+    cluster.run_for(3.0)  # n2 refutes
+    cluster.crash("n2")
+    cluster.run_for(4.0)
+    cluster.faults.heal()
+    cluster.force_leave("n0", "n2", prune=True)
+    cluster.run_for(60.0)
+    assert [cluster.view(name).get("n2") for name in ("n0", "n1", "n3")] == [None, "failed", "failed"]
+    cluster.force_leave("n1", "n2", prune=True)
+    cluster.run_until(lambda: cluster.all_see({"n2": None}), 10.0)
