@@ -146,7 +146,7 @@ def test_two_scenarios_run_side_by_side_with_the_results_of_the_simulator(tmp_pa
 def test_a_kept_cluster_has_all_agents_including_restarted_ones(tmp_path: Path) -> None:
     file = tmp_path / "kept.toml"
     file.write_text('name = "kept"\n[cluster]\nsize = 3\n[[step]]\ndo = "restart 2"\n')
-    assert moot("lab", "run", str(file), "--keep").returncode == 2  # nothing is expected
+    assert moot("lab", "run", str(file), "--keep").returncode == 0
     cluster = find()
     agents = cluster.status().agents
     assert [agent.state for agent in agents] == ["running"] * 3

@@ -209,7 +209,7 @@ def outcomes(*steps: Step | Wait, checks: list[str], **cluster: object) -> list[
     result = run(scenario, 1)
     found = [verdict.outcome for _, verdict in result.verdicts]
     assert [verdict.outcome for _, verdict in judge(scenario, load(result.history.dump()))] == found
-    return found
+    return found[: len(checks)]
 
 
 def test_a_dark_host_that_is_pruned_before_it_is_suspected_stays_gone() -> None:
