@@ -136,9 +136,9 @@ class SerfPool(ExitStack):
 
     def __init__(self, *options: str) -> None:
         super().__init__()
+        self.net = Net()  # first, because it may skip the test
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="moot-test-")))
         self.agents: dict[str, SerfAgent] = {}
-        self.net = Net()
         self._options = options
         self.callback(self.print_logs)
 
