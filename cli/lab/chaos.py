@@ -70,7 +70,7 @@ def chaos() -> None:
     excludes an item. `leader` and role=master:1 select by a recipe's values. WAY selects links: 'a>b', 'a<>b' or
     MEMBERS (quote the arrows). Add `udp` or `tcp` to limit a fault to that protocol.
 
-    A lasting fault prints the command that undoes it. `clock` and `disk-full` work only on moot's own agents.
+    A lasting fault prints the command that undoes it. `clock` works only on moot's own agents.
     See also `moot join`, `moot leave` and `moot force-leave`.
     """
 

@@ -119,7 +119,7 @@ def _can_join(local: LocalAgent, targets: Sequence[str]) -> bool:
 
 def is_between(fault: op.Fault, one: str, other: str) -> bool:
     """Whether a fault affects the messages between two agents, in either direction."""
-    if one == other or isinstance(fault, op.FillDisk):
+    if one == other:
         return False
     if isinstance(fault, op.Partition):
         return any((one in group) != (other in group) for group in fault.groups)

@@ -137,7 +137,7 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
     """All active faults: link faults, member faults, and at most one partition.
 
     A paused member handles no messages or timers until it is resumed, and then catches up. A slow member processes
-    each message after a delay. A member with a full disk cannot write its snapshot.
+    each message after a delay. A simulated member with a full disk cannot write its snapshot.
     """
 
     links: dict[str, LinkFault] = {}
@@ -160,12 +160,11 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
         return [sorted(groups[number], key=natural) for number in sorted(groups)]
 
     def update(self, faults: "Faults") -> None:
-        """Replace all faults, except that paused members stay paused."""
+        """Replace all faults, except pauses and full disks."""
         self.links = faults.links
         self.sides = faults.sides
         self.slow = faults.slow
         self.clocks = faults.clocks
-        self.disk_full = faults.disk_full
 
     def heal(self) -> None:
         """Remove the partition and all link faults. Member faults stay active."""

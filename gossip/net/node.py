@@ -21,6 +21,7 @@ from moot.gossip.errors import CommandError, ConfigError, NameTaken, WireError
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
 from moot.gossip.messages.serf import Coordinate, KeyOperation, Query, QueryParams
 from moot.gossip.messages.swim import ErrorReply, PacketMessage, StreamMessage
+from moot.gossip.net.disk.files import Disk
 from moot.gossip.net.disk.keyring_writer import KeyringWriter
 from moot.gossip.net.disk.snapshotter import Snapshotter
 from moot.gossip.net.event_feed import (
@@ -104,7 +105,7 @@ class Node:
     Cancelling `run` stops the node without sending anything, so that the other members see a crash. Call `leave`
     first for an orderly departure. A command continues if its caller is cancelled.
 
-    `machine` provides the network, the clock and the disk. It defaults to those of this host.
+    `machine` provides the network and the clock. It defaults to those of this host.
     """
 
     def __init__(self, settings: NodeSettings, *, machine: Machine | None = None) -> None:
@@ -138,7 +139,7 @@ class Node:
             rejoin_after_leave=self.settings.rejoin_after_leave,
             report=lambda text: self._feed.publish(SnapshotNote(text)),
             clocks=lambda: self.serf.clocks,
-            disk=self._machine.open_disk(),
+            disk=Disk(),
         )
 
     # views

@@ -358,7 +358,7 @@ class Interpreter:
                 return {_FAULTS, *self.roster.names}
             case op.Heal() | op.LinkOperation() | op.Partition():
                 return {_FAULTS}
-            case op.Slow() | op.SetClock() | op.FillDisk() | op.Flood():
+            case op.Slow() | op.SetClock() | op.Flood():
                 return {_FAULTS}
             case op.Add() | op.Clone():
                 return {_ROSTER}

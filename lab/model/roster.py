@@ -166,7 +166,7 @@ class Roster:
                 return map_selectors(operation, self._members)
             case op.Partition(groups):
                 return op.Partition(self._sides([self._members(group) for group in groups]))
-            case op.Slow() | op.SetClock() | op.FillDisk() | op.Flood():
+            case op.Slow() | op.SetClock() | op.Flood():
                 return replace(operation, members=self._members(operation.members))
             case op.Kill() | op.Pause() | op.Resume() | op.Leave():
                 return replace(operation, members=self._agents(operation.members))

@@ -41,7 +41,7 @@ OPERATIONS = """
     loss 1% 3; delay 1ms 1>3 udp; duplicate 1% 3; reorder 1% 1ms 3; heal loss 3; cut 3; partition 3; heal
     reject 1>3 udp; mtu 1280 3; mtu 1280 tcp; cut 3 port gossip; heal reject; heal mtu 3
     drop suspect all>3; heal drop suspect
-    slow 3 1ms; clock 3 +1s; disk-full 3; flood 3; flood 3 off; clear
+    slow 3 1ms; clock 3 +1s; flood 3; flood 3 off; clear
     kill 3; pause 3; resume 3; leave 3; start 3; restart 3; move 3 via 1 fresh; kill 1,3,9
     add 1; clone 3
 """.replace("\n", ";").split(";")

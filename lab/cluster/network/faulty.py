@@ -1,4 +1,4 @@
-"""A network, clock and disk with fault injection, for clusters and chaos tests.
+"""A network and clock with fault injection, for clusters and chaos tests.
 
 For a packet, the sender applies the faults. For a connection, the client applies them in both directions. Senders
 outside the cluster, such as the attacker of a flood, apply no faults, so the receiver does it for their packets. Each
@@ -14,7 +14,6 @@ import socket
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from math import inf
-from pathlib import Path
 from random import Random
 
 import trio
@@ -22,7 +21,6 @@ import trio
 from moot.gossip.counters import Counters
 from moot.gossip.errors import WireError
 from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, TRUE_CLOCK, Faults, SkewedClock, datagram_size
-from moot.gossip.net.disk.files import Disk
 from moot.gossip.net.machine import Machine
 from moot.gossip.net.timers import Timers
 from moot.gossip.net.transport import NO_CONTEXT, ByteStream, PacketHandler, Transport
@@ -306,27 +304,8 @@ class FaultyStream(trio.abc.AsyncResource):
         await self._stream.aclose()
 
 
-class FaultyDisk(Disk):
-    """A disk on which writes fail while the member has the fault `disk_full`."""
-
-    def __init__(self, injector: FaultInjector) -> None:
-        self._injector = injector
-
-    def append(self, path: Path, content: bytes, sync: bool) -> None:
-        self._check_space()
-        super().append(path, content, sync)
-
-    def replace(self, path: Path, content: bytes, mode: int) -> None:
-        self._check_space()
-        super().replace(path, content, mode)
-
-    def _check_space(self) -> None:
-        if self._injector.me in self._injector.faults.disk_full:
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-
-
 class FaultyMachine(Machine):
-    """A machine for one node, whose network, clock and disk have the injector's faults."""
+    """A machine for one node, whose network and clock have the injector's faults."""
 
     def __init__(self, injector: FaultInjector) -> None:
         self._injector = injector
@@ -336,6 +315,3 @@ class FaultyMachine(Machine):
 
     def create_timers(self, fire: Callable[[Timer, int], None], is_needed: Callable[[Timer, int], bool]) -> Timers:
         return self._injector.create_timers(fire, is_needed)
-
-    def open_disk(self) -> FaultyDisk:
-        return FaultyDisk(self._injector)

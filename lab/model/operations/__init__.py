@@ -171,10 +171,6 @@ class SetClock(MemberOperation, frozen=True, tag="clock"):
     clock: Clock
 
 
-class FillDisk(MemberOperation, frozen=True, tag="disk-full"):
-    on: bool = True
-
-
 class Flood(MemberOperation, frozen=True, tag="flood"):
     on: bool = True
 
@@ -303,7 +299,7 @@ class Custom(PoolRequest, frozen=True, tag="call"):
     argument: str = ""
 
 
-MemberFault: TypeAlias = Slow | SetClock | FillDisk | Flood
+MemberFault: TypeAlias = Slow | SetClock | Flood
 Fault: TypeAlias = Loss | Delay | Duplicate | Reorder | Cut | Reject | Mtu | Drop | Partition | MemberFault
 """The operations whose effect lasts until it is repaired."""
 ProcessOperation: TypeAlias = Kill | Pause | Resume | Start | Restart | Move | Clone
@@ -364,7 +360,7 @@ def inverse(operation: Operation) -> Operation | None:
             return Slow(members, 0.0) if delay else None
         case SetClock(members, clock):
             return SetClock(members, Clock()) if clock != Clock() else None
-        case FillDisk() | Flood():
+        case Flood():
             return replace(operation, on=False) if operation.on else None
         case Pause(members):
             return Resume(members)

@@ -62,7 +62,7 @@ def fault_texts(changes: Iterable[Change]) -> list[str]:
 
 
 def effects(active: Iterable[Fault]) -> Faults:
-    """The effects on messages, clocks and disks. Floods are missing, because they come from an attacker."""
+    """The effects on messages and clocks. Floods are missing, because they come from an attacker."""
     faults = Faults()
     for fault in active:
         match fault:
@@ -81,8 +81,6 @@ def effects(active: Iterable[Fault]) -> Faults:
                 faults.slow |= dict.fromkeys(members, delay)
             case op.SetClock(members, clock):
                 faults.clocks |= dict.fromkeys(members, clock)
-            case op.FillDisk(members):
-                faults.disk_full.update(members)
             case op.Flood():
                 continue
             case _:

@@ -305,11 +305,6 @@ VERBS: Final[dict[str, Verb]] = {
         "Make clocks jump (`+5s`) or run at the wrong speed (`drift 1%`); `right` resets them.",
         _read_clock,
     ),
-    "disk-full": Verb(
-        "MEMBERS [off]",
-        "Make snapshot writes fail as on a full disk.",
-        lambda args: op.FillDisk(args.members(), on=not args.flag("off")),
-    ),
     "flood": Verb(
         "MEMBERS [off]",
         "Flood agents with garbage, decompression bombs and forged messages, all unencrypted.",
@@ -387,7 +382,7 @@ def _arguments_of(operation: Operation) -> list[str]:
             return [format_selector(members), format_duration(delay) if delay else "off"]
         case op.SetClock(members, clock):
             return [format_selector(members), *_clock(clock)]
-        case op.FillDisk(members, on) | op.Flood(members, on):
+        case op.Flood(members, on):
             return [format_selector(members), "" if on else "off"]
         case op.Heal(kind, links, protocol, port, dropped):
             if links is None:

@@ -204,7 +204,7 @@ class RecipeProgram:
         subject = f"a client of {recipe.name}" if is_client else recipe.name
         table = "[clients.operations]" if is_client else "[operations]"
         match operation:
-            case op.SetClock() | op.FillDisk():
+            case op.SetClock():
                 raise Unsupported(f"`{operation.verb}` cannot affect {recipe.name}; it works only on moot agents")
             case op.SendQuery() | op.KeyRequest():
                 raise Unsupported(f"`{operation.verb}` works only on moot and serf agents, not on {recipe.name}")

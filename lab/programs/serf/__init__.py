@@ -92,7 +92,7 @@ class SerfProgram:
             raise ConfigError("serf has no regions or datacenters; use a tag instead")
 
     def check(self, operation: op.Operation) -> None:
-        if isinstance(operation, op.SetClock | op.FillDisk):
+        if isinstance(operation, op.SetClock):
             raise Unsupported(f"{operation.members[0]} is a real serf agent, which `{operation.verb}` cannot affect")
         op.check_not_custom(operation, "serf")
         if isinstance(operation, op.Add):

@@ -164,7 +164,7 @@ def test_an_exception_in_a_checker_is_an_error_and_no_finding(monkeypatch: pytes
         ('step = [{ do = "cut 1 port http" }]', [], "cannot select a port"),
         ('step = [{ do = "cut 1 port http" }]', ["--sim"], "cannot select a port"),
         ('step = [{ do = "kill leader" }]', [], "no member has a value `leader`"),
-        ('step = [{ do = "disk-full 1" }]', ["--program=idle.toml", "--network=loopback"], "cannot affect idle"),
+        ('step = [{ do = "clock 1 +1s" }]', ["--program=idle.toml", "--network=loopback"], "cannot affect idle"),
         ('cluster.program = "idle.toml"', ["--sim"], "cannot run idle"),
         ('cluster.program = "idle.toml"\nexpect = [{ check = "same-value" }]', [], "no recipe defines the value"),
         ('cluster.size = 1\nstep = [{ random = ["partition"], for = 5 }]', ["--sim"], "too small"),

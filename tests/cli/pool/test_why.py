@@ -173,7 +173,7 @@ def test_every_situation_is_found_by_some_facts() -> None:
     ("text", "expected"),
     [
         *((text, True) for text in ("cut a", "cut b>a", "loss 5%", "partition b,c", "slow b 1s")),
-        *((text, False) for text in ("cut c", "cut a>c", "partition a,b", "partition c", "slow c 1s", "disk-full b")),
+        *((text, False) for text in ("cut c", "cut a>c", "partition a,b", "partition c", "slow c 1s")),
     ],
 )
 def test_only_a_fault_between_two_members_is_named_as_the_cause(text: str, expected: bool) -> None:

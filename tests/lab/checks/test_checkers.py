@@ -260,7 +260,7 @@ def test_views_converge_if_they_agree_after_the_fault_and_do_not_diverge_again()
     "lasting",
     [
         [life(10, "d", "paused")],
-        *(fault(10, 90, operation) for operation in ("clock d +1h", "disk-full d", "cut d", "partition d")),
+        *(fault(10, 90, operation) for operation in ("clock d +1h", "cut d", "partition d")),
         [*fault(10, 90, "cut d"), crash(10, "d"), *all_saw(12, "d", "failed", by="abc")],
     ],
 )

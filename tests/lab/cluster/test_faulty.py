@@ -3,7 +3,6 @@
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, closing
 from math import inf
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,13 +12,11 @@ from trio.testing import MockClock
 
 from moot.gossip.counters import Counters
 from moot.gossip.faults.model import RETRY_FIRST, Faults, LinkFault
-from moot.gossip.net.event_feed import SnapshotNote
-from moot.gossip.net.node import Node
 from moot.gossip.net.transport import ByteStream, Transport
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
 from moot.lab.cluster.network.faulty import DelayLine, FaultInjector, FaultyMachine, FaultyStream, FaultyTransport
-from tests.support.pool import PATIENCE, open_pool, settings_of, until
+from tests.support.pool import PATIENCE, until
 
 
 class Member:
@@ -230,18 +227,6 @@ async def test_data_that_arrived_together_is_delayed_together(autojump_clock: Mo
     assert trio.current_time() - began == 1.0
     await stream.send_all(b"reply")
     assert trio.current_time() - began == 2.0
-
-
-async def test_a_node_with_a_full_disk_reports_it(tmp_path: Path) -> None:
-    injector = FaultInjector("a")
-    injector.update(Faults(disk_full={"a"}), {})
-    async with open_pool() as pool:
-        await pool.adopt(Node(settings_of("a", snapshot=tmp_path / "snapshot"), machine=FaultyMachine(injector)))
-        with pool["a"].subscribe() as events, trio.fail_after(PATIENCE):
-            async for event in events:
-                if isinstance(event, SnapshotNote):
-                    assert "No space left on device" in event.text
-                    break
 
 
 async def test_the_sockets_of_a_node_use_its_injector() -> None:

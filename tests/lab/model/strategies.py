@@ -49,7 +49,6 @@ FAULTS: dict[str, st.SearchStrategy[Operation]] = {
     "partition": st.builds(op.Partition, st.lists(selectors, min_size=1, max_size=3).map(tuple)),
     "slow": st.builds(op.Slow, selectors, seconds),
     "clock": st.builds(op.SetClock, selectors, st.builds(Clock, offsets, drifts)),
-    "disk-full": st.builds(op.FillDisk, selectors, st.booleans()),
     "flood": st.builds(op.Flood, selectors, st.booleans()),
 }
 OPERATIONS: dict[str, st.SearchStrategy[Operation]] = FAULTS | {

@@ -199,7 +199,6 @@ FAULTS = [
     "slow a 300ms",
     "clock b +5s drift -1%",
     "clock c +1s",
-    "disk-full c",
     "flood a",
 ]
 

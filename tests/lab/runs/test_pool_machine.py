@@ -91,7 +91,7 @@ class PoolMachine(RuleBasedStateMachine):
 
     @rule(
         number=members,
-        operation=st.sampled_from(("slow {} 700ms", "clock {} +30s", "clock {} -5s drift 1%", "disk-full {}")),
+        operation=st.sampled_from(("slow {} 700ms", "clock {} +30s", "clock {} -5s drift 1%")),
     )
     def impair_member(self, number: int, operation: str) -> None:
         self.do(operation.format(self.member(number)))

@@ -107,7 +107,7 @@ def test_commands_have_a_result_or_an_error() -> None:
 
 
 def test_clear_ends_all_faults() -> None:
-    wrong = ("pause 2", "slow 3 1s", "clock 4 +5s", "disk-full 1", "loss 5%", "flood 1")
+    wrong = ("pause 2", "slow 3 1s", "clock 4 +5s", "loss 5%", "flood 1")
     result = run(scenario_of(do(*wrong), do("clear", after=3.0), settle=40.0), 1)
     assert result.history.records[-1].at > 40
     began = {record.operation for record in result.history.of(FaultBegan)}

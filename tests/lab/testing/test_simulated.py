@@ -91,7 +91,6 @@ def test_a_goal_must_select_a_member(cluster: SimulatedCluster, goal: str) -> No
         ("partition 2", "partition 3"),
         ("slow 2 1ms", "slow 2,3 5ms"),
         ("clock 2 +1s", "clock 2,3 +1h"),
-        ("disk-full 2", "disk-full all"),
         ("pause 2", "pause 2,3"),
     ],
 )

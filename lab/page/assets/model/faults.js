@@ -20,7 +20,7 @@ export function sidesOf(model, { operation }) {
 
 // Whether a fault can make a member miss a probe or a message.
 export function isHarmful({ operation: { verb, delay, variation = 0 } }) {
-  if (verb === "duplicate" || verb === "disk-full") return false;
+  if (verb === "duplicate") return false;
   return delay === undefined || delay + variation >= HARMLESS_DELAY;
 }
 
