@@ -1,7 +1,7 @@
 """The checker for accuracy, which is the second property of a failure detector: running members are not accused."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Set
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from math import inf
 
@@ -25,7 +25,7 @@ from moot.lab.checks.verdicts import (
 )
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
-from moot.lab.model.history.records import RESOLUTION, Refuted, Seen
+from moot.lab.model.history.records import Refuted, Seen
 from moot.lab.model.operations import Flood
 from moot.lab.model.symptoms import Truth
 from moot.lab.model.views import Status
@@ -118,28 +118,15 @@ class Accuracy(Checker):
             if rumour is None:
                 found.false.append(seen)
                 continue
-            found.excused[rumour.cause] += 1
+            found.excused[rumour.cause.text] += 1
             found.second_hand += seen.observer not in rumour.origin
             if rumour.span.ended < seen.at:
                 found.after_cause.setdefault((seen.observer, seen.subject), []).append(seen.at)
         return found
 
     def _excuse(self, review: Review, seen: Seen) -> Rumour | None:
-        """A rumour that explains an accusation. One that the observer has at first hand comes first."""
-        since = seen.at - self.grace
-        doubts = _explaining(review, seen)
-        rumours = [rumour for rumour in review.rumours_during(seen.subject, since, seen.at) if rumour.doubt in doubts]
-        for rumour in rumours:
-            if seen.observer in rumour.origin:
-                return rumour
-        for rumour in () if self.direct_only else rumours:
-            believed = Span(min(since, rumour.span.began), seen.at)
-            has_heard = review.rumours.has_heard(seen.observer, rumour, seen.at)
-            if has_heard and any(
-                _may_have_accused(review.world, each, seen.subject, believed) for each in rumour.origin
-            ):
-                return rumour
-        return None
+        rumours = review.rumours.explaining(seen, review.excusing, self.grace)
+        return next((rumour for rumour in rumours if seen.observer in rumour.origin or not self.direct_only), None)
 
     def _calm_at(self, failures: _Accusations) -> float:
         """The time at which each view that keeps accusing a member has been quiet for twice its last interval.
@@ -203,26 +190,6 @@ def _is_untrue(review: Review, seen: Seen) -> bool:
         return False
     processes = [process for process in world.by_member.get(seen.subject, ()) if process.covers(seen.at)]
     return bool(processes) and not any(process.is_leaving(seen.at) for process in processes)
-
-
-def _explaining(review: Review, seen: Seen) -> Set[Doubt]:
-    """The kinds of rumours that can explain an accusation."""
-    coverage = review.world.coverage[seen.observer]
-    doubts = set(review.excusing)
-    if seen.status in (Status.FAILED, coverage.missing):
-        doubts.add(Doubt.LOST_REFUTATION)
-    shows_removal_as_failure = coverage.missing is Status.FAILED or not coverage.has_left
-    if seen.status is not Status.ALIVE and (seen.status is not Status.FAILED or shows_removal_as_failure):
-        doubts.add(Doubt.REMOVAL)
-    return doubts
-
-
-def _may_have_accused(world: World, agent: str, member: str, span: Span) -> bool:
-    """Whether an agent suspected or accused a member during an interval, or does not reveal its suspicions."""
-    if Observable.SUSPICIONS not in world.coverage[agent].observables:
-        return True
-    course = world.claims.course(agent, member, Span(span.began, span.ended + RESOLUTION))
-    return any(seen.suspected or seen.status is not Status.ALIVE for _, seen in course)
 
 
 def _forged(world: World) -> set[str]:

@@ -59,7 +59,7 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
         if verdict.outcome is Outcome.VIOLATED:
             verdict = self._beyond_doubt(observed, verdict)
         if Observable.MEMBERS in self.needs():
-            if verdict and Doubt.NOISE in review.excusing and review.epochs.last.noise is not None:
+            if verdict and Doubt.NOISE in review.excusing and review.epochs.last.noise:
                 verdict = nothing_to_judge("the network was still noisy when the run ended")
             verdict = doubted(verdict, unreadable_list(observed)).noting(describe_brief_gaps(observed))
         unobserved = set(review.observers).difference(observed.observers)

@@ -90,7 +90,7 @@ class RunningIsAlive(ViewPromise):
             return None
         for rumour in self._silences(epoch, member):
             if self.review.rumours.has_heard(observer.agent, rumour, epoch.began):
-                return Hindrance(rumour.cause)
+                return Hindrance(rumour.cause.text)
         if epoch.is_isolated(observer.agent):
             return Hindrance(self.world.name_of(epoch.cut_of(observer.agent)))
         if self._excuses_splits and not any(

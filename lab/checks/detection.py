@@ -1,5 +1,6 @@
 """The checker for completeness, which is the first property of a failure detector: every crash is detected."""
 
+from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache, cached_property
 from itertools import pairwise
@@ -34,9 +35,10 @@ class Detection(Checker):
         return [Observable.MEMBERS]
 
     def judge(self, review: Review) -> Verdict:
-        tally = kept(review, [LossIsNoticed(review)], self.within)
+        promise = LossIsNoticed(review)
+        tally = kept(review, [promise], self.within)
         figures = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
-        for latencies in _latencies(review, tally.reactions):
+        for latencies in _latencies(promise, tally.reactions):
             figures = {name: max(figures[name], value) for name, value in _statistics(latencies).items()}
         success = holds(f"detected after {took(figures['first'])}, by all after {took(figures['last'])}", **figures)
         if not tally.reactions:  # a view that never listed the member is right, but proves nothing
@@ -52,9 +54,9 @@ class MarkedAsGone(ViewPromise):
         super().__init__(review)
         self._failover: Callable[[Epoch, str], Disturbance] = cache(self._find_failover)
 
+    @abstractmethod
     def loss(self, epoch: Epoch, member: str) -> Disturbance | None:
         """Since when the member has to be marked as gone, if it has to."""
-        raise NotImplementedError
 
     def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
         loss = self.loss(epoch, member)
@@ -92,7 +94,7 @@ class LossIsNoticed(MarkedAsGone):
     @cached_property
     def _ever_lost(self) -> list[str]:
         epochs = self.review.epochs
-        return [member for member in self.world.by_member if any(self._find_loss(each, member) for each in epochs)]
+        return [member for member in self.world.by_member if any(self.loss(each, member) for each in epochs)]
 
     def loss(self, epoch: Epoch, member: str) -> Disturbance | None:
         return self._loss(epoch, member)
@@ -123,9 +125,8 @@ class LossIsNoticed(MarkedAsGone):
                 yield Mistake(Span(first.span.began, noticed_at), first.describe)
 
 
-def _latencies(review: Review, reactions: Sequence[Reaction]) -> Iterator[list[float]]:
+def _latencies(promise: LossIsNoticed, reactions: Sequence[Reaction]) -> Iterator[list[float]]:
     """Yield how many seconds each observer took, in ascending order, for each loss."""
-    promise = LossIsNoticed(review)
     by_loss: dict[tuple[object, Disturbance], dict[Process, float]] = {}
     for at, term, member in reactions:
         if loss := promise.loss(term.epoch, str(member)):

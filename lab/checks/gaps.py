@@ -18,8 +18,6 @@ from moot.lab.model.world.processes import Process, Span
 
 BRIEF_GAP: Final = 3.0
 """For how many seconds, plus the polling interval, a list or value may be unreadable. One slow poll takes less."""
-AFTERMATH: Final = 30.0
-"""For how many seconds a failure of the lab can explain a violation, at the pace 1."""
 START_ALLOWANCE: Final = 30.0
 """How many seconds a new process gets to report a value for the first time."""
 

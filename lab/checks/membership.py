@@ -70,7 +70,7 @@ class Resurrection(Checker):
         """Whether messages may be held up so badly that they revive a member any number of times."""
         doubts = {Doubt.NOISE, Doubt.OVERLOAD} & review.excusing
         return any(
-            each.doubt in doubts for each in review.rumours_during(back.subject, back.at - self.grace, back.at)
+            each.doubt in doubts for each in review.rumours.during(back.subject, back.at - self.grace, back.at)
         )
 
     def _true_news(self, review: Review, gone: Process, back: Seen) -> str | None:
@@ -83,7 +83,7 @@ class Resurrection(Checker):
         is_held_up = any(each.faults or each.up.keys() - each.awake for each in review.epochs.during(recently))
         if gone.ended < recently.began and not is_held_up:
             return None
-        for rumour in review.rumours_during(gone.member, gone.ended - self.grace, gone.ended + review.shortest):
+        for rumour in review.rumours.during(gone.member, gone.ended - self.grace, gone.ended + review.shortest):
             # an observer that is paused just after the exit finds the member's last messages when it resumes
             is_reason = rumour.span.began < gone.stopped_at or rumour.doubt is Doubt.CONFUSION
             if (
@@ -91,7 +91,7 @@ class Resurrection(Checker):
                 and rumour.doubt is not Doubt.OVERLOAD
                 and review.rumours.has_heard(back.observer, rumour, back.at)
             ):
-                return rumour.cause
+                return rumour.cause.text
         if claims.at(back.observer, gone.member, gone.ended).status in GONE:
             return "news that was still on its way"
         return None

@@ -119,8 +119,8 @@ class ViewPromise(Promise[str]):
         premise = self.condition(epoch, observer, subject)
         if not isinstance(premise, Disturbance):
             return premise
-        if Doubt.NOISE in self.review.excusing and epoch.noise is not None:
-            return Hindrance(self.world.name_of(epoch.noise))
+        if Doubt.NOISE in self.review.excusing and epoch.noise:
+            return Hindrance(self.world.name_of(epoch.noise[0]))
         if self.world.needs_majority(observer.agent, subject) and not epoch.has_quorum(observer.agent):
             return Hindrance("a missing majority")
         return premise

@@ -1,5 +1,6 @@
 """Checkers for members that leave, or that an operator forces out or prunes."""
 
+from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Set
 from functools import cache, cached_property
 from math import inf
@@ -37,7 +38,7 @@ class Zombie(Checker):
         return [Observable.MEMBERS]
 
     def judge(self, review: Review) -> Verdict:
-        return self._judge_prunes(review, PrunedDeadIsUnlisted(review), "prune of a dead member")
+        return self._judge_prunes(review, PrunedIsUnlisted(review), "prune of a dead member")
 
     def _judge_prunes(self, review: Review, promise: "PrunedIsUnlisted", subject: str) -> Verdict:
         tally = kept(review, [promise], self.within)
@@ -61,7 +62,7 @@ class StaysOut(Zombie):
     """
 
     def judge(self, review: Review) -> Verdict:
-        promise = PrunedIsUnlisted(review)
+        promise = PrunedStaysOut(review)
         verdict = self._judge_prunes(review, promise, "prune")
         if verdict:  # a program may let the member back in only after a while
             observed = min(min(ban.span.ended, review.world.end) - ban.span.began for ban in promise.bans)
@@ -104,13 +105,13 @@ class _Ban(NamedTuple):
 class _RemovalIsShown(ViewPromise):
     """The base of the promises that a force-leave or a prune shows in every list that its news can reach."""
 
+    @abstractmethod
     def shows(self, observer: Process) -> Set[Status]:
         """The statuses with which an observer shows the removal."""
-        raise NotImplementedError
 
+    @abstractmethod
     def in_force(self, removal: Removal) -> Span | None:
         """When a removal must show, or None if this promise is not about it."""
-        raise NotImplementedError
 
     @cached_property
     def bans(self) -> list[_Ban]:
@@ -149,7 +150,7 @@ class _RemovalIsShown(ViewPromise):
 
 
 class PrunedIsUnlisted(_RemovalIsShown):
-    """A pruned member is unlisted until it is asked back, also by the observers that start later."""
+    """A dead member that is pruned is unlisted until it restarts."""
 
     def shows(self, observer: Process) -> Set[Status]:
         return observer.start.coverage.unlisted
@@ -158,16 +159,7 @@ class PrunedIsUnlisted(_RemovalIsShown):
         return Truth.PRUNED
 
     def in_force(self, removal: Removal) -> Span | None:
-        if not removal.is_prune:
-            return None
-        joins = (command for command in self.world.commands if isinstance(command.operation, Join))
-        returns = [process.began for process in self.world.by_member.get(removal.member, ())]
-        returns += [join.began for join in joins if removal.member in names_in(join.operation)]
-        return Span(removal.at, min((at for at in returns if at > removal.at), default=inf))
-
-    def concerns(self, ban: _Ban, epoch: Epoch, observer: Process) -> bool:
-        """An observer that is pruned itself gets no more news."""
-        return not any(each.removal.member == observer.member and each.span.covers(epoch.began) for each in self.bans)
+        return Span(removal.at, self.world.next_start(removal.member, removal.at)) if removal.is_prune else None
 
     def returns(self) -> Iterator[Evidence]:
         """Yield evidence for each view that has removed a member and lists it again. No deadline applies to that."""
@@ -188,14 +180,20 @@ class PrunedIsUnlisted(_RemovalIsShown):
         yield from found.values()
 
 
-class PrunedDeadIsUnlisted(PrunedIsUnlisted):
-    """The same only for a member that was down, and for the observers that were up at that time."""
+class PrunedStaysOut(PrunedIsUnlisted):
+    """Any pruned member is unlisted until it is asked back, also by the observers that start later."""
 
     def in_force(self, removal: Removal) -> Span | None:
-        return Span(removal.at, self.world.next_start(removal.member, removal.at)) if removal.is_prune else None
+        if not removal.is_prune:
+            return None
+        joins = (command for command in self.world.commands if isinstance(command.operation, Join))
+        returns = [process.began for process in self.world.by_member.get(removal.member, ())]
+        returns += [join.began for join in joins if removal.member in names_in(join.operation)]
+        return Span(removal.at, min((at for at in returns if at > removal.at), default=inf))
 
     def concerns(self, ban: _Ban, epoch: Epoch, observer: Process) -> bool:
-        return _RemovalIsShown.concerns(self, ban, epoch, observer)
+        """An observer that is pruned itself gets no more news."""
+        return not any(each.removal.member == observer.member and each.span.covers(epoch.began) for each in self.bans)
 
 
 def _as_left(world: World, observer: Process) -> Set[Status]:

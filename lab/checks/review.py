@@ -1,6 +1,6 @@
 """A run as one checker sees it: whose claims count, and what counts as an excuse."""
 
-from collections.abc import Callable, Collection, Iterator, Sequence, Set
+from collections.abc import Callable, Collection, Sequence, Set
 from copy import copy
 from functools import cache, cached_property
 from math import inf
@@ -11,11 +11,11 @@ from msgspec.structs import replace
 from moot.lab.checks.verdicts import NotApplicable
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history import History
-from moot.lab.model.history.records import RESOLUTION, Overload
+from moot.lab.model.history.records import Overload
 from moot.lab.model.world import World
 from moot.lab.model.world.epochs import SHORTEST, Epochs
 from moot.lab.model.world.processes import Span
-from moot.lab.model.world.rumours import ALWAYS_EXCUSING, Doubt, Rumour, Rumours
+from moot.lab.model.world.rumours import ALWAYS_EXCUSING, Doubt, Rumours
 
 
 class Review:
@@ -69,10 +69,6 @@ class Review:
         changed = copy(self)
         changed.excusing = {*self.excusing, doubt}
         return changed
-
-    def rumours_during(self, member: str, since: float, until: float) -> Iterator[Rumour]:
-        """Yield the rumours about a member whose causes were in effect at some time of an interval."""
-        return (rumour for rumour in self.rumours.about(member) if rumour.span.overlaps(since, until + RESOLUTION))
 
     def excusing_overloads(self, since: float = -inf, until: float = inf) -> list[Overload]:
         """The failures of the lab during an interval, if they count as excuses."""

@@ -8,7 +8,6 @@ from operator import attrgetter
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import count
 from moot.lab.checks.gaps import (
-    AFTERMATH,
     describe_overloads,
     doubted,
     explained,
@@ -206,9 +205,7 @@ class Run:
         """
         if verdict.outcome is Outcome.VIOLATED:
             review = self._review.also_excusing(Doubt.OVERLOAD)
-            times = [(piece.at - AFTERMATH * review.world.pace, piece.at) for piece in verdict.evidence] or [
-                (0.0, self.end)
-            ]
+            times = [(piece.at - review.world.aftermath, piece.at) for piece in verdict.evidence] or [(0.0, self.end)]
             causes = [review.excusing_overloads(since, until) for since, until in times]
             return explained(verdict, describe_overloads(causes[0])) if all(causes) else verdict
         if not verdict:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
-from moot.lab.checks.gaps import AFTERMATH, doubted, list_gaps, unreadable_list
+from moot.lab.checks.gaps import doubted, list_gaps, unreadable_list
 from moot.lab.checks.news import News
 from moot.lab.checks.promises import Hindrance, Mistake, Premise, Promise, Term, kept
 from moot.lab.checks.review import Review
@@ -314,7 +314,7 @@ class Exits(Checker):
     def _reason_to_exit(self, review: Review, ended: Life) -> str:
         """The reason why a process may exit by itself, or an empty string."""
         world = review.world
-        aftermath = Span(ended.at - AFTERMATH * world.pace, ended.at)
+        aftermath = Span(ended.at - world.aftermath, ended.at)
         if ended.agent != original_of(ended.agent):
             has_conflict = self.clones
         else:
@@ -354,7 +354,7 @@ def _follows_removal(review: Review, ended: Life) -> bool:
         if agent in epoch.awake and not epoch.intact_links.cuts(agent).either_way
     )
     learned_at = next((epoch.began for epoch in in_touch), inf)
-    return ended.at <= learned_at + AFTERMATH * world.pace
+    return ended.at <= learned_at + world.aftermath
 
 
 def _has_returned(world: World, member: str, sender: str, span: Span) -> bool:
@@ -395,7 +395,7 @@ def _reasons(review: Review, wait: Waited) -> Iterator[Evidence]:
     """Yield the obstacles of a missed goal, except those that an unreadable list or the next poll puts in doubt."""
     next_poll = wait.at + review.polling
     if next_poll > review.world.end or review.excusing_overloads(
-        wait.at - wait.seconds - AFTERMATH * review.world.pace, wait.at
+        wait.at - wait.seconds - review.world.aftermath, wait.at
     ):
         return
     goal = "ready" if wait.is_startup else format_goal(wait.goal)

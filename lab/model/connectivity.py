@@ -86,6 +86,16 @@ class Connectivity:
             )
         return self._causes[kinds]
 
+    def causes(self, agent: str, cut_off: frozenset[str]) -> dict[Fault, frozenset[str]]:
+        """Sort the agents from which one agent is cut off by the `cause` of that."""
+        blocks = [fault for fault in self._active if is_block(fault)]
+        if cut_off and len(blocks) == 1:  # a shortcut for large pools
+            return {blocks[0]: cut_off}
+        found: dict[Fault, list[str]] = {}
+        for other in sorted(cut_off):
+            found.setdefault(self.cause(agent, other), []).append(other)
+        return {fault: frozenset(others) for fault, others in found.items()}
+
     def reached_from(self, sources: Collection[str], among: Set[str]) -> set[str]:
         """The sources, and the agents in `among` that their messages can reach, directly or through each other."""
         return self._closure(sources, among, attrgetter("outgoing"))

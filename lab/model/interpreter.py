@@ -51,8 +51,6 @@ from moot.lab.model.world.epochs import Epochs
 
 PEERS_MAX: Final = 3
 """How many running members a starting agent tries to join, unless the operation names them."""
-LATE_LEAVE: Final = 30.0
-"""For how many seconds after a failed leave an orderly exit still counts as a leave, at the pace 1."""
 _FAULTS: Final = "<faults>"
 _ROSTER: Final = "<roster>"
 """Besides members, operations take turns at the faults and at the roster. No member can have these names."""
@@ -242,7 +240,7 @@ class Interpreter:
     def _may_have_left(self, name: str) -> bool:
         """Whether a process is leaving. A leave that has just timed out, or reported an error, may still finish."""
         leaves = self.world.latest[name].leaves if name in self.world.latest else []
-        return bool(leaves) and self._scheduler.now < leaves[-1].ended + LATE_LEAVE * self.world.pace
+        return bool(leaves) and self._scheduler.now < leaves[-1].ended + self.world.aftermath
 
     def observe(self, record: Record) -> None:
         """Record what an agent has observed. Names in the pool and senders' addresses become agent names."""

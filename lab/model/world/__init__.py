@@ -19,7 +19,7 @@ Two more modules derive everything else from the facts, and never from the claim
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from math import inf
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -53,6 +53,9 @@ from moot.lab.model.values import Reporter
 from moot.lab.model.views import IP_ADDRESS, SUSPICION_MAX, Status, host_of
 from moot.lab.model.world.claims import Claims
 from moot.lab.model.world.processes import Process, Span
+
+AFTERMATH: Final = 30.0
+"""For how many seconds something that is over can still have effects, at the pace 1."""
 
 
 class Removal(NamedTuple):
@@ -224,6 +227,11 @@ class World:
     def pace(self) -> float:
         """How many times longer than moot the slowest program takes to notice things."""
         return max((coverage.pace for coverage in self.coverage.values()), default=1.0)
+
+    @property
+    def aftermath(self) -> float:
+        """`AFTERMATH` at the pace of the programs."""
+        return AFTERMATH * self.pace
 
     @property
     def ready_at(self) -> float:

@@ -12,7 +12,7 @@ from functools import cache, cached_property
 from itertools import pairwise
 from math import inf
 from operator import attrgetter
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, assert_never
 
 from msgspec.structs import replace
 
@@ -28,8 +28,6 @@ SHORTEST: Final = 1.0
 """The default of `Epochs.shortest` in seconds, at the pace 1."""
 NOISY_DELAY: Final = 0.25
 """The shortest delay of messages that counts as noise, in seconds at the pace 1."""
-REMOVAL_TO_STOP: Final = 30.0
-"""A server that is stopped within this many seconds of its removal counts as removed, at the pace 1."""
 STARTED: Final = "the cluster had started"
 """The text of the first disturbance, unless an operation has begun at the same moment."""
 _EXITS: Final = {LifeEvent.LEFT: "left", LifeEvent.KILLED: "was killed", LifeEvent.ENDED: "exited"}
@@ -84,6 +82,10 @@ class Epoch:
     def up(self) -> dict[str, Process]:
         """The processes that are running or paused, by agent."""
         return {process.agent: process for process in self._world.processes if process.covers(self.began)}
+
+    @cached_property
+    def agents_up(self) -> frozenset[str]:
+        return frozenset(self.up)
 
     @cached_property
     def awake(self) -> frozenset[str]:
@@ -153,16 +155,17 @@ class Epoch:
         return self._links_without[kind]
 
     @cached_property
-    def noise(self) -> op.Fault | None:
-        """A fault that may or may not keep members from hearing each other in time, depending on the program."""
+    def noise(self) -> list[op.Fault]:
+        """The faults that may or may not keep members from hearing each other in time, depending on the program."""
+        found = []
         for fault in self.faults:
             is_idle = isinstance(fault, op.MemberOperation) and self.up.keys().isdisjoint(fault.members)
             if not is_idle and _is_noise(fault, NOISY_DELAY * self._world.pace):
-                return fault
+                found.append(fault)
         for agent in sorted(self.up) if self.intact_links.has_cuts else ():
-            if partly_blocked := self.intact_links.cuts(agent).either_way - self.links.cuts(agent).either_way:
-                return self.intact_links.cause(agent, min(partly_blocked))
-        return None
+            partly_blocked = self.intact_links.cuts(agent).either_way - self.links.cuts(agent).either_way
+            found += self.intact_links.causes(agent, partly_blocked)
+        return list(dict.fromkeys(found))
 
     @property
     def is_calm(self) -> bool:
@@ -271,8 +274,10 @@ def _is_noise(fault: op.Fault, delay_min: float) -> bool:
             return fault.delay >= delay_min
         case op.Mtu() | op.Flood() | op.SetClock():
             return True
-        case _:
+        case op.Cut() | op.Reject() | op.Partition() | op.Drop() | op.Duplicate():
             return False
+        case _:
+            assert_never(fault)
 
 
 class Epochs:
@@ -310,7 +315,7 @@ class Epochs:
 
 
 def is_disturbing(world: World, command: Command) -> bool:
-    """Whether a request is meant to change who is a member, or who leads."""
+    """Whether a request is meant to change the membership or the leader."""
     match command.operation:
         case op.Custom(name=name, by=by):
             return any(name in world.coverage[agent].disturbing for agent in by if agent in world.coverage)
@@ -375,7 +380,7 @@ def _removal_times(world: World, process: Process) -> Iterator[float]:
     if process.exit is None:
         return
     # A member that keeps running may refute its removal, so a much later crash has nothing to do with that.
-    since = process.began if process.exit.what is LifeEvent.ENDED else process.ended - REMOVAL_TO_STOP * world.pace
+    since = process.began if process.exit.what is LifeEvent.ENDED else process.ended - world.aftermath
     back_at = world.next_start(process.member, process.ended)
     for removal in world.removals:
         if removal.member == process.member and max(since, process.began) <= removal.at < back_at:

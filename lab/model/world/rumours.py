@@ -6,16 +6,18 @@ spreads from them along the links that work, and a process that has only heard i
 """
 
 import enum
-from collections.abc import Callable, Iterator, Set
+from collections.abc import Callable, Iterator, Mapping, Set
 from dataclasses import dataclass, field
 from functools import cache, partial
 from itertools import combinations, groupby
 from math import inf
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from moot.gossip.faults.model import MessageKind
 from moot.lab.model import operations as op
-from moot.lab.model.history.records import Overload
+from moot.lab.model.coverage import Observable
+from moot.lab.model.history.records import RESOLUTION, Command, Overload, Seen
+from moot.lab.model.views import Status
 from moot.lab.model.world import World
 from moot.lab.model.world.epochs import Epoch, Epochs, is_disturbing
 from moot.lab.model.world.processes import Process, Span
@@ -46,23 +48,29 @@ ALWAYS_EXCUSING: Final = frozenset({Doubt.SILENCE, Doubt.CONFUSION, Doubt.HANDIC
 """The doubts that excuse every accusation. Whether the others do depends on the accusation and on the checker."""
 
 
+class Cause(NamedTuple):
+    """Something that lasted for `span`. A verdict calls it `text`, as in `pause moot-3`."""
+
+    text: str
+    span: Span
+    about: op.Operation | str | None = None
+    """The fault or the request, or the agent whose process has changed."""
+
+
 @dataclass(eq=False)
 class Rumour:
-    """During `span`, a cause such as `pause moot-3` gave the agents in `origin` a reason to doubt a member."""
+    """During `span`, a cause gave the agents in `origin` a reason to doubt a member."""
 
     doubt: Doubt
-    cause: str
+    cause: Cause
     span: Span
     origin: Set[str]
     holders: list[Set[str]] = field(default_factory=list)
     """The agents that can have heard it, for each epoch from its first on. `Rumours.has_heard` extends this."""
 
 
-class _Cause(NamedTuple):
-    """The reason for a rumour during one epoch."""
-
-    text: str
-    origin: Set[str]
+_Reasons: TypeAlias = Mapping[Cause, frozenset[str]]
+"""The causes of doubts during one epoch, each with the agents that it affects."""
 
 
 class Rumours:
@@ -75,9 +83,47 @@ class Rumours:
         self._everyone = frozenset(world.by_agent)
         self._has_drops = any(isinstance(fault, op.Drop) for _, fault in world.faults)
         self._name_of = cache(world.name_of)
+        self._fault_spans = {(fault, span.began): span for span, fault in epochs.faults}
         self._about_all = cache(lambda: list(self._causes_about_all()))
         self.about: Callable[[str], list[Rumour]] = cache(lambda member: [*self._causes(member), *self._about_all()])
         """The rumours about a member, with the most direct causes first."""
+
+    def during(self, member: str, since: float, until: float) -> Iterator[Rumour]:
+        """Yield the rumours about a member whose causes were in effect at some time of an interval."""
+        return (rumour for rumour in self.about(member) if rumour.span.overlaps(since, until + RESOLUTION))
+
+    def explaining(self, accusation: Seen, excusing: Set[Doubt], grace: float) -> Iterator[Rumour]:
+        """Yield the rumours that explain an accusation, first those that the observer has at first hand.
+
+        A rumour counts until `grace` seconds after its cause has ended. `excusing` are the kinds that explain any
+        accusation.
+        """
+        observer, since = accusation.observer, accusation.at - grace
+        doubts = {*excusing, *self._doubts_for(accusation)}
+        rumours = [each for each in self.during(accusation.subject, since, accusation.at) if each.doubt in doubts]
+        yield from (rumour for rumour in rumours if observer in rumour.origin)
+        for rumour in rumours:
+            if observer not in rumour.origin and self.has_heard(observer, rumour, accusation.at):
+                believed = Span(min(since, rumour.span.began), accusation.at)
+                if any(self._may_have_accused(agent, accusation.subject, believed) for agent in rumour.origin):
+                    yield rumour
+
+    def _doubts_for(self, accusation: Seen) -> Iterator[Doubt]:
+        """Yield the kinds of rumours that explain only some accusations, if they explain this one."""
+        coverage = self._world.coverage[accusation.observer]
+        status = accusation.status
+        if status in (Status.FAILED, coverage.missing):
+            yield Doubt.LOST_REFUTATION
+        shows_removal_as_failure = coverage.missing is Status.FAILED or not coverage.has_left
+        if status is not Status.ALIVE and (status is not Status.FAILED or shows_removal_as_failure):
+            yield Doubt.REMOVAL
+
+    def _may_have_accused(self, agent: str, member: str, span: Span) -> bool:
+        """Whether an agent suspected or accused a member during an interval, or does not reveal its suspicions."""
+        if Observable.SUSPICIONS not in self._world.coverage[agent].observables:
+            return True
+        course = self._world.claims.course(agent, member, Span(span.began, span.ended + RESOLUTION))
+        return any(seen.suspected or seen.status is not Status.ALIVE for _, seen in course)
 
     def has_heard(self, observer: str, rumour: Rumour, at: float) -> bool:
         """Whether an agent is among the origin of a rumour, or can have heard it by a time."""
@@ -106,130 +152,150 @@ class Rumours:
 
     def _causes(self, member: str) -> Iterator[Rumour]:
         """Yield the rumours that concern one member."""
-        world, everyone, shortest = self._world, self._everyone, self._epochs.shortest
+        world, shortest = self._world, self._epochs.shortest
         processes = world.by_member.get(member, [])
         for process in processes:
             agent = process.agent
-            for pause in process.pauses:
-                if pause.lasts(shortest):
-                    yield Rumour(Doubt.SILENCE, f"pause {agent}", pause, everyone)
+            for pause in self._pauses(process):
+                yield self._throughout(Doubt.SILENCE, pause)
             for leave in process.leaves:
                 if leave.lasts(shortest) or leave.ended == process.ended:
-                    yield Rumour(Doubt.SILENCE, f"leave {agent}", leave, everyone)
+                    yield self._throughout(Doubt.SILENCE, Cause(f"leave {agent}", leave, agent))
             if process.exit is not None:
                 down = Span(process.ended, world.next_start(member, process.ended))
                 is_restart = agent == member and down.ended < inf
-                yield Rumour(Doubt.SILENCE, f"the {'restart' if is_restart else 'exit'} of {agent}", down, everyone)
+                text = f"the {'restart' if is_restart else 'exit'} of {agent}"
+                yield self._throughout(Doubt.SILENCE, Cause(text, down, agent))
             yield from self._while(Doubt.SILENCE, partial(self._cut_off, process))
             if self._has_drops:
                 yield from self._while(Doubt.LOST_REFUTATION, partial(self._unable_to_refute, process))
             if process.start.coverage.sends_heartbeats:
                 yield from self._lost_heartbeats(process)
-        for span in _with_clone(processes):
-            yield Rumour(Doubt.REMOVAL, f"the clone of {member}", span, everyone)
+        for clone in _clones(processes):
+            yield self._throughout(Doubt.REMOVAL, clone)
         for command in world.commands:
             span = Span(command.began, command.at)
             match command.operation:
                 case op.ForceLeave(removed) | op.Prune(removed) if member in removed:
                     if not command.error or span.lasts(shortest):  # a request that timed out can have had an effect
-                        yield Rumour(Doubt.REMOVAL, f"{command.operation.verb} {member}", span, everyone)
+                        yield self._throughout(Doubt.REMOVAL, _request(f"{command.operation.verb} {member}", command))
                 case op.StartOperation() | op.Add() if any(span.covers(process.began) for process in processes):
-                    yield Rumour(Doubt.CONFUSION, f"the start of {member}", span, everyone)
+                    yield self._throughout(Doubt.CONFUSION, _request(f"the start of {member}", command))
         for span, fault in world.faults:
             if isinstance(fault, op.Slow | op.SetClock) and member in fault.members and span.lasts(shortest):
-                yield Rumour(Doubt.AILMENT, self._name_of(fault), span, everyone)
+                yield self._throughout(Doubt.AILMENT, Cause(self._name_of(fault), span, fault))
 
     def _causes_about_all(self) -> Iterator[Rumour]:
         """Yield the rumours that concern every member."""
-        world, everyone = self._world, self._everyone
+        world = self._world
         for process in world.processes:
-            for pause in process.pauses:
-                if pause.lasts(self._epochs.shortest):
-                    yield Rumour(Doubt.CONFUSION, f"pause {process.agent}", pause, {process.agent})
-        for member, processes in world.by_member.items():
-            for span in _with_clone(processes):  # either process may get the messages that were meant for the other
-                yield Rumour(Doubt.HANDICAP, f"the clone of {member}", span, {each.agent for each in processes})
+            for pause in self._pauses(process):
+                yield self._throughout(Doubt.CONFUSION, pause, {process.agent})
+        for processes in world.by_member.values():
+            for clone in _clones(processes):  # either process may get the messages that were meant for the other
+                yield self._throughout(Doubt.HANDICAP, clone, {each.agent for each in processes})
         for command in world.commands:
             if isinstance(command.operation, op.Custom) and is_disturbing(world, command):
-                span = Span(command.began, command.at)
-                yield Rumour(Doubt.CONFUSION, self._name_of(command.operation), span, everyone)
+                yield self._throughout(Doubt.CONFUSION, _request(self._name_of(command.operation), command))
         yield from self._while(Doubt.HANDICAP, self._without_majority)
         yield from self._while(Doubt.NOISE, self._noise)
         for overload in self._overloads:
-            yield Rumour(Doubt.OVERLOAD, str(overload), Span(overload.began, overload.at), everyone)
+            yield self._throughout(Doubt.OVERLOAD, Cause(str(overload), Span(overload.began, overload.at)))
 
-    def _while(self, doubt: Doubt, cause_in: Callable[[Epoch], _Cause | None]) -> Iterator[Rumour]:
-        """Yield a rumour for each series of epochs with the same cause, unless the whole trouble is too brief."""
-        causes = [(epoch, cause_in(epoch)) for epoch in self._epochs]
-        for has_cause, group in groupby(causes, key=lambda pair: pair[1] is not None):
-            troubled = list(group)
-            if has_cause and Span(troubled[0][0].began, troubled[-1][0].ended).lasts(self._epochs.shortest):
-                for cause, series in groupby(troubled, key=lambda pair: pair[1]):
-                    epochs = [epoch for epoch, _ in series]
-                    assert cause is not None
-                    yield Rumour(doubt, cause.text, Span(epochs[0].began, epochs[-1].ended), cause.origin)
+    def _throughout(self, doubt: Doubt, cause: Cause, origin: Set[str] | None = None) -> Rumour:
+        """A rumour that lasts as long as its cause. By default, all agents are its origin."""
+        return Rumour(doubt, cause, cause.span, self._everyone if origin is None else origin)
 
-    def _cut_off(self, process: Process, epoch: Epoch) -> _Cause | None:
+    def _while(self, doubt: Doubt, reasons_in: Callable[[Epoch], _Reasons]) -> Iterator[Rumour]:
+        """Yield a rumour for each series of epochs with the same reason, unless the whole trouble is too brief."""
+        reasons = {epoch: reasons_in(epoch) for epoch in self._epochs}
+        for is_troubled, group in groupby(reasons, key=lambda epoch: bool(reasons[epoch])):
+            epochs = list(group)
+            if not (is_troubled and Span(epochs[0].began, epochs[-1].ended).lasts(self._epochs.shortest)):
+                continue
+            rumours: list[Rumour] = []
+            latest: dict[Cause, Rumour] = {}
+            for epoch in epochs:
+                for cause, origin in reasons[epoch].items():
+                    rumour = latest.get(cause)
+                    if rumour is not None and rumour.span.ended == epoch.began and rumour.origin == origin:
+                        rumour.span = Span(rumour.span.began, epoch.ended)
+                    else:
+                        latest[cause] = Rumour(doubt, cause, epoch.span, origin)
+                        rumours.append(latest[cause])
+            yield from rumours
+
+    def _pauses(self, process: Process) -> list[Cause]:
+        lasting = (pause for pause in process.pauses if pause.lasts(self._epochs.shortest))
+        return [Cause(f"pause {process.agent}", pause, process.agent) for pause in lasting]
+
+    def _fault(self, fault: op.Fault, epoch: Epoch) -> Cause:
+        return Cause(self._name_of(fault), self._fault_spans[fault, epoch.faults[fault]], fault)
+
+    def _cut_off(self, process: Process, epoch: Epoch) -> _Reasons:
         if not (process.covers(epoch.began) and epoch.links.has_cuts):
-            return None
+            return {}
         agent = process.agent
-        others = epoch.up.keys() & epoch.links.cuts(agent).either_way & epoch.pool_of(agent)
-        return _Cause(self._name_of(epoch.links.cause(agent, min(others))), others) if others else None
+        others = epoch.links.cuts(agent).either_way & epoch.pool_of(agent) & epoch.agents_up
+        return {self._fault(fault, epoch): agents for fault, agents in epoch.links.causes(agent, others).items()}
 
-    def _unable_to_refute(self, process: Process, epoch: Epoch) -> _Cause | None:
+    def _unable_to_refute(self, process: Process, epoch: Epoch) -> _Reasons:
         """A drop leaves a suspicion no path to the member, or its refutation no path back."""
         drops = [*epoch.drops(MessageKind.SUSPECT), *epoch.drops(MessageKind.ALIVE)]
         if not (drops and process.covers(epoch.began)):
-            return None
+            return {}
         agent, peers = process.agent, epoch.peers_of(process.agent)
         refuted = epoch.links_for(MessageKind.ALIVE).reached_from([agent], peers)
         suspicions = epoch.links_for(MessageKind.SUSPECT)
-        others = {
+        others = frozenset(
             each for each in peers if each not in refuted or agent not in suspicions.reached_from([each], peers)
-        }
-        return _Cause(self._name_of(drops[0]), others) if others else None
+        )
+        return {self._fault(drops[0], epoch): others} if others else {}
 
     def _lost_heartbeats(self, client: Process) -> Iterator[Rumour]:
         """A client sends its heartbeats to any server, which passes them on to the leader."""
-        world, everyone = self._world, self._everyone
+        world = self._world
         program = client.start.coverage.program
         servers = {
             agent for agent, each in world.coverage.items() if each.program == program and not each.sends_heartbeats
         }
 
-        def blocked_between(ones: Set[str], others: Set[str], epoch: Epoch) -> _Cause | None:
+        def blocked_between(ones: Set[str], others: Set[str], epoch: Epoch) -> _Reasons:
             links = epoch.intact_links
-            for one in sorted(ones):
-                if cut_off := links.cuts(one).either_way & others:
-                    return _Cause(self._name_of(links.cause(one, min(cut_off))), everyone)
-            return None
+            faults = (
+                fault for one in sorted(ones) for fault in links.causes(one, links.cuts(one).either_way & others)
+            )
+            return {self._fault(fault, epoch): self._everyone for fault in faults}
 
-        def blocked_from_quorum(epoch: Epoch) -> _Cause | None:
+        def blocked_from_quorum(epoch: Epoch) -> _Reasons:
             return blocked_between({client.agent}, epoch.electorate_of(client.agent).quorum, epoch)
 
         yield from self._while(Doubt.SILENCE, blocked_from_quorum)
         yield from self._while(Doubt.CONFUSION, partial(blocked_between, servers | {client.agent}, servers))
         for server in (process for process in world.processes if process.agent in servers):
-            for pause in server.pauses:
-                if pause.lasts(self._epochs.shortest):
-                    yield Rumour(Doubt.CONFUSION, f"pause {server.agent}", pause, everyone)
+            for pause in self._pauses(server):
+                yield self._throughout(Doubt.CONFUSION, pause)
             if server is not world.by_agent[server.agent][0]:  # it replays the client's earlier statuses
-                start = Span(server.began, server.began)
-                yield Rumour(Doubt.HANDICAP, f"the restart of {server.agent}", start, {server.agent})
+                start = Cause(f"the restart of {server.agent}", Span(server.began, server.began), server.agent)
+                yield self._throughout(Doubt.HANDICAP, start, {server.agent})
 
-    def _without_majority(self, epoch: Epoch) -> _Cause | None:
+    def _without_majority(self, epoch: Epoch) -> _Reasons:
         dependent = (agent for agent in epoch.awake if self._world.coverage[agent].needs_majority)
-        agents = {agent for agent in dependent if not epoch.has_quorum(agent)}
-        return _Cause("a missing majority", agents) if agents else None
+        agents = frozenset(agent for agent in dependent if not epoch.has_quorum(agent))
+        return {Cause("a missing majority", epoch.span): agents} if agents else {}
 
-    def _noise(self, epoch: Epoch) -> _Cause | None:
-        return None if epoch.noise is None else _Cause(self._name_of(epoch.noise), self._everyone)
+    def _noise(self, epoch: Epoch) -> _Reasons:
+        return {self._fault(fault, epoch): self._everyone for fault in epoch.noise}
 
 
-def _with_clone(processes: list[Process]) -> Iterator[Span]:
-    """Yield the times in which two of a member's processes were up."""
+def _request(text: str, command: Command) -> Cause:
+    return Cause(text, Span(command.began, command.at), command.operation)
+
+
+def _clones(processes: list[Process]) -> Iterator[Cause]:
+    """Yield the times in which two of a member's processes were up. `processes` are in the order of their starts."""
     if any(process.agent != process.member for process in processes):
-        for one, other in combinations(processes, 2):
-            both = Span(max(one.began, other.began), min(one.ended, other.ended))
+        for earlier, later in combinations(processes, 2):
+            both = Span(later.began, min(earlier.ended, later.ended))
             if both.seconds > 0:
-                yield both
+                yield Cause(f"the clone of {later.member}", both, later.agent)
