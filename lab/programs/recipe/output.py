@@ -52,11 +52,11 @@ def excerpt(output: bytes) -> str:
 
 
 def parse_members(how: MemberList, output: bytes) -> list[Entry]:
-    """Raises Mismatch."""
+    """Omits entries without a name and an address, which stand for peers that are not known yet. Raises Mismatch."""
     entries = _from_lines(how, output) if how.lines else _from_json(how, output)
     if len(entries) > MEMBERS_MAX:
         raise Mismatch(f"the list has more than {MEMBERS_MAX} entries; check that it is the member list")
-    return entries
+    return [entry for entry in entries if entry.name or entry.address]
 
 
 def parse_value(how: ValueSource, output: bytes) -> str | None:

@@ -144,6 +144,7 @@ def test_variables_describe_the_agent_its_peers_and_the_initial_members(tmp_path
     [
         ({}, '["a", "b"]', [("a", "", "alive"), ("b", "", "alive")]),
         ({}, "null", []),
+        ({"name": "id"}, '[{"id": null}, {"id": "a"}]', [("a", "", "alive")]),
         ({"name": "id", "status": "s"}, '[{"id": "a", "s": "Dead"}]', [("a", "", "failed")]),
         ({"path": "c.p", "address": "u[0]"}, '{"c": {"p": [{"u": ["h"]}]}}', [("", "h", "alive")]),
         ({}, '{"a": "suspect", "b": false}', [("a", "", "suspect"), ("b", "", "failed")]),
