@@ -25,7 +25,7 @@ from moot.lab.cluster import directory
 from moot.lab.cluster.clock import ClusterClock
 from moot.lab.cluster.control import Failure, NewCluster, Response
 from moot.lab.cluster.directory import Phase
-from moot.lab.cluster.fast_clock import Loader
+from moot.lab.cluster.fast_clock import FastClock
 from moot.lab.cluster.folder import ClusterFolder, describe_write_error
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.model import Endpoint
@@ -64,7 +64,7 @@ def create_supervisor(
     fork_server: socket.socket,
     access: NamespaceAccess | None,
     scheduler: TrioScheduler,
-    loader: Loader | None,
+    fast_clock: FastClock | None,
 ) -> Supervisor:
     """Raises GossipError."""
     token = _token_for(request)
@@ -103,7 +103,7 @@ def create_supervisor(
         fork_server=fork_server,
         scheduler=scheduler,
         token=token,
-        loader=loader,
+        fast_clock=fast_clock,
     )
     return supervisor
 
@@ -135,7 +135,7 @@ async def supervise(
     folder: ClusterFolder,
     fork_server: socket.socket,
     access: NamespaceAccess | None,
-    loader: Loader | None,
+    fast_clock: FastClock | None,
 ) -> None:
     """Run a cluster until it ends."""
     with trio.open_signal_receiver(*SHUTDOWN_SIGNALS) as signals:
@@ -144,7 +144,7 @@ async def supervise(
             try:
                 if request.saved is None:
                     request.spec = with_group_files(request.spec)
-                supervisor = create_supervisor(request, folder, fork_server, access, scheduler, loader)
+                supervisor = create_supervisor(request, folder, fork_server, access, scheduler, fast_clock)
             except GossipError as error:
                 _give_up(request, folder, error)
                 return
@@ -227,7 +227,7 @@ def main() -> None:
             os.chdir(request.saved.working_directory)
     try:
         _open_log(folder)
-        loader = None if request.speed == 1 else Loader()
+        fast_clock = None if request.speed == 1 else FastClock()
         access = _prepare_network(request)
     except GossipError as error:
         _give_up(request, folder, error)
@@ -237,7 +237,7 @@ def main() -> None:
     forget_machine_variables(has_host=access is not None)
     fork_server = start_fork_server()
     raise_file_limit()  # each agent needs several
-    trio.run(supervise, request, folder, fork_server, access, loader)
+    trio.run(supervise, request, folder, fork_server, access, fast_clock)
 
 
 if __name__ == "__main__":

@@ -60,7 +60,7 @@ speed_option = click.option(
     type=click.FloatRange(1, SPEED_MAX),
     default=1.0,
     metavar="N",
-    help="Run Go programs with a clock that is N times as fast (experimental).",
+    help="Run the program with a clock that is N times as fast (experimental).",
 )
 
 

@@ -10,7 +10,7 @@ from moot.lab.programs.serf import serf_path
 def executable_for(group: Group) -> str:
     """The path of a group's program. Raises ConfigError if it is not installed, or is not a single file."""
     if group.program in ("moot", "client"):
-        raise ConfigError("moot's agents are written in Python; use --sim, or choose a Go program with --program")
+        raise ConfigError("moot's agents are forked from the supervisor; use --sim, or choose another --program")
     if group.program == "serf":
         return serf_path()
     recipe = recipe_for(load_recipe(group.program), group.role)

@@ -15,7 +15,7 @@ from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.clock import SPEED_MAX
 from moot.lab.cluster.directory import Purpose
-from moot.lab.cluster.fast_clock import Loader
+from moot.lab.cluster.fast_clock import FastClock
 from moot.lab.cluster.saved import SavedRun
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.history import History
@@ -106,11 +106,11 @@ def check_speed(scenario: Scenario, speed: float) -> None:
     """
     if speed == 1:
         return
-    loader = Loader()
+    fast_clock = FastClock()
     groups = {(agent.program, agent.group.role): agent.group for agent in final_roster(scenario).agents.values()}
     for group in groups.values():
         try:
-            loader.check(executable_for(group))
+            fast_clock.check(executable_for(group))
         except ConfigError as error:
             raise ConfigError(f"a faster clock is not possible for {program_name(group.program)}: {error}") from None
 

@@ -1,7 +1,7 @@
 /* Runs an unmodified Go program with a faster clock, on Linux on x86-64.
  *
  * Go reads the time through the vDSO, and waits with system calls of its own, so a preloaded library such as
- * libfaketime cannot reach it. This loader therefore does the work of `execve` itself:
+ * preload.c cannot reach it. This loader therefore does the work of `execve` itself:
  *
  * 1. It maps the program into this process. The file on the disk stays as it is.
  * 2. It patches the places where Go's runtime waits, `futex` and `epoll_pwait`, to shorten their timeouts.
@@ -229,7 +229,7 @@ struct image {
 static void read_headers(struct image *image, int file) {
     Elf64_Ehdr *header = &image->header;
     if (read(file, header, sizeof *header) != sizeof *header || memcmp(header->e_ident, ELFMAG, SELFMAG) != 0)
-        fail(image->path, "it is a script or another file, not a compiled Go program");
+        fail(image->path, "it is not a compiled program");
     if (header->e_ident[EI_CLASS] != ELFCLASS64 || header->e_machine != EM_X86_64)
         fail(image->path, "it is not a program for x86-64");
     ssize_t size = header->e_phnum * sizeof(Elf64_Phdr);
@@ -290,7 +290,7 @@ static void patch_runtime(const struct image *image) {
         uint8_t *code = (uint8_t *)(image->base + segment->p_vaddr);
         found |= patch_waits(code, segment->p_filesz, (struct trampoline *)image->spare);
     }
-    if (found != (FUTEX | EPOLL)) fail(image->path, "it is not a Go program, or its version of Go is not supported");
+    if (found != (FUTEX | EPOLL)) fail(image->path, "its version of Go is not supported");
 }
 
 static void protect(const struct image *image, uintptr_t address, size_t size, int protection) {

@@ -10,7 +10,7 @@ from typing import Final, Protocol, TypeAlias
 
 import trio
 
-from moot.lab.cluster.fast_clock import Loader
+from moot.lab.cluster.fast_clock import FastClock
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.processes import Launch, Processes, logs
@@ -75,7 +75,7 @@ class _Process:
 class Launcher:
     """Writes the logs to `directory`. `fork_server` is the control socket from `start_fork_server`.
 
-    With a `loader`, the processes run on the scheduler's clock.
+    With a `fast_clock`, the processes run on the scheduler's clock.
 
     The methods that wait or check raise ClusterError, with the cause, if an agent has exited or cannot be observed.
     """
@@ -87,7 +87,7 @@ class Launcher:
         fork_server: socket.socket,
         scheduler: TrioScheduler,
         listener: Listener,
-        loader: Loader | None,
+        fast_clock: FastClock | None,
     ) -> None:
         self.processes = Processes(fork_server, scheduler, self._on_change)
         self._ready_timeout = READY_TIMEOUT
@@ -95,7 +95,7 @@ class Launcher:
         self._network = network
         self._scheduler = scheduler
         self._listener = listener
-        self._loader = loader
+        self._fast_clock = fast_clock
         self._latest: dict[str, _Process] = {}
         self._launching = trio.Lock()
         self._is_stopping = False
@@ -114,7 +114,7 @@ class Launcher:
             log_start = await trio.to_thread.run_sync(_end_of, log)
             await self._network.admit(agent)
             launch = await prepare()  # last, because the program expects the process from then on
-            on_clock = self._on_cluster_clock(agent, launch)
+            on_clock = await self._on_cluster_clock(agent, launch)
             executed = launch.body if isinstance(launch.body, Execute) else Execute([], "")
             command = describe_command(executed.command, Secrets(executed.command, executed.environment))
             self._listener.on_starting(agent, program.traits.role or "", command)
@@ -122,12 +122,13 @@ class Launcher:
             self._latest[agent.name] = _Process(agent, program, executed.command, executed.environment, log_start)
             self._scheduler.spawn(partial(self._observe, self._latest[agent.name]))
 
-    def _on_cluster_clock(self, agent: ClusterAgent, launch: Launch) -> Launch:
-        if self._loader is None:
+    async def _on_cluster_clock(self, agent: ClusterAgent, launch: Launch) -> Launch:
+        if self._fast_clock is None:
             return launch
         if not isinstance(launch.body, Execute):
             raise ClusterError(f"{agent.name} cannot run on this cluster's faster clock")
-        return launch._replace(body=self._loader.wrap(launch.body, self._scheduler.clock))
+        body = await trio.to_thread.run_sync(self._fast_clock.wrap, launch.body, self._scheduler.clock)
+        return launch._replace(body=body)
 
     async def stop(self, within: float) -> list[str]:
         """End all processes, and start no more. Returns the agents that did not exit within `within` seconds."""
@@ -177,6 +178,9 @@ class Launcher:
             await self._wait_for(lambda program: program.ready, processes, may_exit_after=True)
         if scope.cancelled_caught:
             raise await self.not_ready(agents, within)
+        for agent in agents:
+            if self._fast_clock is not None and not agent.has_ended:
+                await trio.to_thread.run_sync(self._fast_clock.verify, agent.name, agent.pid)
 
     async def wait_until_serving(self, agents: Sequence[ClusterAgent]) -> None:
         """Wait until a new cluster can be used through each of its members."""

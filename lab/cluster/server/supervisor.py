@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.control import NewCluster
 from moot.lab.cluster.directory import Purpose
-from moot.lab.cluster.fast_clock import Loader
+from moot.lab.cluster.fast_clock import FastClock
 from moot.lab.cluster.folder import ClusterFolder
 from moot.lab.cluster.model import (
     ClusterAgent,
@@ -67,7 +67,7 @@ class Supervisor:
     """A cluster in `folder`. `programs` returns the program of a group, or raises ConfigError.
 
     `fork_server` is the control socket from `start_fork_server`. `token` protects the agents' APIs; it may be empty.
-    `loader` is needed if the scheduler's clock is faster than the machine's.
+    `fast_clock` is needed if the scheduler's clock is faster than the machine's.
     """
 
     def __init__(
@@ -80,7 +80,7 @@ class Supervisor:
         fork_server: socket.socket,
         scheduler: TrioScheduler,
         token: str,
-        loader: Loader | None,
+        fast_clock: FastClock | None,
     ) -> None:
         spec = request.spec
         self.directory = folder.path
@@ -107,7 +107,7 @@ class Supervisor:
         """The last signal that a recipe's operation has sent to each process."""
         self.support = Support(spec, programs, network)
         self.support.check_groups()
-        self.launcher = Launcher(folder.path, network, fork_server, scheduler, self, loader)
+        self.launcher = Launcher(folder.path, network, fork_server, scheduler, self, fast_clock)
         self.interpreter = Interpreter(spec, self, scheduler, self._record)
         self._processes = self.launcher.processes
         self._stalls = StallWatch(self.on_record)

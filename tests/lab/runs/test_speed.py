@@ -2,6 +2,8 @@
 
 import platform
 import shutil
+import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -14,7 +16,8 @@ from moot.lab.checks.review import Review
 from moot.lab.checks.services import Commands
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.cluster.clock import ClusterClock
-from moot.lab.cluster.fast_clock import Loader
+from moot.lab.cluster.fast_clock import FastClock
+from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.model.history.records import Command, Life, Overload, Waited
 from moot.lab.model.operations import Join, Leave, Operation, Restart
 from moot.lab.model.scenario import Scenario
@@ -27,8 +30,8 @@ from moot.lab.runs.scenario_file import load
 from tests.support.runs import history
 
 pytestmark = pytest.mark.usefixtures("own_state_folder")
-needs_loader = pytest.mark.skipif(
-    platform.machine() != "x86_64" or not shutil.which("cc"), reason="the loader needs x86-64 and a C compiler"
+needs_compiler = pytest.mark.skipif(
+    platform.machine() != "x86_64" or not shutil.which("cc"), reason="a faster clock needs x86-64 and cc"
 )
 
 
@@ -57,35 +60,85 @@ def test_only_a_faster_clock_needs_a_certain_machine(monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.slow
-@needs_loader
-def test_the_loader_needs_a_compiler_only_once(monkeypatch: pytest.MonkeyPatch) -> None:
+@needs_compiler
+def test_a_faster_clock_needs_a_compiler_only_once(monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as patch:
         patch.setenv("PATH", "")
         with pytest.raises(ConfigError, match="needs a C compiler"):
-            Loader()
+            FastClock()
     with ThreadPoolExecutor(4) as threads:
-        (path,) = set(threads.map(lambda _: Loader().path, range(4)))
+        (path,) = set(threads.map(lambda _: FastClock().library, range(4)))
     monkeypatch.setenv("PATH", "")
-    assert Loader().path == path
+    assert FastClock().library == path
 
 
 @pytest.mark.slow
-@needs_loader
+@needs_compiler
 @pytest.mark.usefixtures("serf_binary")
-def test_all_members_must_be_go_programs(tmp_path: Path) -> None:
-    (tmp_path / "wrapper").write_text('#!/bin/sh\nexec serf "$@"\n')
-    (tmp_path / "wrapper").chmod(0o755)
-    (tmp_path / "script.toml").write_text('command = "./wrapper"')
-    (tmp_path / "other.toml").write_text('command = "sleep 60"')
+def test_members_that_cannot_get_the_clock_are_refused(tmp_path: Path) -> None:
+    subprocess.run(["cc", "-static", "-xc", "-o", tmp_path / "static", "-"], input=b"int main() {}", check=True)
+    (tmp_path / "static.toml").write_text('command = "./static"')
     check_speed(scenario_of("serf"), 5)
     for scenario, reason in [
-        (scenario_of("moot"), "written in Python"),
-        (scenario_of("serf", '[[step]]\ndo = "add 1 moot"'), "written in Python"),
-        (scenario_of(tmp_path / "script.toml"), "wrapper: it is a script"),
-        (scenario_of(tmp_path / "other.toml"), "sleep: it is not a Go program"),
+        (scenario_of("moot"), "use --sim"),
+        (scenario_of("serf", '[[step]]\ndo = "add 1 moot"'), "use --sim"),
+        (scenario_of(tmp_path / "static.toml"), "static: it is statically linked"),
     ]:
         with pytest.raises(ConfigError, match=reason):
             check_speed(scenario, 5)
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@needs_compiler
+@pytest.mark.usefixtures("user_namespaces", "serf_binary")
+@pytest.mark.parametrize(
+    ("script", "reason"),
+    [
+        ("env -i sleep 600; true", "sleep has not loaded moot's library"),
+        ("exec serf agent -bind $host", "serf is written in Go"),
+    ],
+)
+def test_a_process_on_the_machines_clock_is_an_error(tmp_path: Path, script: str, reason: str) -> None:
+    (tmp_path / "wrapped.toml").write_text(f'command = ["sh", "-c", "{script}"]')
+    (result,) = run_on_agents([Trial(scenario_of(tmp_path / "wrapped.toml"), 1)], 1, print, RunOptions(speed=5))
+    assert reason in result.error
+
+
+WAITS = """
+import asyncio, contextlib, select, signal, socket, struct, threading, time
+
+def receive():
+    with socket.socket(type=socket.SOCK_DGRAM) as udp, contextlib.suppress(BlockingIOError):
+        udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", 20, 0))
+        udp.recv(1)
+
+def wait_for_timer():
+    signal.setitimer(signal.ITIMER_REAL, 20)
+    signal.sigwait([signal.SIGALRM])
+
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGALRM])
+for wait in [
+    lambda: time.sleep(20),
+    lambda: select.select([], [], [], 20),
+    lambda: select.poll().poll(20_000),
+    lambda: threading.Event().wait(20),
+    lambda: asyncio.run(asyncio.sleep(20)),
+    receive,
+    wait_for_timer,
+]:
+    began, began_at = time.monotonic(), time.time()
+    wait()
+    print(time.monotonic() - began, time.time() - began_at)
+"""
+
+
+@pytest.mark.slow
+@needs_compiler
+def test_each_way_to_wait_follows_the_faster_clock() -> None:
+    program = FastClock().wrap(Execute([sys.executable, "-c", WAITS], ""), ClusterClock(speed=100))
+    waited = subprocess.run(program.command, env=program.environment, capture_output=True, check=True, timeout=19)
+    assert min(map(float, waited.stdout.split())) > 19
 
 
 CRASH = """
@@ -103,7 +156,7 @@ check = "accuracy"
 """
 
 
-@needs_loader
+@needs_compiler
 @pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("user_namespaces", "serf_binary")
