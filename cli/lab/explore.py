@@ -1,7 +1,7 @@
 """The commands that search for failures, and shrink them: `moot lab explore` and `shrink`."""
 
 import itertools
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
 from math import inf
@@ -27,6 +27,7 @@ from moot.gossip import text
 from moot.gossip.errors import ConfigError
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import program_name
+from moot.lab.programs.intended import intended_findings
 from moot.lab.programs.versions import version_of
 from moot.lab.runs import library
 from moot.lab.runs.nemesis import expand_random_steps
@@ -115,6 +116,7 @@ def _real_programs(scenarios: Sequence[Scenario], program: str | None) -> list[s
     metavar="N",
     help=f"Stop after this many seeds.  [default: {SIMULATED_SEEDS} in the simulator]",
 )
+@click.option("--faults", metavar="KIND,...", help="Draw only these kinds of operations, such as `kill,partition`.")
 @click.option("--from", "first", type=int, default=1, show_default=True, metavar="SEED", help="The first seed.")
 @click.option(
     "--out",
@@ -128,7 +130,7 @@ def _real_programs(scenarios: Sequence[Scenario], program: str | None) -> list[s
     "--known",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     metavar="FILE",
-    help=f"A file with one known symptom per line.  [default: DIR/{KNOWN_FILE}, if it exists]",
+    help=f"A file with the name of one known finding per line.  [default: DIR/{KNOWN_FILE}, if it exists]",
 )
 @jobs_option
 @dask_option
@@ -140,6 +142,7 @@ def explore(
     speed: float,
     seconds: float | None,
     seeds: int | None,
+    faults: str | None,
     first: int,
     out: Path,
     known: Path | None,
@@ -149,24 +152,30 @@ def explore(
 ) -> int:
     """Search for membership bugs: `moot lab explore --program consul --speed 5 --for 10m`.
 
-    Without a scenario, each seed draws a few overlapping faults and membership operations. With scenarios, it shifts
-    their steps, and shuffles interchangeable members. Without --program, moot's own agents run in the simulator.
+    Without a scenario, each seed draws a few faults, and operations that suit each member's state. With scenarios, it
+    shifts their steps, and shuffles interchangeable members. Without --program, moot's own agents run in the
+    simulator.
 
-    Failures are grouped by symptom, and each finding is shrunk. Ctrl-C keeps the findings so far. The exit code is 1
-    if a finding is not known. Otherwise it is 2 if half of the runs, or any simulated run of a scenario that you
-    have named, had no verdict.
+    Failures are grouped by their symptom and by what last happened to the member, and each finding is shrunk. Ctrl-C
+    keeps the findings so far. The exit code is 1 if a finding is not known. Otherwise it is 2 if half of the runs, or
+    any simulated run of a scenario that you have named, had no verdict.
     """
     scenarios = _adapted(scenarios_of(names, everything), program) if names or everything else []
     setting = _Setting(_real_programs(scenarios, program), speed, jobs, dask)
-    known_names = _read_known(known or out / KNOWN_FILE)
+    known_names = dict.fromkeys(_read_known(known or out / KNOWN_FILE), "")
     if seconds is None and seeds is None:
         seconds, seeds = (REAL_SECONDS, None) if setting.programs else (None, SIMULATED_SEEDS)
     numbers = itertools.count(first) if seeds is None else range(first, first + seeds)
+    if scenarios and faults is not None:
+        raise click.UsageError("--faults limits generated cases; leave out the scenario or the option")
     if scenarios:
         subject = setting.check(scenarios)
         source = _variations(scenarios, numbers)
     else:
         target = _examine(program, dask) if program else cases.Target()
+        if faults is not None:
+            target = _limited(target, faults)
+        known_names |= intended_findings(target.program)
         subject = setting.check([cases.generate(target, first)])
         source = _generated(target, numbers)
         echo(f"{subject}: drawing from {', '.join(target.kinds)}", err=True)
@@ -185,7 +194,7 @@ def explore(
         try:
             follow(search, inf if seconds is None else seconds, file_of)
         finally:
-            _conclude(search, subject, file_of, as_json=as_json)
+            _conclude(search, subject, file_of, known_names, as_json=as_json)
     if any(is_new(finding.name) for finding in search.findings):
         return 1
     doubtful = search.categories[Category.UNDECIDED] + search.categories[Category.INVALID]
@@ -197,6 +206,11 @@ def explore(
 def _examine(program: str, dask: str | None) -> cases.Target:
     with usage_errors(), workers(1, dask) as executor:
         return executor.submit(cases.examine, program).result()
+
+
+def _limited(target: cases.Target, faults: str) -> cases.Target:
+    with usage_errors():
+        return target.limited_to([kind.strip() for kind in faults.split(",")])
 
 
 def _read_known(file: Path) -> set[str]:
@@ -216,20 +230,21 @@ def _variations(scenarios: Sequence[Scenario], seeds: Iterable[int]) -> Source:
 
 
 def _generated(target: cases.Target, seeds: Iterable[int]) -> Source:
-    remaining = iter(seeds)
-
-    def next_trial(findings: Sequence[Finding]) -> Trial | None:
-        seed = next(remaining, None)
-        avoided = {trigger for finding in findings for trigger in finding.exhausted_triggers}
-        return None if seed is None else Trial(cases.generate(target, seed, avoided), seed)
-
-    return next_trial
+    trials = (Trial(cases.generate(target, seed), seed) for seed in seeds)
+    return lambda findings: next(trials, None)
 
 
-def _conclude(search: Search, subject: str, file_of: Callable[[Finding], Path | None], *, as_json: bool) -> None:
-    """Save the findings that have a file, and print all."""
+def _conclude(
+    search: Search,
+    subject: str,
+    file_of: Callable[[Finding], Path | None],
+    reasons: Mapping[str, str],
+    *,
+    as_json: bool,
+) -> None:
+    """Save the findings that have a file, and print all. `reasons` say why known findings are intended."""
     new = [(finding, file, save(finding, file)) for finding in search.findings if (file := file_of(finding))]
-    known = {finding.name: len(finding.triggers) for finding in search.findings if file_of(finding) is None}
+    known = {finding.name: finding.hits for finding in search.findings if file_of(finding) is None}
     runs = text.count(search.categories.total(), "run")
     if as_json:
         counts = {category.value: search.categories[category] for category in Category}
@@ -243,9 +258,9 @@ def _conclude(search: Search, subject: str, file_of: Callable[[Finding], Path | 
     for category, reason in search.doubts.items():
         echo(f"  first {category} run: {reason}")
     for name, hits in known.items():
-        echo(f"  known: {name}, in {hits} of {runs}")
+        echo(f"  known: {name}, in {hits} of {runs}" + (f"; intended: {reasons[name]}" if reasons[name] else ""))
     for finding, file, report in new:
-        print_finding(finding, file, report, [f"{len(finding.triggers)} of {runs}"])
+        print_finding(finding, file, report, [f"{finding.hits} of {runs}"])
 
 
 @click.command("shrink")
@@ -253,7 +268,11 @@ def _conclude(search: Search, subject: str, file_of: Callable[[Finding], Path | 
 @program_option
 @speed_option
 @seed_option
-@click.option("--symptom", metavar="NAME", help="The symptom to keep, as `explore` names it.  [default: the first]")
+@click.option(
+    "--symptom",
+    metavar="NAME",
+    help="The finding to keep, as `explore` names it, or its beginning.  [default: the first]",
+)
 @click.option("--for", "seconds", type=DURATION, metavar="TIME", help="Stop after this time.")
 @click.option(
     "--out",
@@ -293,13 +312,13 @@ def shrink(
     trials = (Trial(expand_random_steps(scenario, number), number) for number in seeds)
 
     def wanted() -> Finding | None:
-        return next((finding for finding in search.findings if symptom in (None, finding.name)), None)
+        return next((finding for finding in search.findings if finding.name.startswith(symptom or "")), None)
 
     with exit_on_signal("the smallest scenario so far, if any, is saved"), setting.runner() as runner:
         search = Search(
             runner,
             lambda findings: None if wanted() else next(trials, None),
-            shrinks=lambda found: wanted() is None and symptom in (None, found),
+            shrinks=lambda found: wanted() is None and found.startswith(symptom or ""),
         )
         try:
             follow(search, inf if seconds is None else seconds, lambda each: reserve() if each is wanted() else None)

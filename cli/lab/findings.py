@@ -23,6 +23,7 @@ from moot.lab.runs import library
 from moot.lab.runs.results import Result
 from moot.lab.runs.scenario_file import dump
 from moot.lab.runs.workers import PROGRESS_INTERVAL
+from moot.lab.search.categories import Category
 from moot.lab.search.findings import Example, Finding
 from moot.lab.search.search import Search
 from moot.lab.search.shrink import Size
@@ -104,6 +105,8 @@ class _Progress:
     def show(self, search: Search) -> None:
         now = time.monotonic()
         parts = [text.count(search.categories.total(), "run"), text.count(len(search.findings), "finding")]
+        if invalid := search.categories[Category.INVALID]:
+            parts[0] += f" ({invalid} invalid)"
         if search.shrinking_runs:
             parts.append(f"{text.count(search.shrinking_runs, 'run')} for shrinking")
         if self._deadline < inf:
@@ -190,9 +193,9 @@ def print_finding(finding: Finding, file: Path, report: Path, remarks: list[str]
 def finding_json(finding: Finding, file: Path, report: Path) -> dict[str, object]:
     case = finding.smallest
     return {
-        "symptom": finding.name,
+        "name": finding.name,
         "title": title_of(finding.example),
-        "runs": len(finding.triggers),
+        "runs": finding.hits,
         "repeats": case.repeats,
         "failed_repeats": case.failed_repeats,
         "size": Size.of(case.scenario)._asdict(),

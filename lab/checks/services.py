@@ -300,7 +300,7 @@ class Exits(Checker):
         evidence = []
         allowed = []
         for life in exits:
-            if not life.is_unasked and (reason := self._reason_to_exit(review, life)):
+            if not life.is_crash and (reason := self._reason_to_exit(review, life)):
                 allowed.append(f"{life.agent} after {reason}")
             else:
                 symptom = Symptom("", life.agent, Truth.RUNNING, Claim.EXITED)
@@ -328,12 +328,20 @@ class Exits(Checker):
 
 
 def _describe_exit(life: Life) -> str:
+    if life.output is None:
+        return _how_it_ended(life)
+    if life.output.message:
+        return f"{_how_it_ended(life)}: {life.output.message}"
+    return f"{_how_it_ended(life)}; its log ends with: {life.output.lines[-1].strip()}"
+
+
+def _how_it_ended(life: Life) -> str:
     if life.is_unasked:
         is_known = life.exit_code is not None and -life.exit_code in set(signal.Signals)
         name = signal.Signals(-life.exit_code).name if life.exit_code and is_known else "a signal"
         return f"{life.agent} died of {name}, which no operation sent"
     code = "" if life.exit_code is None else f" with code {life.exit_code}"
-    return f"{life.agent} exited by itself{code}; see its log"
+    return f"{life.agent} exited by itself{code}"
 
 
 def _follows_removal(review: Review, ended: Life) -> bool:

@@ -18,6 +18,7 @@ from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.model import operations as op
 from moot.lab.model.backend import Backend, ProcessState, Scheduler, Signal, Startup, first_startups, supported
 from moot.lab.model.coverage import Observable
+from moot.lab.model.crashes import LastOutput
 from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.force_leave import PATIENCE, Removal, RemovalWatch, possible_senders
 from moot.lab.model.history.records import (
@@ -214,8 +215,10 @@ class Interpreter:
         )
         self._record(start)
 
-    def on_change(self, name: str, *, exit_code: int | None = None, is_orderly: bool = True) -> None:
-        """Record that a process has paused, resumed or exited. `exit_code` is as in `Life`.
+    def on_change(
+        self, name: str, *, exit_code: int | None = None, output: LastOutput | None = None, is_orderly: bool = True
+    ) -> None:
+        """Record that a process has paused, resumed or exited. `exit_code` and `output` are as in `Life`.
 
         `is_orderly` is false if the exit code shows that the process has crashed.
         """
@@ -234,7 +237,8 @@ class Interpreter:
         # A process may be affected as soon as the signal is sent, but is certain to run only once that is reported.
         at = self._scheduler.now if signalled_at is None or event is LifeEvent.RESUMED else signalled_at
         is_unasked = event is LifeEvent.KILLED and signalled_at is None
-        self._record(Life(at, name, event, is_unasked=is_unasked, exit_code=exit_code))
+        output = output if is_unasked or event is LifeEvent.ENDED else None
+        self._record(Life(at, name, event, is_unasked=is_unasked, exit_code=exit_code, output=output))
         self._scheduler.notify()
 
     def _may_have_left(self, name: str) -> bool:

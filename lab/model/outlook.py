@@ -8,6 +8,7 @@ from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.operations import Operation
 from moot.lab.model.operations.faults import ActiveFaults, apply, changes_of, place_of
 from moot.lab.model.selectors import CLONE
+from moot.lab.model.world.fates import Fate
 
 
 class Outlook:
@@ -18,6 +19,13 @@ class Outlook:
         self._states = dict.fromkeys(members, ProcessState.RUNNING)
         self._faults: ActiveFaults = ()
         self._clone = ""
+        self._fates: dict[str, Fate] = {}
+
+    def absence(self, member: str) -> Fate | None:
+        """The fate of a member that is down or paused, or None if it is running. Every prune counts as `PRUNE`."""
+        if self._states[member] is ProcessState.PAUSED:
+            return Fate.PAUSE
+        return self._fates[member] if self._states[member] is ProcessState.ENDED else None
 
     def in_state(self, state: ProcessState) -> list[str]:
         return [name for name in self.members if self._states[name] is state]
@@ -70,6 +78,11 @@ class Outlook:
         match operation:
             case op.Kill(members) | op.Leave(members):
                 self._states |= dict.fromkeys(members, ProcessState.ENDED)
+                self._fates |= dict.fromkeys(members, Fate.CRASH if isinstance(operation, op.Kill) else Fate.LEAVE)
+            case op.ForceLeave(members):
+                self._fates |= {name: Fate.FORCE_LEAVE for name in members if self._fates.get(name) is not Fate.PRUNE}
+            case op.Prune(members):
+                self._fates |= dict.fromkeys(members, Fate.PRUNE)
             case op.Pause(members):
                 self._states |= dict.fromkeys(members, ProcessState.PAUSED)
             case op.Clone(members):
@@ -83,15 +96,12 @@ class Outlook:
             case _ if isinstance(operation, op.Fault | op.Heal):
                 self._faults = apply(self._faults, operation)
 
-    def repairs(self) -> list[Operation]:
-        """The operations that would each undo one fault, pause or exit."""
-        undos = [undo for fault in self._faults if (undo := op.inverse(fault)) is not None]
-        resumes = [op.Resume((name,)) for name in self.in_state(ProcessState.PAUSED)]
-        starts = [op.Start((name,)) for name in self.in_state(ProcessState.ENDED)]
-        return [*undos, *resumes, *starts]
+    def heals(self) -> list[Operation]:
+        """The operations that would each undo one fault."""
+        return [undo for fault in self._faults if (undo := op.inverse(fault)) is not None]
 
     def ending(self) -> list[Operation]:
-        """The operations after which the members should agree. Those that are down stay down."""
+        """The operations after which the members should agree. Those that are down or paused stay so."""
         kills = [op.Kill((self._clone,))] if self._clone else []
-        candidates: list[Operation] = [*kills, op.Clear()]
+        candidates: list[Operation] = [*kills, op.Heal()]
         return [operation for operation in candidates if self.allows(operation)]

@@ -142,6 +142,8 @@ class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """With `violated`, the check must fail. The run then exits with 0, and is shown as `violated as expected`."""
     off: bool = False
     """If true, the checker does not judge the run. This switches off a standing promise."""
+    lenient: bool = False
+    """If true, it judges like a standing promise: a noisy network is an excuse, and it may have nothing to say."""
 
     @property
     def is_own(self) -> bool:
@@ -154,7 +156,7 @@ class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         return self.check.rpartition(":")[2]
 
 
-EXPECT_KEYS: Final = ("check", "on", "verdict", "off")
+EXPECT_KEYS: Final = ("check", "on", "verdict", "off", "lenient")
 """The keys of an `[[expect]]` table that are not bounds."""
 
 

@@ -23,6 +23,7 @@ from moot.lab.runs.results import Conclusion, Result
 RUNS_MAX: Final = 5
 OPERATIONS_MAX: Final = 30
 VIEW_CHANGES_MAX: Final = 5
+EXITS_MAX: Final = 3
 MEMBERS_MAX: Final = 10
 TEXT_MAX: Final = 1000
 _CODE_OR_MARKUP: Final = re.compile(r"(?P<code>(?<!`)`[^`]+`(?!`))|[\\`*_\[\]<>&|~]|^#")
@@ -104,6 +105,10 @@ def _paragraphs(run: Reported, heading: str) -> Iterator[str]:
     if events := _events(run):
         yield "Timeline, with the log lines that name the member:" if run.mentions else "Timeline:"
         yield block(events)
+    exits = [(life, life.output.lines) for life in result.history.of(Life) if life.output]
+    for life, lines in exits[:EXITS_MAX]:
+        yield prose(f"From the log of {life.agent}, which exited at {life.at:.1f}s:")
+        yield block(lines)
     yield f"To repeat this run, you need the chaos lab moot ({__version__}) and the scenario file of this report:"
     yield block([run.replay])
     if commands := command_lines(result.history):

@@ -19,7 +19,7 @@ def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:
 
     Unless the program speaks memberlist, a few members run for a moment, so that their sockets show the transports.
     """
-    size = 2 if program in SERF_PROGRAMS else max(2, load_recipe(program).size_min)
+    size, *_ = possible_sizes(program, least=2)
     spec = build_spec(size=size, program=program)
     with Cluster.start(spec, "lab", Purpose.EXPERIMENT, numbered=True) as cluster:
         if program not in SERF_PROGRAMS and not load_recipe(program).speaks_memberlist:
@@ -28,6 +28,16 @@ def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:
                 obstacles = "; ".join(map(str, cluster.obstacles(spec.formed)))
                 raise ClusterError(f"{size} members did not find each other: {obstacles}")
         return [_skip_reason(for_program(scenario, program, built_in=True), cluster) for scenario in scenarios]
+
+
+def possible_sizes(program: str, least: int) -> list[int]:
+    """The three smallest sizes from `least` on that a program's pool can have, or else its largest one."""
+    if program in SERF_PROGRAMS:
+        return list(range(least, least + 3))
+    recipe = load_recipe(program)
+    first = max(least, recipe.size_min)
+    sizes = sorted(recipe.sizes) or range(first, first + 3)
+    return [size for size in sizes if size >= first][:3] or [max(sizes)]
 
 
 def _skip_reason(scenario: Scenario, cluster: Cluster) -> str:

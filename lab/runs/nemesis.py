@@ -27,6 +27,7 @@ ATTEMPTS: Final = 50
 """How many operations are drawn until one makes sense."""
 DROPPED: Final = tuple(kind for kind in MessageKind if not kind.is_intent)
 """The messages that every program has if it speaks memberlist."""
+INTENTS: Final = tuple(kind for kind in MessageKind if kind.is_intent)
 OVERLAP_MAX: Final = 3
 """In a `random` step, a fault lasts for up to this many intervals."""
 
@@ -45,11 +46,11 @@ class Cast(NamedTuple):
     def delay(self) -> float:
         return self.rng.randint(10, 200) / 1000
 
-    def links(self) -> Links:
+    def links(self, protocol: op.Protocol | None = None) -> Links:
         """From or to the target, with one other member or with all."""
         ends = [self.target, self.rng.choice([self.other, ALL])]
         source, to = self.rng.sample(ends, 2)
-        return Links(source, to)
+        return Links(source, to, protocol=protocol)
 
 
 KINDS: Final[Mapping[str, Callable[[Cast], Operation]]] = {
@@ -59,6 +60,9 @@ KINDS: Final[Mapping[str, Callable[[Cast], Operation]]] = {
     "leave": lambda cast: op.Leave(cast.target),
     "partition": lambda cast: op.Partition((cast.side,)),
     "cut": lambda cast: op.Cut(links=cast.links()),
+    "cut-udp": lambda cast: op.Cut(links=cast.links("udp")),
+    "cut-tcp": lambda cast: op.Cut(links=cast.links("tcp")),
+    "drop-intent": lambda cast: op.Drop(cast.rng.choice(INTENTS), links=cast.links()),
     "drop": lambda cast: op.Drop(cast.rng.choice(DROPPED), links=cast.links()),
     "reject": lambda cast: op.Reject(links=Links(ALL, cast.target)),
     "mtu": lambda cast: op.Mtu(cast.rng.randint(200, 1200)),
@@ -66,6 +70,7 @@ KINDS: Final[Mapping[str, Callable[[Cast], Operation]]] = {
     "delay": lambda cast: op.Delay(cast.delay()),
     "duplicate": lambda cast: op.Duplicate(cast.share()),
     "reorder": lambda cast: op.Reorder(cast.share(), cast.delay()),
+    "straggle": lambda cast: op.Reorder(0.5, float(cast.rng.randint(1, 20)), links=cast.links("udp")),
     "slow": lambda cast: op.Slow(cast.target, cast.rng.randint(100, 2000) / 1000),
     "clock": lambda cast: op.SetClock(cast.target, Clock(offset=float(cast.rng.randint(1, 60)))),
     # these cannot be undone
@@ -76,11 +81,6 @@ KINDS: Final[Mapping[str, Callable[[Cast], Operation]]] = {
     "fresh": lambda cast: op.Restart(cast.target, fresh=True),
     "clone": lambda cast: op.Clone(cast.target),
 }
-
-
-def kind_of(operation: Operation) -> str:
-    """The key in `KINDS` of an operation that the nemesis has drawn."""
-    return "fresh" if isinstance(operation, op.Restart) and operation.fresh else operation.verb
 
 
 def check_kinds(kinds: Sequence[str]) -> None:
@@ -108,12 +108,14 @@ class Nemesis:
 
     def draw(self) -> Operation | None:
         """An operation that the outlook allows, or None if none was found."""
-        drawn = (KINDS[self._rng.choice(self._kinds)](self.cast()) for _ in range(ATTEMPTS))
+        drawn = (KINDS[self._rng.choice(self._kinds)](self.cast(self.target())) for _ in range(ATTEMPTS))
         return next(filter(self._outlook.allows, drawn), None)
 
-    def cast(self) -> Cast:
+    def target(self) -> str:
+        return self._rng.choice([self._victim, self._rng.choice(self._targets)])
+
+    def cast(self, target: str) -> Cast:
         rng = self._rng
-        target = rng.choice([self._victim, rng.choice(self._targets)])
         others = [name for name in self._outlook.members if name != target]
         fellows = [name for name in self._targets if name != target]
         side = [target, *rng.sample(fellows, rng.randrange(max(1, len(fellows))))]

@@ -199,7 +199,7 @@ def without_silent(
     def is_silent(expect: Expect, verdict: Verdict) -> bool:
         has_no_exits = expect.check == "exits" and not verdict.figures.get("exits")  # that alone must not pass a run
         is_empty = verdict.is_vacuous or verdict.outcome is Outcome.NOT_APPLICABLE or (has_no_exits and bool(verdict))
-        return is_empty and expect not in scenario.expects
+        return is_empty and (expect.lenient or expect not in scenario.expects)
 
     return tuple(pair for pair in verdicts if not is_silent(*pair))
 

@@ -62,7 +62,7 @@ def duties(scenario: Scenario, promised: list[Expect], review: Review) -> Iterat
     for expect in stated:
         own = next((each.bounds for each in promised if _is_same_promise(each, expect)), {})
         if not expect.off:
-            yield Duty(expect, {**bounds.get(expect.check, {}), **own, **expect.bounds}, is_standing=False)
+            yield Duty(expect, {**bounds.get(expect.check, {}), **own, **expect.bounds}, is_standing=expect.lenient)
     for expect in standing:
         if not (expect.off or any(_is_same_promise(expect, each) for each in stated)):
             options = STANDING.get(expect.check, {})

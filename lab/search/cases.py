@@ -1,61 +1,107 @@
-"""Generates the scenarios of a search: a few overlapping faults and membership operations on a small cluster.
+"""Generates the scenarios of a search: what operators do to a few members, while the network has faults.
+
+As in Hypothesis's stateful tests, the next operation on a member depends on its state. As in TigerBeetle, each seed
+switches most kinds of faults off.
 
 The program's standing promises judge a case. It adds expectations only for members that have left or were pruned, and
 for the leader. These fail if something is still wrong after `PATIENCE` intervals of repair.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from random import Random
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.directory import Purpose
 from moot.lab.model import operations as op
-from moot.lab.model.backend import ProcessState
 from moot.lab.model.errors import Unsupported
 from moot.lab.model.operations import Operation
 from moot.lab.model.outlook import Outlook
 from moot.lab.model.scenario import Expect, Scenario, Step
-from moot.lab.model.selectors import ALL, LEADER
+from moot.lab.model.selectors import LEADER
 from moot.lab.model.spec import SERF_PROGRAMS, ClusterSpec, build_spec, program_name
+from moot.lab.model.world.fates import Fate
 from moot.lab.programs.recipe.file import load_recipe
-from moot.lab.runs.nemesis import KINDS, Cast, Nemesis, kind_of
+from moot.lab.runs.applicability import possible_sizes
+from moot.lab.runs.nemesis import ATTEMPTS, KINDS, Cast, Nemesis
 from moot.lab.search.variations import renumber
 
-SEARCHED_KINDS: Final = (
-    *("kill", "pause", "restart", "leave", "partition", "cut", "drop"),
-    *("join", "force-leave", "prune", "move", "fresh", "clone"),
-)
-"""The kinds of operations that change what members know about each other."""
+RETURN: Final = "return"
+"""Stands for the `start` or `resume` of an absent member, which every search can draw."""
+_RETURNS: Final = {RETURN: 3.0, "fresh": 1.0, "move": 0.7}
+MEMBER_WEIGHTS: Final[Mapping[Fate | None, Mapping[str, float]]] = {
+    None: {
+        "kill": 6,
+        "leave": 5,
+        "pause": 3,
+        "restart": 2,
+        "fresh": 1,
+        "force-leave": 2,
+        "join": 1.5,
+        "clone": 0.5,
+        "move": 0.3,
+        "prune": 0.3,  # these are mistakes, and programs may react drastically
+    },
+    Fate.PAUSE: {RETURN: 4, "kill": 1, "force-leave": 2},
+    Fate.CRASH: {**_RETURNS, "force-leave": 4, "prune": 3},
+    Fate.LEAVE: {**_RETURNS, "force-leave": 2, "prune": 3},
+    Fate.FORCE_LEAVE: {**_RETURNS, "force-leave": 1.5, "prune": 2},
+    Fate.PRUNE: {**_RETURNS, "force-leave": 1.5, "prune": 1.5},
+}
+"""For each reason why a member is absent, how often each kind of operation follows. None is a running member."""
+FAULT_WEIGHTS: Final = {
+    "partition": 6,
+    "cut": 3,
+    "cut-udp": 2,
+    "cut-tcp": 1,
+    "drop": 2,
+    "drop-intent": 3,
+    "loss": 1,
+    "duplicate": 1,
+    "straggle": 2,
+    "mtu": 1,
+}
+SEARCHED_KINDS: Final = (*MEMBER_WEIGHTS[None], *FAULT_WEIGHTS)
 REPLACING_KINDS: Final = ("move", "fresh", "clone", "prune")
 """After these, a consensus protocol may no longer have the voters that it began with."""
 SIZE_MIN: Final = 3
-REPAIR_SHARE: Final = 0.35
-"""The chance that an operation undoes an earlier one, if there is one to undo."""
+OPERATIONS: Final = (3, 7)
+FAULT_KINDS: Final = (0, 1, 1, 2)
+"""A case has one of these numbers of kinds of faults."""
+FAULT_SHARE: Final = 0.35
+HEAL_SHARE: Final = 0.2
+"""The chances that an operation begins a fault, and that it ends one, if the case has any."""
+ABSENT_SHARE: Final = 0.6
+"""The chance that the operator turns to a member that is down or paused, if there is one."""
 
 # All times are seconds at the pace 1, which is that of memberlist's profile `lan`.
 REPAIR_INTERVAL: Final = 30.0
 """The time between push/pulls, and between attempts to reconnect."""
 PATIENCE: Final = 5
-IDLE_WAIT: Final = (13, 13)
-"""Before the first operation, `quiet` measures the idle rate."""
+IDLE_WAIT: Final = (13, 35)
+"""Before the first operation, the gossip about the start dies down, and `quiet` measures the idle rate."""
 NO_WAIT: Final = (0, 0)
 GOSSIP_WAIT: Final = (1, 3)
-DETECTION_WAIT: Final = (14, 30)
-FORGETTING_WAIT: Final = (45, 60)
-"""The ranges of the waits between operations. After the longest, members have stopped gossiping to a failed one."""
-WAIT_WEIGHTS: Final = {NO_WAIT: 3, GOSSIP_WAIT: 3, DETECTION_WAIT: 4, FORGETTING_WAIT: 1}
+DETECTION_WAIT: Final = (8, 30)
+FORGETTING_WAIT: Final = (35, 60)
+"""After this, members have stopped gossiping to a failed one."""
+OUTAGE_WAIT: Final = (180, 360)
+WAIT_WEIGHTS: Final = {NO_WAIT: 2, GOSSIP_WAIT: 3, DETECTION_WAIT: 4, FORGETTING_WAIT: 2}
+"""The ranges of the waits between operations."""
+OUTAGE_SHARE: Final = 0.05
+"""The chance that a partition, a cut, a pause or a crash is followed by `OUTAGE_WAIT`."""
 
 
 class Target(Struct, frozen=True):
-    """A program, the kinds of operations that it supports, and what can be observed of it."""
+    """A program, the kinds of operations and the sizes that it supports, and what can be observed of it."""
 
     program: str = "moot"
     kinds: tuple[str, ...] = SEARCHED_KINDS
     pace: float = 1.0
-    size_min: int = SIZE_MIN
+    sizes: Sequence[int] = (3, 4, 5)
     has_members: bool = True
     has_leader: bool = False
 
@@ -64,25 +110,34 @@ class Target(Struct, frozen=True):
             return build_spec(size=size, program=self.program, profile="lan", snapshots=snapshots)
         return build_spec(size=size, program=self.program)
 
+    def limited_to(self, kinds: Collection[str]) -> "Target":
+        """A target that draws only these kinds. Raises Unsupported if the program lacks one."""
+        if lacking := [kind for kind in kinds if kind not in self.kinds]:
+            name = program_name(self.program)
+            raise Unsupported(f"a search of {name} cannot draw {lacking[0]}; choose from {', '.join(self.kinds)}")
+        return replace(self, kinds=tuple(kind for kind in self.kinds if kind in kinds))
+
 
 def examine(program: str) -> Target:
     """Find out what a real program supports. This starts a supervisor, but no member. Raises GossipError."""
-    target = Target(program)
+    target = Target(program, sizes=possible_sizes(program, SIZE_MIN))
     if program not in SERF_PROGRAMS:
         recipe = load_recipe(program)
-        size_min = max(SIZE_MIN, recipe.size_min)
-        target = Target(program, (), recipe.pace, size_min, recipe.members is not None, LEADER in recipe.values)
+        has_members = recipe.members is not None
+        target = replace(target, pace=recipe.pace, has_members=has_members, has_leader=LEADER in recipe.values)
     if not (target.has_members or target.has_leader):
         raise Unsupported(
             f"a search cannot tell whether {program_name(program)} is right; "
             "add [members] or the value `leader` to its recipe, or name a scenario with your own checkers"
         )
-    spec = target.cluster(target.size_min)
+    spec = target.cluster(target.sizes[0])
+    if spec.size < 2:
+        raise Unsupported(f"a search needs at least 2 members; add a size to the recipe of {program_name(program)}")
     with Cluster.start(spec, "lab", Purpose.EXPERIMENT, numbered=True) as cluster:
         kinds = tuple(kind for kind in SEARCHED_KINDS if _supports(cluster, spec, kind))
     if not target.has_members:  # after these, the leader would not be judged, and so nothing would
         kinds = tuple(kind for kind in kinds if kind not in REPLACING_KINDS)
-    return Target(program, kinds, target.pace, target.size_min, target.has_members, target.has_leader)
+    return replace(target, kinds=kinds)
 
 
 def _supports(cluster: Cluster, spec: ClusterSpec, kind: str) -> bool:
@@ -95,43 +150,73 @@ def _supports(cluster: Cluster, spec: ClusterSpec, kind: str) -> bool:
     return True
 
 
-def generate(target: Target, seed: int, avoided: Collection[str] = ()) -> Scenario:
-    """The case for a seed. It has no operations of the `avoided` kinds, unless too few others are left."""
+def generate(target: Target, seed: int) -> Scenario:
+    """The case for a seed."""
     rng = Random(f"case/{seed}")
-    size = target.size_min + rng.randint(0, 2)
+    size = rng.choice(target.sizes)
     cluster = target.cluster(size, snapshots=rng.choice([False, True]))
-    wanted = [kind for kind in target.kinds if kind not in avoided]
-    choices = wanted if len(wanted) >= 2 else target.kinds
-    kinds = rng.sample(choices, min(len(choices), rng.randint(2, 5)))
-    outlook = Outlook(cluster.names)
-    operations = list(_draw_operations(rng, kinds, outlook))
-    if not target.has_members:  # the leader is judged only if all members run
-        for start in outlook.repairs():
-            outlook.apply(start)
-            operations.append(start)
+    operator = _Operator(rng, target, cluster.names)
+    operations = list(operator.operations())
     scenario = Scenario(
         name=f"case-{seed}",
         settle=(REPAIR_INTERVAL + 5) * target.pace,
         start_within=120.0 * max(1.0, target.pace),
-        timeout=1200.0 * max(1.0, target.pace),
         cluster=cluster,
         steps=tuple(_timed(rng, operations, target.pace)),
-        expects=tuple(_expectations(target, operations, outlook.in_state(ProcessState.ENDED))),
+        expects=tuple(_expectations(target, operations, operator.outlook)),
     )
+    scenario = replace(scenario, timeout=round(scenario.least_seconds + 1200.0 * max(1.0, target.pace)))
     return renumber(scenario, {number: number for number in range(1, size + 1)})  # numbers are easier to read
 
 
-def _draw_operations(rng: Random, kinds: Sequence[str], outlook: Outlook) -> Iterator[Operation]:
-    nemesis = Nemesis(rng, kinds, outlook, outlook.members)
-    for _ in range(rng.randint(3, 6)):
-        repairs = outlook.repairs()
-        operation = rng.choice(repairs) if repairs and rng.random() < REPAIR_SHARE else nemesis.draw()
-        if operation is not None:
-            outlook.apply(operation)
+class _Operator:
+    """Draws the operations of one case, and follows their effects in `outlook`."""
+
+    def __init__(self, rng: Random, target: Target, members: Sequence[str]) -> None:
+        self.outlook = Outlook(members)
+        self._rng = rng
+        self._target = target
+        faults = {kind: weight for kind, weight in FAULT_WEIGHTS.items() if kind in target.kinds}
+        self._has_only_faults = len(faults) == len(target.kinds)
+        count = max(rng.choice(FAULT_KINDS), self._has_only_faults)
+        self._faults = rng.choices(list(faults), list(faults.values()), k=count) if faults else []
+        self._nemesis = Nemesis(rng, self._faults, self.outlook, members)
+
+    def operations(self) -> Iterator[Operation]:
+        for _ in range(self._rng.randint(*OPERATIONS)):
+            if (operation := self._draw()) is not None:
+                self.outlook.apply(operation)
+                yield operation
+        ending = self.outlook.ending()
+        if not self._target.has_members:  # the leader is judged only if all members run
+            ending += [self._return_of(name) for name in self.outlook.members if self.outlook.absence(name)]
+        for operation in ending:
+            self.outlook.apply(operation)
             yield operation
-    for operation in outlook.ending():
-        outlook.apply(operation)
-        yield operation
+
+    def _draw(self) -> Operation | None:
+        heals = self.outlook.heals()
+        if heals and self._rng.random() < HEAL_SHARE:
+            return self._rng.choice(heals)
+        if self._has_only_faults or (self._faults and self._rng.random() < FAULT_SHARE):
+            return self._nemesis.draw()
+        drawn = (self._draw_for(self._member()) for _ in range(ATTEMPTS))
+        return next((each for each in drawn if each is not None and self.outlook.allows(each)), None)
+
+    def _member(self) -> str:
+        absent = [name for name in self.outlook.members if self.outlook.absence(name)]
+        return self._rng.choice(absent) if absent and self._rng.random() < ABSENT_SHARE else self._nemesis.target()
+
+    def _draw_for(self, member: str) -> Operation | None:
+        """The program's support is checked last, so that a rare kind stays rare if the others are unsupported."""
+        weights = MEMBER_WEIGHTS[self.outlook.absence(member)]
+        (kind,) = self._rng.choices(list(weights), list(weights.values()))
+        if kind == RETURN:
+            return self._return_of(member)
+        return KINDS[kind](self._nemesis.cast(member)) if kind in self._target.kinds else None
+
+    def _return_of(self, member: str) -> Operation:
+        return op.Resume((member,)) if self.outlook.absence(member) is Fate.PAUSE else op.Start((member,))
 
 
 def _timed(rng: Random, operations: Sequence[Operation], pace: float) -> Iterator[Step]:
@@ -142,28 +227,25 @@ def _timed(rng: Random, operations: Sequence[Operation], pace: float) -> Iterato
         (wait,) = rng.choices(list(WAIT_WEIGHTS), list(WAIT_WEIGHTS.values()))
         if isinstance(operation, op.StartOperation):
             wait = max(wait, GOSSIP_WAIT)  # the new process must join first
+        elif isinstance(operation, op.Partition | op.Cut | op.Pause | op.Kill) and rng.random() < OUTAGE_SHARE:
+            wait = OUTAGE_WAIT
 
 
-def _expectations(target: Target, operations: Sequence[Operation], down: Sequence[str]) -> Iterator[Expect]:
-    """`down` are the members that have exited at the end."""
-    # an attempt to reconnect goes to a random failed member, so those that are down waste most attempts
-    within = {"within": PATIENCE * max(1, len(down)) * REPAIR_INTERVAL * target.pace}
+def _expectations(target: Target, operations: Sequence[Operation], end: Outlook) -> Iterator[Expect]:
+    absent = [member for member in end.members if end.absence(member)]
+    # an attempt to reconnect goes to a random failed member, so those that are absent waste most attempts
+    within = {"within": PATIENCE * max(1, len(absent)) * REPAIR_INTERVAL * target.pace}
     if target.has_members:
-        departures = {type(operation) for name in down for operation in _since_last_run(name, operations)}
-        if op.Leave in departures or op.ForceLeave in departures:
-            yield Expect(check="left-stays-left", bounds=within)
-        if op.Prune in departures:
-            yield Expect(check="zombie", bounds=within)
+        if any(isinstance(operation, op.Leave | op.ForceLeave) for operation in operations):
+            yield Expect(check="left-stays-left", bounds=within, lenient=True)
+        if any(isinstance(operation, op.Prune) for operation in operations):
+            yield Expect(check="zombie", bounds=within, lenient=True)
     # A consensus protocol can lose its quorum for good if members stay down, or lose their files or addresses.
-    is_intact = not down and not any(kind_of(operation) in REPLACING_KINDS for operation in operations)
-    if target.has_leader and is_intact:
+    if target.has_leader and not absent and not any(map(_replaces_member, operations)):
         yield Expect(check="same-value", bounds=within)
 
 
-def _since_last_run(name: str, operations: Sequence[Operation]) -> Iterator[Operation]:
-    """Yield the operations on a member that is down at the end, back to the one that has ended its process."""
-    for operation in reversed(operations):
-        if next(iter(op.selectors_in(operation)), ALL) == (name,):
-            yield operation
-            if isinstance(operation, op.Kill | op.Leave):
-                return
+def _replaces_member(operation: Operation) -> bool:
+    """Whether an operation has one of the `REPLACING_KINDS`."""
+    is_fresh = isinstance(operation, op.StartOperation) and operation.fresh
+    return is_fresh or isinstance(operation, op.Move | op.Clone | op.Prune)

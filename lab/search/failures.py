@@ -1,28 +1,37 @@
-"""The failures of a run, by symptom.
+"""The failures of a run, and their names.
 
 One checker covers several bugs, and one bug shows in many scenarios. So a search tells failures apart only by their
-symptoms, such as `running-as-leaving`.
+symptom and by what last happened to the member, as in `running-as-leaving-after-pause`. A crash is named after its
+message.
 """
 
+import re
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 from msgspec import Struct
 
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.model import operations as op
-from moot.lab.model.goals import Groups, HasStatus
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Ended, Life, Seen, Waited
+from moot.lab.model.goals import Groups, HasStatus, HasValue
+from moot.lab.model.history.records import RESOLUTION, Ended, Life, Seen, Waited
 from moot.lab.model.scenario import Expect
+from moot.lab.model.selectors import ALL
 from moot.lab.model.symptoms import Claim, Symptom, Truth
+from moot.lab.model.world import World
+from moot.lab.model.world.fates import fate_of, latest_fate
 from moot.lab.runs.library import file_name
-from moot.lab.runs.nemesis import KINDS, kind_of
 from moot.lab.runs.results import Result
+
+CRASH_NAME_MAX: Final = 120
+_UNDOS: Final = (op.Heal, op.Clear, op.Resume)
+_VARYING: Final = re.compile(r"\b0x[0-9a-f]+|\b(?=[a-f]*\d)[0-9a-f]{7,}\b|\d+|\bruntime error\b")
+"""The parts of a crash's message that differ between runs, or that say nothing."""
 
 
 class Failure(Struct, frozen=True):
-    """One symptom of a run. If there is no `Symptom`, `name` is that of the checker, or the place of a crash."""
+    """One way in which a run went wrong. If there is no `Symptom`, `name` is that of the checker."""
 
     name: str
     summary: str
@@ -37,8 +46,6 @@ class Failure(Struct, frozen=True):
 
     Shrinking must keep them, because a wait for `3 failed` also fails, trivially, if member 3 is never killed.
     """
-    trigger: str = ""
-    """The kind of the last operation on the subject until `since`, as the nemesis names it."""
 
     @property
     def symptom(self) -> Symptom | None:
@@ -70,7 +77,7 @@ def _by_symptom(review: Review, expect: Expect, verdict: Verdict) -> Iterator[Fa
         return
     by_name: dict[str, list[Evidence]] = {}
     for piece in verdict.evidence or [Evidence(review.world.end, verdict.summary)]:
-        by_name.setdefault(piece.symptom.name if piece.symptom else expect.name, []).append(piece)
+        by_name.setdefault(_name_of(review, piece) or expect.name, []).append(piece)
     for name, evidence in by_name.items():
         yield _failure(review, name, verdict.summary, evidence, expect)
 
@@ -81,26 +88,55 @@ def _hangs(review: Review) -> Iterator[Failure]:
         if ended.unobservable and not review.serious_overloads:
             symptom = Symptom("", ended.unobservable[0], Truth.RUNNING, Claim.UNREADABLE)
             evidence = Evidence(ended.at, ended.abort_reason, ended, symptom)
-            yield _failure(review, symptom.name, "a running member stops answering", [evidence], None)
+            yield _failure(review, _name_of(review, evidence), "a running member stops answering", [evidence], None)
 
 
 def _failure(review: Review, name: str, summary: str, evidence: Sequence[Evidence], expect: Expect | None) -> Failure:
     first = evidence[0]
-    subject = first.symptom.subject if first.symptom else ""
-    since = first.at
-    if isinstance(first.record, Seen):
-        changes = [life.at for life in review.history.of(Life) if life.agent == subject and life.at <= first.at]
-        since = max([first.record.at, *changes])
     faults = _active_faults(review, first.at)
-    cause = _cause(review.history, first.record, faults) if isinstance(first.record, Waited) else ()
-    return Failure(name, summary, tuple(evidence), expect, since, faults, cause, _trigger(review, subject, since))
+    cause = _cause(review.world, first.record, faults) if isinstance(first.record, Waited) else ()
+    return Failure(name, summary, tuple(evidence), expect, _since(review, first), faults, cause)
 
 
-def _trigger(review: Review, subject: str, since: float) -> str:
-    commands = sorted(review.history.of(Command), key=lambda command: command.began)
-    operations = [command.operation for command in commands if command.began <= since]
-    kinds = [kind_of(operation) for operation in operations if op.names_in(operation)[:1] == [subject]]
-    return next((kind for kind in reversed(kinds) if kind in KINDS), "")
+def _name_of(review: Review, evidence: Evidence) -> str:
+    """Empty if the evidence has no symptom."""
+    symptom, record = evidence.symptom, evidence.record
+    if symptom is None:
+        return ""
+    if isinstance(record, Life) and (crash := _crash_name(record)):
+        return crash
+    since = _since(review, evidence) + (0.0 if isinstance(record, Life) else RESOLUTION)
+    if symptom.subject in review.world.by_agent:
+        fate = fate_of(review.world, review.epochs, review.world.latest[symptom.subject].member, since)
+    else:  # a value, an event or traffic
+        fate = latest_fate(review.world, review.epochs, since)
+    return symptom.name if fate is None else f"{symptom.name}-after-{fate}"
+
+
+def _crash_name(end: Life) -> str:
+    """Empty if a process may have exited on purpose."""
+    if end.output is not None and end.output.message:
+        words = re.findall(r"[a-z_]+", _VARYING.sub("", end.output.message.lower()))
+        return f"crash-{'-'.join(words)}"[:CRASH_NAME_MAX]
+    if end.is_unasked:
+        return f"crash-signal{end.exit_code or ''}"
+    return ""
+
+
+def _since(review: Review, evidence: Evidence) -> float:
+    """Compute `Failure.since`. An entry can become wrong without changing, because its member has changed."""
+    if not (isinstance(evidence.record, Seen) and evidence.symptom):
+        return evidence.at
+    world, member, truth = review.world, evidence.symptom.subject, evidence.symptom.truth
+    processes = world.by_member.get(member, ())
+    changes = [at for process in processes for at in (process.began, process.ended)]
+    if truth is Truth.PAUSED:
+        changes += [pause.began for process in processes for pause in process.pauses]
+    elif truth is Truth.UNREACHABLE:
+        changes += [span.began for span, _ in world.faults]
+    elif truth in (Truth.LEFT, Truth.PRUNED):
+        changes += [removal.at for removal in world.removals if removal.member == member]
+    return max([evidence.record.at, *(at for at in changes if at <= evidence.at)])
 
 
 def _active_faults(review: Review, at: float) -> frozenset[str]:
@@ -113,20 +149,36 @@ def _active_faults(review: Review, at: float) -> frozenset[str]:
     return frozenset(kinds)
 
 
-def _cause(history: History, failed: Waited, faults: frozenset[str]) -> tuple[str, ...]:
+def _cause(world: World, failed: Waited, faults: frozenset[str]) -> tuple[str, ...]:
     """Compute `Failure.cause` from the operations on the goal's members, or from joins if the goal names none."""
     if failed.is_startup:
         return ()
-    operations = [command.operation for command in history.of(Command) if command.at <= failed.at]
+    operations = [command.operation for command in world.commands if command.at <= failed.at]
     joins = [operation.verb for operation in operations if isinstance(operation, op.Join)]
     match failed.goal:
         case HasStatus(members, status):
             relevant = [operation for operation in operations if set(members).intersection(_subjects(operation))]
             return (status.value, *(operation.verb for operation in relevant))
+        case HasValue(_, name, value) if _held_at_first(world, failed.goal):
+            return (name, value)
+        case HasValue(_, name, value):  # only the program knows which operations lead to the value
+            return (name, value, *(_verb_of(each) for each in operations if not isinstance(each, _UNDOS)))
         case Groups():
             return ("groups", *sorted(faults), *joins)
         case _:
             return ("agreed", *joins)
+
+
+def _held_at_first(world: World, goal: HasValue) -> bool:
+    """Whether the goal's members had its value before the first operation, so that it needs none."""
+    agents = world.by_agent if goal.members == ALL else goal.members
+    firsts = [processes[0] for agent, processes in world.by_agent.items() if agent in agents]
+    early = ([each for each in first.values.get(goal.name, ()) if each.at <= world.ready_at] for first in firsts)
+    return {values[-1].value for values in early if values} == {goal.value}
+
+
+def _verb_of(operation: op.Operation) -> str:
+    return operation.name if isinstance(operation, op.Custom) else operation.verb
 
 
 def _subjects(operation: op.Operation) -> Sequence[str]:

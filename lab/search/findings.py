@@ -1,4 +1,4 @@
-"""A finding collects the failures that have one symptom, and looks for the smallest scenario that shows it.
+"""A finding collects the failures that have one name, and looks for the smallest scenario that shows it.
 
 Real runs are not deterministic, so one failure accepts a smaller scenario, and only several passes reject it. In this
 order, a finding
@@ -25,12 +25,12 @@ from moot.lab.search.shrink import Size, guesses, reductions
 
 REPEATS: Final = 6
 """How many runs measure a rate."""
+PASSES_MAX: Final = 4
+"""A measurement ends early if this many runs pass before any fails."""
 RATE_MIN: Final = 0.2
 MISS_CHANCE: Final = 0.1
 SIMULATED_ATTEMPTS: Final = 3
 """A simulated run can be reproduced at any rate. But shrinking changes how it unfolds, so other seeds get a try."""
-HITS_MAX: Final = 3
-"""After this many failures with the same trigger, a search stops generating that trigger."""
 
 
 class Example(NamedTuple):
@@ -61,7 +61,11 @@ class Case:
 
     @property
     def is_measured(self) -> bool:
-        return self.repeats >= REPEATS
+        return self.repeats >= self.repeats_needed
+
+    @property
+    def repeats_needed(self) -> int:
+        return REPEATS if self.failed_repeats else PASSES_MAX
 
     @property
     def is_rare(self) -> bool:
@@ -73,8 +77,10 @@ class Finding:
 
     def __init__(self, example: Example, *, shrinks: bool) -> None:
         self.name = example.failure.name
-        self.triggers: list[str] = []
-        """The trigger of each run in which the search has seen this finding. Runs for shrinking do not count."""
+        self.hits = 0
+        """In how many runs the search has seen this finding. Runs for shrinking do not count."""
+        self.runs = 0
+        """How many runs it has asked for."""
         self._shrinks = shrinks
         self.is_simulated = example.result.history.source == "simulator" or example.result.crash is not None
         self._cases: dict[str, Case] = {}
@@ -105,12 +111,14 @@ class Finding:
         return sum(case.running for case in self._cases.values())
 
     @property
-    def exhausted_triggers(self) -> set[str]:
-        return {trigger for trigger in self.triggers if self.triggers.count(trigger) >= HITS_MAX}
+    def has_repeated(self) -> bool:
+        """Whether there is reason to think that it will fail again."""
+        has_failed_again = any(case.failed_repeats for case in self._cases.values()) or len(self.examples) > 1
+        return self.is_simulated or self.hits > 1 or has_failed_again
 
     def add(self, example: Example) -> None:
         """Note a failure that the search has seen."""
-        self.triggers.append(example.failure.trigger)
+        self.hits += 1
         scenario = example.result.scenario
         if self._cases and Size.of(scenario) >= Size.of(self.smallest.scenario) and not self._needs_other_case():
             return
@@ -129,6 +137,7 @@ class Finding:
         case = next(self._plan, None)
         if case is None:
             return None
+        self.runs += 1
         case.started += 1
         case.running += 1
         return case, Trial(case.scenario, case.seed + case.started - 1)
@@ -168,7 +177,7 @@ class Finding:
     def _measure(self, case: Case) -> Iterator[Case | None]:
         started_max = case.started + 2 * REPEATS  # in case the runs are invalid
         while not case.is_measured and (case.running or case.started < started_max):
-            yield case if case.repeats + case.running < REPEATS and case.started < started_max else None
+            yield case if case.repeats + case.running < case.repeats_needed and case.started < started_max else None
 
     def _rate(self) -> float | None:
         """The rate of the smallest case that is known to fail often enough. It is below 1, so as not to be rash."""

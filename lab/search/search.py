@@ -7,7 +7,6 @@ from concurrent.futures import FIRST_COMPLETED, Future, wait
 from functools import partial
 from typing import Final, TypeAlias
 
-from moot.gossip.errors import GossipError
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.results import Result, Trial
 from moot.lab.search.categories import Category, category_of, was_overloaded
@@ -20,6 +19,9 @@ Source: TypeAlias = Callable[[Sequence[Finding]], Trial | None]
 TICK: Final = 0.5
 HOPELESS_RUNS: Final = 10
 """A search ends if this many runs are invalid before any is valid."""
+SHRINKING_SHARE: Final = 0.4
+DOUBTFUL_SHARE: Final = 0.2
+"""While there are trials left, shrinking gets this share of the runs; a finding that has never repeated gets less."""
 LOAD_WINDOW: Final = 8
 """If the lab was overloaded in more than half of this many runs, fewer runs are made at a time."""
 
@@ -36,6 +38,7 @@ class Search:
         self.shrinking_runs = 0
         self.slots = runner.slots
         """How many runs are made at a time."""
+        self._searching_runs = 0
         self._runner = runner
         self._source = source
         self._shrinks = shrinks
@@ -43,13 +46,17 @@ class Search:
         self._overloaded: deque[bool] = deque(maxlen=LOAD_WINDOW)
         self._next_start = 0.0
 
+    @property
+    def is_hopeless(self) -> bool:
+        return self.categories[Category.INVALID] == self.categories.total() >= HOPELESS_RUNS
+
     def run(self, seconds: float) -> Iterator[None]:
         """Go on until there is nothing left to run, or for `seconds`. Yields often, so that the caller can look.
 
-        Raises GossipError if no run is valid.
+        Ends early if `is_hopeless`.
         """
         deadline = time.monotonic() + seconds
-        while (now := time.monotonic()) < deadline:
+        while (now := time.monotonic()) < deadline and not self.is_hopeless:
             if now >= self._next_start and len(self._pending) < self.slots:
                 if self._start_run():
                     self._next_start = now + self._runner.spacing
@@ -64,18 +71,20 @@ class Search:
             yield
 
     def _start_run(self) -> bool:
-        """Returns False if there is nothing to start. Shrinking gets half of the slots, and all idle ones."""
-        is_shrinking_due = sum(finding.running for finding in self.findings) < max(1, self.slots // 2)
-        return (is_shrinking_due and self._start_shrinking()) or self._start_searching() or self._start_shrinking()
+        """Returns False if there is nothing to start."""
+        share = self.shrinking_runs / max(1, self.shrinking_runs + self._searching_runs)
+        due = [each for each in self.findings if share < (SHRINKING_SHARE if each.has_repeated else DOUBTFUL_SHARE)]
+        return self._start_shrinking(due) or self._start_searching() or self._start_shrinking(self.findings)
 
     def _start_searching(self) -> bool:
         trial = self._source(self.findings)
         if trial is not None:
             self._pending[self._runner.submit(trial)] = self._record
+            self._searching_runs += 1
         return trial is not None
 
-    def _start_shrinking(self) -> bool:
-        for finding in sorted(self.findings, key=lambda finding: finding.running):
+    def _start_shrinking(self, findings: Sequence[Finding]) -> bool:
+        for finding in sorted(findings, key=lambda finding: (finding.running, finding.runs)):
             if (planned := finding.next_run()) is not None:
                 case, trial = planned
                 self._pending[self._runner.submit(trial)] = partial(finding.record, case)
@@ -106,5 +115,3 @@ class Search:
         self.categories[category] += 1
         if category in (Category.UNDECIDED, Category.INVALID):
             self.doubts.setdefault(category, f"{result}: {headline_of(result).reason}")
-        if self.categories[Category.INVALID] == self.categories.total() == HOPELESS_RUNS:
-            raise GossipError(f"the first {HOPELESS_RUNS} runs were invalid; {self.doubts[Category.INVALID]}")

@@ -12,7 +12,9 @@ from moot.lab.model.outlook import Outlook
 from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Scenario, Step
 from moot.lab.model.selectors import CLONE, original_of
+from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs import scenario_file
+from moot.lab.runs.standing import recipes_of
 from moot.lab.search.cases import GOSSIP_WAIT, SIZE_MIN
 from moot.lab.search.failures import Failure
 from moot.lab.search.variations import names_members_in_text, renumber
@@ -52,7 +54,7 @@ def guesses(scenario: Scenario, failure: Failure, formed_at: float) -> Iterator[
 def reductions(scenario: Scenario, *, thorough: bool) -> Iterator[Scenario]:
     """Scenarios that lack some part, like those of Zeller's ddmin. `thorough` adds many that gain little."""
     kinds: list[Callable[[Scenario], Iterator[Scenario]]] = [fewer_steps, fewer_operations]
-    kinds += [fewer_members, shorter] if thorough else [without_bystander]
+    kinds += [fewer_members, shorter] if thorough else [without_bystanders]
     return _worth_trying(scenario, (smaller for kind in kinds for smaller in kind(scenario)))
 
 
@@ -145,15 +147,20 @@ def fewer_steps(scenario: Scenario) -> Iterator[Scenario]:
         yield _keeping(scenario, [*range(first), *range(last, count)])
 
 
-def without_bystander(scenario: Scenario) -> Iterator[Scenario]:
-    """Remove the last member that no step names, unless the cluster would become too small to have a majority."""
+def without_bystanders(scenario: Scenario) -> Iterator[Scenario]:
+    """Remove the last members that no step names, as long as the cluster stays large enough to have a majority."""
     cluster = scenario.cluster
     operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
     named = {original_of(name) for operation in operations for name in op.names_in(_resolved(scenario, operation))}
     bystanders = [number for number, name in enumerate(cluster.names[: cluster.size], 1) if name not in named]
-    if bystanders and cluster.size > SIZE_MIN and _can_lose_members(scenario):
-        kept = [number for number in range(1, cluster.size + 1) if number != bystanders[-1]]
+    smaller = [size for size in range(SIZE_MIN, cluster.size) if _can_have(scenario, size)]
+    if smaller and (count := cluster.size - smaller[-1]) <= len(bystanders) and _can_lose_members(scenario):
+        kept = [number for number in range(1, cluster.size + 1) if number not in bystanders[-count:]]
         yield renumber(scenario, {number: index for index, number in enumerate(kept, 1)})
+
+
+def _can_have(scenario: Scenario, size: int) -> bool:
+    return all(load_recipe(program).allows_size(size) for program in recipes_of(scenario))
 
 
 def fewer_members(scenario: Scenario) -> Iterator[Scenario]:

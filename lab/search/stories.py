@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from moot.gossip.text import count, natural
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Seen
+from moot.lab.model.history.records import Command, Life, Seen
 from moot.lab.model.operations import map_selectors
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import Selector, numbered
@@ -44,7 +44,8 @@ def title_of(example: Example) -> str:
     failure = example.failure
     symptom = failure.symptom
     if symptom is not None and symptom.claim is Claim.EXITED:
-        return "A member exits by itself"
+        record = failure.evidence[0].record
+        return "A member crashes" if isinstance(record, Life) and record.is_crash else "A member exits by itself"
     if symptom is None or symptom.claim is Claim.OLDER or not isinstance(failure.evidence[0].record, Seen):
         return failure.summary.partition(";")[0]
     subject = _SUBJECTS.get(symptom.truth, f"A {symptom.truth} member")

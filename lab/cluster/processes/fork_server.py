@@ -48,7 +48,10 @@ from moot.lab.cluster.processes.orphans import (
     resume_when_orphaned,
 )
 from moot.lab.model.backend import ProcessState
+from moot.lab.model.crashes import LastOutput, last_output
 
+REPORT_MAX: Final = 512 * 1024
+"""How many bytes at the end of a log are searched for a crash report."""
 LENGTH_SIZE: Final = 4
 """A request is preceded by its length, in this many bytes. Its file descriptors arrive with them."""
 WAIT_FLAGS: Final = os.WUNTRACED | os.WCONTINUED | os.WNOHANG
@@ -113,6 +116,8 @@ class ProcessChange(Struct):
     pid: int
     state: ProcessState
     exit_code: int | None = None
+    output: LastOutput | None = None
+    """After an exit. It may contain secrets."""
 
 
 def start_fork_server() -> socket.socket:
@@ -144,6 +149,15 @@ class _Child:
     leads_group: bool = False
     """Whether signals go to its process group. moot's own agents end their event handlers themselves."""
     is_pausing: bool = False
+    log: Path = Path(os.devnull)
+    log_start: int = 0
+    """The position in the log at which its output begins."""
+
+    def last_output(self) -> LastOutput | None:
+        try:
+            return last_output(logs.read_newest(self.log, self.log_start, REPORT_MAX).data.decode(errors="replace"))
+        except OSError:
+            return None
 
     def send_signal(self, number: int) -> None:
         """A pause reaches the other processes only in `on_paused`.
@@ -273,6 +287,7 @@ class ForkServer:
             child.on_paused()
         if state is ProcessState.ENDED:
             change.exit_code = os.waitstatus_to_exitcode(status)
+            change.output = child.last_output()
             del self._children[pid]
             if child.init is not None:  # an init cannot finish exiting before the agent has been reaped
                 child.init.channel.close()
@@ -289,6 +304,7 @@ class ForkServer:
     def _start(self, request: Fork, fds: list[int]) -> None:
         log = Path(request.log)
         logs.append(log, b"")
+        log_start = logs.end_of(log)
         try:
             pipe, output = _open_output(request.body)
             os.set_blocking(pipe, False)
@@ -302,6 +318,7 @@ class ForkServer:
             logs.append(log, f"moot could not create the process: {error.strerror}\n".encode())
             self._report(ProcessChange(request.name, 0, ProcessState.ENDED))
         else:
+            child.log, child.log_start = log, log_start
             self._children[child.pid] = child
             self._report(ProcessChange(request.name, child.pid, ProcessState.RUNNING))
         for fd in fds:

@@ -44,6 +44,14 @@ def read_newest(path: Path, after: int, limit: int) -> LogPart:
     return LogPart(data, start + len(data), max(0, start - after))
 
 
+def end_of(path: Path) -> int:
+    """The position of the end of a log, or 0 if it cannot be read."""
+    try:
+        return read_newest(path, after=0, limit=0).end
+    except OSError:
+        return 0
+
+
 def append(path: Path, data: bytes) -> None:
     """Add to a log, or create it. If the disk is full, the data is lost, and the agent goes on."""
     with suppress(OSError):

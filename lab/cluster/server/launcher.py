@@ -20,6 +20,7 @@ from moot.lab.cluster.processes.secrets import Secrets
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.server.scheduler import TrioScheduler
 from moot.lab.model.backend import ProcessState
+from moot.lab.model.crashes import LastOutput
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history.records import Record
 
@@ -111,7 +112,7 @@ class Launcher:
             if self._is_stopping:
                 raise ClusterError("the cluster is shutting down")
             log = self.log_path(agent)
-            log_start = await trio.to_thread.run_sync(_end_of, log)
+            log_start = await trio.to_thread.run_sync(logs.end_of, log)
             await self._network.admit(agent)
             launch = await prepare()  # last, because the program expects the process from then on
             on_clock = await self._on_cluster_clock(agent, launch)
@@ -138,7 +139,11 @@ class Launcher:
 
     def _on_change(self, change: ProcessChange) -> None:
         if change.state is ProcessState.ENDED and change.name in self._latest:
-            self._latest[change.name].exit_code = change.exit_code
+            process = self._latest[change.name]
+            process.exit_code = change.exit_code
+            if output := change.output:
+                hide = Secrets(process.command, process.environment).hide
+                change.output = LastOutput(tuple(map(hide, output.lines)), hide(output.message))
         self._listener.on_change(change)
 
     # observing
@@ -253,10 +258,3 @@ class Launcher:
         lines.append("log:" if log else "its log is empty")
         lines += [f"  {secrets.hide(line)}" for line in log]
         return ClusterError("\n  ".join(lines))
-
-
-def _end_of(log: Path) -> int:
-    try:
-        return logs.read_newest(log, after=0, limit=0).end
-    except FileNotFoundError:
-        return 0

@@ -382,7 +382,10 @@ class Supervisor:
         # After handling a signal, many programs raise it again, or exit with 1 or with 128 plus its number.
         orderly_codes = (None, 0) if sent is None else (None, 0, 1, -sent, 128 + sent)
         self.interpreter.on_change(
-            change.name, exit_code=change.exit_code, is_orderly=change.exit_code in orderly_codes
+            change.name,
+            exit_code=change.exit_code,
+            output=change.output,
+            is_orderly=change.exit_code in orderly_codes,
         )
 
     # for programs

@@ -13,6 +13,7 @@ from msgspec import Meta, Struct
 from moot.gossip.record import Transport
 from moot.gossip.text import count
 from moot.lab.model.coverage import MOOT, Coverage
+from moot.lab.model.crashes import LastOutput
 from moot.lab.model.goals import Goal
 from moot.lab.model.operations import Fault, Operation, Protocol, Reply
 from moot.lab.model.symptoms import Obstacle
@@ -98,6 +99,7 @@ class Life(_Record, frozen=True, tag="life"):
 
     `is_unasked` marks a process that was killed by a signal that no operation sent, as in a segmentation fault.
     `exit_code` is that of a real process, unless an operation has ended it. For a signal, it is negative.
+    `output` explains the exit of a real process that has crashed, or has exited by itself.
 
     Only the record of a start has the remaining fields. For a clone, `member` is the agent whose name it claims.
     `is_client` marks an agent that is not a member, and so has no view. `coverage` says what can be observed.
@@ -119,6 +121,12 @@ class Life(_Record, frozen=True, tag="life"):
     role: str = ""
     command: str = ""
     exit_code: int | None = None
+    output: LastOutput | None = None
+
+    @property
+    def is_crash(self) -> bool:
+        """Whether the process has died of a signal that no operation sent, or has reported a crash."""
+        return self.is_unasked or (self.output is not None and self.output.is_fatal)
 
 
 class FaultBegan(_Record, frozen=True, tag="fault-began"):

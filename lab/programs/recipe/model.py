@@ -168,6 +168,8 @@ class Recipe(Struct, frozen=True, kw_only=True):
     """Seconds between polls. By default it depends on the size of the cluster."""
     pace: Annotated[float, Meta(gt=0, le=1000)] = 1.0
     """The factor by which the times of built-in scenarios are stretched."""
+    sizes: list[Annotated[int, Meta(ge=1)]] = []
+    """The numbers of servers with which a pool can begin, if not all are possible."""
     never_with: list[str] = []
     """Programs that must not run in the same cluster."""
     speaks_memberlist: bool = False
@@ -202,7 +204,11 @@ class Recipe(Struct, frozen=True, kw_only=True):
     @property
     def size_min(self) -> int:
         """How many members a new pool needs."""
-        return min((setup.from_size for setup in self.setup), default=1)
+        return max(min((setup.from_size for setup in self.setup), default=1), min(self.sizes, default=1))
+
+    def allows_size(self, size: int) -> bool:
+        """Whether a pool can begin with this many servers."""
+        return size >= self.size_min and (not self.sizes or size in self.sizes)
 
     @property
     def all_lists(self) -> dict[str, AgentList]:

@@ -35,8 +35,9 @@ def check_recipe(recipe: Recipe, spec: ClusterSpec) -> None:
             find_executable(recipe, f"{key}.run", action.run)
     own = {agent.name for agent in spec.agents() if program_name(agent.program) == recipe.name and agent.is_server}
     for pool in spec.pools if spec.join else ():
-        if 0 < len(own.intersection(pool)) < recipe.size_min:
-            raise UnsupportedOption(f"a pool of {recipe.name} needs at least {recipe.size_min} members")
+        if (size := len(own.intersection(pool))) and not recipe.allows_size(size):
+            sizes = " or ".join(map(str, recipe.sizes)) or f"at least {recipe.size_min}"
+            raise UnsupportedOption(f"a pool of {recipe.name} needs {sizes} members")
     for option, is_set in (("keys", spec.keys), ("labels", spec.label or spec.labels), ("tags", spec.tags)):
         if is_set:
             raise UnsupportedOption(

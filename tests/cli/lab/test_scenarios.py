@@ -322,7 +322,8 @@ def test_a_violation_is_found_shrunk_and_reproduced() -> None:
     (reproduce,) = (line.split()[2:] for line in printed.splitlines() if "moot lab" in line)
     assert "violated  detection" in lab_prints(1, *reproduce)
     small = json.loads(lab_prints(0, "shrink", "hasty.toml", "--jobs", "1", "--json"))
-    assert (small["symptom"], small["size"]["members"], small["size"]["operations"]) == ("dead-as-alive", 2, 1)
+    assert (small["size"]["members"], small["size"]["operations"]) == (2, 1)
+    assert small["name"] == "dead-as-alive-after-crash"
     lab_prints(1, *small["command"].split()[2:])
     lab_prints(1, "shrink", "hasty.toml", "--jobs", "1", "--symptom", "left-as-alive")
     lab_prints(1, "shrink", "dead-seed", "--jobs", "1")
@@ -331,7 +332,7 @@ def test_a_violation_is_found_shrunk_and_reproduced() -> None:
 @pytest.mark.slow
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("command", "stem"), [("explore --seeds=1", "findings/dead-as-alive"), ("shrink", "hasty-small")]
+    ("command", "stem"), [("explore --seeds=1", "findings/dead-as-alive-after-crash"), ("shrink", "hasty-small")]
 )
 def test_a_search_never_replaces_an_earlier_result(command: str, stem: str) -> None:
     earlier = [Path(f"{stem}.toml"), Path(f"{stem}-2-report/summary.md")]
@@ -348,8 +349,8 @@ def test_generated_cases_find_a_planted_bug_which_is_then_known(monkeypatch: pyt
     options = ["explore", "--seeds", "12", "--jobs", "1"]
     assert lab_prints(0, *options) == "moot, simulated: 12 runs (12 held), 0 findings\n"
     monkeypatch.setattr(Membership, "choose_failed", lambda self: None)  # no member reconnects to failed ones
-    findings = {each["symptom"]: each for each in json.loads(lab_prints(1, *options, "--json"))["findings"]}
-    finding = findings["running-as-failed"]
+    findings = {each["name"]: each for each in json.loads(lab_prints(1, *options, "--json"))["findings"]}
+    finding = findings["running-as-failed-after-cut"]
     assert finding["size"]["operations"] <= 3
     assert Path(finding["report"]).exists()
     Path("findings/known.txt").write_text("".join(f"{name}  # reported\n" for name in findings))

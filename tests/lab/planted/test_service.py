@@ -188,11 +188,11 @@ def test_a_list_that_hangs_is_reported_with_its_member_and_the_history(tmp_path:
 def test_a_search_finds_a_planted_bug_and_keeps_it_after_ctrl_c(tmp_path: Path) -> None:
     recipe = tmp_path / "service.toml"
     recipe.write_text(RECIPE.format(service=service.__file__, variant=service.Exits.__name__, statuses=WITH_LEFT))
-    found = tmp_path / "running-as-exited.toml"
     with Piped(*MOOT, "lab", "explore", f"--program={recipe}", f"--out={tmp_path}", "--jobs=4") as search:
-        assert within(240.0, found.exists)
+        assert within(240.0, lambda: any(tmp_path.glob("running-as-exited*.toml")))
         os.kill(search.pid, signal.SIGINT)
         code, errors = search.finish()
     assert code == 130, errors
+    found = next(tmp_path.glob("running-as-exited*.toml"))
     assert library.scenario(str(found)).cluster.programs == [str(recipe)]
-    assert list((tmp_path / "running-as-exited-report").glob("*.html"))
+    assert list((tmp_path / f"{found.stem}-report").glob("*.html"))

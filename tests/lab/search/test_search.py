@@ -7,17 +7,13 @@ from math import inf
 import pytest
 from msgspec.structs import replace
 
-from moot.gossip.errors import GossipError
 from moot.lab.checks.verdicts import Evidence, holds, unknown, violated
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Overload
-from moot.lab.model.outlook import Outlook
-from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import Expect, Scenario, Step
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.runs.results import Result, Trial
-from moot.lab.runs.scenario_file import dump, load
-from moot.lab.search.cases import SEARCHED_KINDS, Target, generate
+from moot.lab.search.cases import Target, generate
 from moot.lab.search.categories import Category
 from moot.lab.search.runners import Runner
 from moot.lab.search.search import Search
@@ -50,7 +46,7 @@ def searched(run: Callable[[Trial], Result], *cases: Scenario) -> Search:
 
 
 def long_case() -> Scenario:
-    cases = (generate(Target(), seed) for seed in range(100))
+    cases = (generate(Target(), seed) for seed in range(1000))
     return next(case for case in cases if len(case.steps) >= 6 and verbs(case).count("move") == 1)
 
 
@@ -70,8 +66,21 @@ def test_a_rare_failure_is_measured_but_not_shrunk_blindly() -> None:
     case = long_case()
     search = searched(lambda trial: result_of(trial, fails=trial == (case, 0)), case)
     (finding,) = search.findings
-    assert (finding.smallest.scenario, finding.smallest.failed_repeats, finding.smallest.repeats) == (case, 0, 6)
-    assert search.shrinking_runs <= 6 + 3
+    assert (finding.smallest.scenario, finding.smallest.failed_repeats, finding.smallest.repeats) == (case, 0, 4)
+    assert search.shrinking_runs <= 4 + 3
+
+
+def test_a_failure_that_does_not_repeat_gets_few_of_the_runs() -> None:
+    case = long_case()
+    seen: list[Trial] = []
+
+    def run(trial: Trial) -> Result:
+        seen.append(trial)
+        return result_of(trial, fails=trial == (case, 0))
+
+    others = [generate(Target(), seed) for seed in range(1000, 1010)]
+    searched(run, case, *others)
+    assert sum(trial.scenario in others for trial in seen[:11]) >= 7
 
 
 def test_an_invalid_run_is_not_a_repeat() -> None:
@@ -104,7 +113,7 @@ def test_failures_with_one_symptom_are_one_finding_with_the_smallest_case() -> N
     cases = [generate(Target(), seed) for seed in range(5)]
     search = searched(lambda trial: result_of(trial, fails=trial.scenario in cases), *cases)
     (finding,) = search.findings
-    assert (finding.name, len(finding.triggers)) == ("running-as-leaving", 5)
+    assert (finding.name, finding.hits) == ("running-as-leaving", 5)
     assert finding.smallest.scenario == min(cases, key=Size.of)
 
 
@@ -119,22 +128,6 @@ def test_an_overloaded_lab_gets_fewer_runs_at_a_time() -> None:
 
 
 def test_a_search_ends_if_no_cluster_starts() -> None:
-    with pytest.raises(GossipError, match=r"the first 10 runs were invalid.*no ports"):
-        searched(lambda trial: Result(trial.scenario, History(), error="no ports"), *[long_case()] * 20)
-
-
-@pytest.mark.slow
-def test_cases_are_valid_files_that_end_by_undoing_their_faults() -> None:
-    drawn = set()
-    for seed in range(100):
-        case = generate(Target(), seed, avoided=["prune"])
-        assert load(dump(case)) == case == generate(Target(), seed, avoided=["prune"])
-        roster, outlook = Roster(case.cluster), Outlook(case.cluster.names)
-        for step in case.steps:
-            assert isinstance(step, Step)
-            operation = step.do[0] if "~" in str(step.do) else roster.resolve(step.do[0])
-            assert outlook.allows(operation)
-            outlook.apply(operation)
-        assert not outlook.ending()
-        drawn.update(verbs(case))
-    assert set(SEARCHED_KINDS) - drawn == {"prune", "fresh"}  # `fresh` is a form of `restart`
+    search = searched(lambda trial: Result(trial.scenario, History(), error="no ports"), *[long_case()] * 20)
+    assert search.categories[Category.INVALID] == search.categories.total() < 20
+    assert "no ports" in search.doubts[Category.INVALID]

@@ -1,0 +1,75 @@
+"""What generated cases contain."""
+
+from collections import Counter
+from collections.abc import Iterator
+from functools import cache
+
+import pytest
+
+from moot.lab.checks.review import Review
+from moot.lab.model import operations as op
+from moot.lab.model.errors import Unsupported
+from moot.lab.model.outlook import Outlook
+from moot.lab.model.roster import Roster
+from moot.lab.model.scenario import Scenario, Step
+from moot.lab.model.world.fates import Fate, fate_of
+from moot.lab.runs.scenario_file import dump, load
+from moot.lab.runs.simulated import run
+from moot.lab.search.cases import Target, generate
+
+
+@cache
+def cases() -> list[Scenario]:
+    return [generate(Target(), seed) for seed in range(200)]
+
+
+def followed(case: Scenario, outlook: Outlook) -> Iterator[op.Operation]:
+    """Yield each resolved operation, and then apply it."""
+    for step in case.steps:
+        assert isinstance(step, Step)
+        operation = step.do[0] if "~" in str(step.do) else Roster(case.cluster).resolve(step.do[0])
+        yield operation
+        outlook.apply(operation)
+
+
+def test_each_state_meets_each_sensible_operation_and_mistakes_are_rare() -> None:
+    pairs: Counter[tuple[Fate | None, str]] = Counter()
+    for case in cases():
+        outlook = Outlook(case.cluster.names)
+        for operation in followed(case, outlook):
+            if not isinstance(operation, op.Fault | op.Heal):
+                pairs[outlook.absence(op.names_in(operation)[0]), operation.verb] += 1
+    down = (Fate.CRASH, Fate.LEAVE, Fate.FORCE_LEAVE, Fate.PRUNE)
+    assert pairs.keys() >= {(fate, verb) for fate in down for verb in ("start", "force-leave", "prune")}
+    assert 0 < pairs[None, "prune"] < pairs[Fate.CRASH, "prune"] / 2
+
+
+@pytest.mark.slow
+def test_cases_are_valid_files_that_end_by_undoing_their_faults() -> None:
+    for seed, case in enumerate(cases()[:100]):
+        assert load(dump(case)) == case == generate(Target(), seed)
+        outlook = Outlook(case.cluster.names)
+        assert all(map(outlook.allows, followed(case, outlook)))
+        assert not outlook.ending()
+
+
+@pytest.mark.slow
+def test_the_outlook_predicts_the_fates_of_a_run() -> None:
+    target = Target().limited_to(["kill", "leave", "force-leave", "prune"])
+    for seed in range(10):
+        case = generate(target, seed)
+        outlook = Outlook(case.cluster.names)
+        list(followed(case, outlook))
+        review = Review(run(case, seed).history)
+        for member in filter(outlook.absence, outlook.members):
+            assert fate_of(review.world, review.epochs, member, review.world.end) is outlook.absence(member)
+
+
+def test_kinds_and_sizes_can_be_limited() -> None:
+    target = Target(sizes=[3, 5]).limited_to(["kill", "loss"])
+    drawn = [generate(target, seed) for seed in range(20)]
+    assert {case.cluster.size for case in drawn} == {3, 5}
+    verbs = {step.do[0].verb for case in drawn for step in case.steps if isinstance(step, Step)}
+    assert verbs == {"kill", "start", "loss", "heal"}
+    with pytest.raises(Unsupported, match="cannot draw prune; choose from kill, loss"):
+        target.limited_to(["prune"])

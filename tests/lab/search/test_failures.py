@@ -1,0 +1,103 @@
+"""The names by which a search tells failures apart, and the explanation of a crash."""
+
+from pathlib import Path
+
+import pytest
+
+from moot.lab.model.crashes import last_output
+from moot.lab.model.goals import parse_goal
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, Life, LifeEvent, Record, Value, Waited
+from moot.lab.model.operations import Custom
+from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
+from moot.lab.page.report import write_report
+from moot.lab.runs.results import Result, judge
+from moot.lab.search.failures import failures_of
+from tests.support.runs import NAMES, crash, fault, history, life, pause, prune, saw, started
+
+GO = """[INFO] serf: EventMemberJoin: c
+panic: runtime error: index out of range [7] with length 3
+
+goroutine 41 [running]:
+github.com/hashicorp/memberlist.(*Memberlist).probe(0xc0001a2000)
+\t/src/state.go:213 +0x1d
+"""
+PYTHON = 'Traceback (most recent call last):\n  File "ring.py", line 3, in <module>\n    peers[name]\nKeyError: 7\n'
+RUST = "thread 'main' panicked at src/ring.rs:10:5:\nring is empty\n"
+C = "corosync: totemsrp.c:2871: orf_token_rtr: Assertion `range < 16384' failed.\n"
+VALKEY = "7:M # === ASSERTION FAILED ===\n7:M # ==> cluster.c:95 'n != NULL' is not true\n" + "stack\n" * 500
+
+
+def result_of(run: History) -> Result:
+    scenario = Scenario(name="by hand", expects=(Expect(check="zombie", lenient=True),))
+    return Result(scenario, run, judge(scenario, run))
+
+
+def names(*records: Record | list[Record]) -> set[str]:
+    return {failure.name for failure in failures_of(result_of(history(*records, end=400.0)))}
+
+
+def seen_by_both(at: float, status: str) -> list[Record]:
+    return [saw(at, observer, "c", status) for observer in "ab"]
+
+
+def returns(at: float, address: str = "c:1") -> list[Record]:
+    return [started(at, "c", address=address), *(saw(at, "c", name, "alive") for name in NAMES)]
+
+
+@pytest.mark.parametrize(
+    ("before", "fate"),
+    [
+        (pause(10, 20, "c"), "pause"),
+        (fault(10, 20, "cut a>c"), "cut"),
+        ([crash(10, "c"), *returns(20)], "restart"),
+        ([life(9, "c", "leaving"), life(10, "c", "left"), *returns(20)], "rejoin"),
+        ([prune(10, "c"), *pause(12, 20, "c")], "live-prune"),
+    ],
+)
+def test_a_name_says_what_happened_to_the_member_before_the_entry_went_wrong(before: list[Record], fate: str) -> None:
+    found = names(before, saw(21, "a", "c", "leaving"), pause(60, 70, "c"))
+    assert found == {f"running-as-leaving-after-{fate}"}
+
+
+@pytest.mark.parametrize(("faults", "fate"), [([], "prune"), (fault(25, 40, "partition b"), "missed-prune")])
+def test_a_prune_during_a_fault_differs_from_one_on_a_healthy_network(faults: list[Record], fate: str) -> None:
+    found = names(crash(10, "c"), seen_by_both(15, "failed"), faults, prune(30, "c"), saw(31, "a", "c", "none"))
+    assert found == {f"pruned-as-failed-after-{fate}"}
+
+
+@pytest.mark.parametrize(
+    ("log", "name"),
+    [
+        (GO, "crash-panic-index-out-of-range-with-length-in-memberlist-memberlist-probe"),
+        (PYTHON, "crash-keyerror"),
+        (RUST, "crash-panicked-at-src-ring-rs-ring-is-empty"),
+        (C, "crash-totemsrp-c-orf_token_rtr-assertion-range-failed"),
+        (VALKEY, "crash-cluster-c-n-null-is-not-true"),
+        (PYTHON + "all is well\n" * 100, "crash-signal-6"),
+    ],
+    ids=["go", "python", "rust", "c", "valkey", "silent"],
+)
+def test_a_crash_is_named_after_its_message(log: str, name: str) -> None:
+    end = Life(10, "c", LifeEvent.KILLED, is_unasked=True, exit_code=-6, output=last_output(log))
+    assert names(end, seen_by_both(15, "failed")) == {name}
+
+
+def test_the_summary_quotes_a_crash(tmp_path: Path) -> None:
+    end = Life(10, "c", LifeEvent.ENDED, exit_code=1, output=last_output(PYTHON))
+    write_report([result_of(history(end, seen_by_both(15, "failed")))], tmp_path)
+    text = (tmp_path / "summary.md").read_text()
+    assert text.startswith("# c exited by itself with code 1: KeyError: 7 (exits)")
+    assert "    peers[name]\n" in text
+
+
+@pytest.mark.parametrize(("first", "is_needed"), [("red", True), ("blue", False)])
+def test_a_goal_needs_its_operations_unless_the_value_was_there_at_first(first: str, is_needed: bool) -> None:
+    start: list[Record] = [Waited(3, parse_goal("agreed"), 1, True, True)]
+    start += [Value(2, name, "colour", first) for name in NAMES]
+    obstacle = Obstacle("a has another colour", Symptom("a", "colour", Truth.CONNECTED, Claim.DIFFERENT))
+    missed = Waited(50, parse_goal("colour=blue"), 30, False, obstacles=(obstacle,))
+    (whole,) = failures_of(result_of(history(start, Command(10, Custom("write", "blue", by=("a",))), missed)))
+    (smaller,) = failures_of(result_of(history(start, missed)))
+    assert whole.is_like(smaller) is not is_needed
