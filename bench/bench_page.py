@@ -20,6 +20,7 @@ from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import Scenario, Step
 from moot.lab.model.spec import build_spec
 from moot.lab.page.bundle import ASSETS, embedded_modules, one_file
+from moot.lab.page.commentary import notes_on
 from moot.lab.programs.description import local_spec
 from moot.lab.runs import simulated
 from tests.lab.page.pages import until
@@ -68,7 +69,7 @@ async def recorded_run(samples: Samples, file: Path) -> None:
     split = Step(do=(parse_operation("partition 1-40"),), at=10.0, lasts=20.0)
     scenario = Scenario(name="split", cluster=build_spec(size=100), steps=(split,), settle=15.0)
     history = simulated.run(scenario, 1).history
-    await trio.Path(file).write_text(one_file(history.dump()))
+    await trio.Path(file).write_text(one_file([*history.dump(), *notes_on(history)]))
     async with chromium("chromium", {}) as browser:
         samples.add(f"load 100 members, {len(history.records):,} records, ms", await load_ms(browser, file.as_uri()))
         samples.add("script memory, 100 members, MB", await metric(browser, "JSHeapUsedSize") / 1e6)

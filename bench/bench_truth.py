@@ -17,7 +17,7 @@ from moot.lab.model.history import History
 from moot.lab.model.history.records import FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen, Waited
 from moot.lab.model.operations import Partition
 from moot.lab.model.scenario import Scenario
-from moot.lab.model.views import Status, Views, agreed, groups
+from moot.lab.model.views import Status, Views, alive_in, groups
 from moot.lab.model.world import World
 from moot.lab.runs.processes import RunOptions, run_on_agents
 from moot.lab.runs.results import Result, Trial
@@ -65,15 +65,19 @@ def any_sees(status: Status, member: str) -> Callable[[Views], bool]:
     return lambda views: any(view.get(member) == status for view in views.values())
 
 
+def see_each_other(views: Views) -> bool:
+    return all(alive_in(view) == views.keys() for view in views.values())
+
+
 def rejoined(member: str) -> Callable[[Views], bool]:
     """Return a predicate that is true when the member is running and all views agree."""
-    return lambda views: member in views and agreed(views)
+    return lambda views: member in views and see_each_other(views)
 
 
 def is_split(views: Views) -> bool:
     """Whether the pool has split into two groups."""
     pools = groups(views)
-    return len(pools) == 2 and all(agreed({name: views[name] for name in pool}) for pool in pools)
+    return len(pools) == 2 and all(see_each_other({name: views[name] for name in pool}) for pool in pools)
 
 
 def measure(history: History) -> Timings:
@@ -98,7 +102,7 @@ def measure(history: History) -> Timings:
         elif isinstance(record, FaultBegan) and isinstance(record.operation, Partition):
             add("partition: all see it", record.at, is_split)
         elif isinstance(record, FaultEnded):
-            add("heal: all see all", record.at, agreed)
+            add("heal: all see all", record.at, see_each_other)
     return timings
 
 

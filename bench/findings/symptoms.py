@@ -8,7 +8,7 @@ from moot.lab.checks.run import Run
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.model.history.records import Life, LifeEvent
 from moot.lab.model.selectors import original_of
-from moot.lab.model.views import Status, agreed, alive_in
+from moot.lab.model.views import Status, alive_in
 from moot.lab.model.world import World
 from moot.lab.runs.results import Result
 
@@ -40,7 +40,8 @@ def _ends_with_all_alone(run: Run) -> bool:
 
 
 def _ends_as_one_pool(run: Run) -> bool:
-    return agreed(run.at(run.end).views)
+    views = run.at(run.end).views
+    return bool(views) and all(alive_in(view) == set(map(original_of, views)) for view in views.values())
 
 
 def _ends_with_clone_rejected(run: Run) -> bool:

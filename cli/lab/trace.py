@@ -26,7 +26,6 @@ from moot.lab.model.history.records import (
     FaultEnded,
     Introduced,
     Life,
-    LifeEvent,
     Overload,
     Record,
     Refuted,
@@ -36,7 +35,7 @@ from moot.lab.model.history.records import (
 )
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import parse_selector, select
-from moot.lab.model.views import Status
+from moot.lab.model.world import World
 from moot.lab.page.recorded import find_histories
 from moot.lab.runs import library
 from moot.lab.runs.capture import Capture, Captured, OtherTraffic
@@ -240,24 +239,19 @@ def _involved(row: Row) -> list[str]:
 
 
 def _events(records: Iterable[Record]) -> Iterator[Event]:
-    views: dict[str, dict[str, str]] = {}
+    world = World(keeps_past=False)
     for record in records:
         match record:
             case Life(at, agent, what):
-                if what is LifeEvent.STARTED:
-                    views.pop(agent, None)
                 yield Event(at, agent, what.value)
             case Refuted(at, agent, incarnation):
                 yield Event(at, agent, f"refuted, incarnation {incarnation}")
             case Introduced(at, members):
-                views |= {agent: dict.fromkeys(members, Status.ALIVE.value) for agent in members}
                 yield Event(at, "", f"{count(len(members), 'member')} got a list of each other")
             case Seen(at, observer, subject):
-                view = views.setdefault(observer, {})
-                before = view.get(subject, Status.NONE.value)
-                view[subject] = describe(record)
-                if view[subject] != before:
-                    yield Event(at, observer, f"{subject} {before} → {view[subject]}")
+                before = describe(world.claims.at(observer, subject, inf))
+                if describe(record) != before:
+                    yield Event(at, observer, f"{subject} {before} → {describe(record)}")
             case Value(at, agent, name, value):
                 yield Event(at, agent, f"{name} cannot be read" if value is None else f'{name} = "{value}"')
             case FaultBegan(at, fault):
@@ -270,6 +264,7 @@ def _events(records: Iterable[Record]) -> Iterator[Event]:
                 goal = "ready" if record.is_startup else format_goal(record.goal)
                 result = "" if record.reached else "timed out after "
                 yield Event(record.at, "", f"waited for {goal}, {result}{format_duration(record.seconds)}")
+        world.apply(record)
 
 
 def _merged(events: Iterable[Event]) -> list[Event]:

@@ -12,9 +12,9 @@ from moot.lab.cluster.directory import name_suffix
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.model import operations as op
 from moot.lab.model.backend import ProcessState
-from moot.lab.model.history.records import Command
+from moot.lab.model.history.records import LifeEvent
 from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.selectors import ALL
+from moot.lab.model.selectors import original_of
 
 NETWORK_SITUATIONS = frozenset(
     {
@@ -35,38 +35,34 @@ NETWORK_SITUATIONS = frozenset(
 
 
 def processes_of(local: LocalAgent) -> dict[str, Process]:
-    """The process of each member, by its name in the pool. Raises ClusterError."""
-    commands = local.cluster.commands()
+    """The process of each member, by its name in the pool."""
     processes: dict[str, Process] = {}
     # Originals precede their clones, and a clone stands in for an original that has exited.
     for agent in sorted(local.status.members, key=lambda agent: agent.has_ended):
-        processes.setdefault(agent.member, Process(agent.name, agent.state, _describe(agent, commands)))
+        processes.setdefault(
+            agent.member, Process(agent.name, agent.state, _describe(agent, local.status.exits.get(agent.name)))
+        )
     return processes
 
 
-def _describe(agent: ClusterAgent, commands: Sequence[Command]) -> str:
+def _describe(agent: ClusterAgent, fate: LifeEvent | None) -> str:
     if agent.state is ProcessState.PAUSED:
         return f"{agent.name} is paused"
     if not agent.has_ended:
         return f"{agent.name} is running"
-    for command in reversed(commands):
-        match command.operation:
-            case op.Kill(members) if agent.name in members:
-                return f"{agent.name} was killed by `moot chaos kill`"
-            case op.Leave(members) if agent.name in members and not command.error:
-                return f"{agent.name} exited after a request to leave"
-            case op.StartOperation(members) if agent.name in members:
-                break
+    if fate is LifeEvent.KILLED:
+        return f"{agent.name} was killed by `moot chaos kill`"
+    if fate is LifeEvent.LEFT:
+        return f"{agent.name} exited after a request to leave"
     return f"{agent.name} has exited (see `moot cluster logs {agent.name}`)"
 
 
 def with_causes(problems: Iterable[Problem], facts: Facts, local: LocalAgent) -> list[Problem]:
     """Name the faults that concern each problem, and suggest commands that work here. Raises ClusterError."""
-    faults = [change for change in local.cluster.changes() if isinstance(change, op.Fault)]
-    return [_with_cause(problem, facts, local, faults) for problem in problems]
+    return [_with_cause(problem, facts, local) for problem in problems]
 
 
-def _with_cause(problem: Problem, facts: Facts, local: LocalAgent, faults: Sequence[op.Fault]) -> Problem:
+def _with_cause(problem: Problem, facts: Facts, local: LocalAgent) -> Problem:
     names = problem.members
     if problem.situation in (Situation.LEADERLESS, Situation.UNHEARD, Situation.ACCUSING):
         names = [*problem.members, *problem.others]
@@ -84,7 +80,7 @@ def _with_cause(problem: Problem, facts: Facts, local: LocalAgent, faults: Seque
     repairs: list[op.Operation] = []
     if problem.situation in NETWORK_SITUATIONS:
         peers = running if running != (asked,) else [agent.name for agent in local.status.members]
-        causes = [fault for fault in faults if any(is_between(fault, asked, peer) for peer in peers)]
+        causes = local.cluster.faults_against([original_of(peer) for peer in peers], asked)
         repairs += filter(None, map(op.inverse, causes))
         if causes:
             texts = ", ".join(f"`{format_operation(fault)}`" for fault in causes)
@@ -115,15 +111,3 @@ def _can_join(local: LocalAgent, targets: Sequence[str]) -> bool:
     if any(agent.name in targets for agent in local.status.members if agent.sends_heartbeats):
         return False
     return local.cluster.supports(op.Join((local.agent.name,), tuple(targets)))
-
-
-def is_between(fault: op.Fault, one: str, other: str) -> bool:
-    """Whether a fault affects the messages between two agents, in either direction."""
-    if one == other:
-        return False
-    if isinstance(fault, op.Partition):
-        return any((one in group) != (other in group) for group in fault.groups)
-    if isinstance(fault, op.LinkOperation):
-        sources, targets = ((one, other) if end == ALL else end for end in (fault.links.source, fault.links.to))
-        return (one in sources and other in targets) or (other in sources and one in targets)
-    return not {one, other}.isdisjoint(op.names_in(fault))

@@ -25,7 +25,7 @@ from moot.lab.model.errors import ClusterError
 from moot.lab.model.goals import Goal
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command
-from moot.lab.model.operations import Operation
+from moot.lab.model.operations import Fault, Operation
 from moot.lab.model.operations.faults import Change
 from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.scenario import Scenario
@@ -167,6 +167,10 @@ class Cluster:
     def obstacles(self, goal: Goal) -> list[Obstacle]:
         """Why a goal is not reached. The list is empty if it is reached."""
         return self._ask(control.GetObstacles(goal), list[Obstacle])
+
+    def faults_against(self, members: Sequence[str], observer: str) -> list[Fault]:
+        """The active faults that give an observer a reason to doubt any of these members, oldest first."""
+        return self._ask(control.GetFaultsAgainst(list(members), observer), list[Fault])
 
     def changes(self) -> list[Change]:
         """The lasting changes that are in effect."""

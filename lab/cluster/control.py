@@ -91,6 +91,11 @@ class GetObstacles(_Request):
     goal: Goal
 
 
+class GetFaultsAgainst(_Request):
+    members: list[str]
+    observer: str
+
+
 class GetChanges(_Request): ...
 
 
@@ -132,6 +137,7 @@ Request: TypeAlias = (
     | CheckScenario
     | WaitFor
     | GetObstacles
+    | GetFaultsAgainst
     | GetChanges
     | GetHistory
     | GetCommands

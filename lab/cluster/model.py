@@ -13,7 +13,7 @@ from moot.lab.cluster.directory import HISTORY
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.goals import Agreed, Goal, Groups
 from moot.lab.model.history import History, decode_record
-from moot.lab.model.history.records import Life
+from moot.lab.model.history.records import Life, LifeEvent
 from moot.lab.model.selectors import Selector, select, with_agent_names
 from moot.lab.model.spec import ClusterSpec, Role
 from moot.lab.model.values import CurrentValues, Reporter
@@ -165,6 +165,10 @@ class ClusterStatus(Struct, kw_only=True):
     """The views of all members that are running and not paused."""
     suspects: dict[str, set[str]] = {}
     """The members that each of these observers suspects."""
+    is_agreed: bool = False
+    """Whether these views reach the goal `agreed`."""
+    exits: dict[str, LifeEvent] = {}
+    """How each agent that is down has exited. See `Process.fate`."""
     reporters: list[Reporter] = []
     """The values of all members that are running and not paused."""
     unobservable: dict[str, str] = {}

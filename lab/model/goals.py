@@ -19,8 +19,9 @@ class _Goal(Struct, frozen=True, tag_field="kind", forbid_unknown_fields=True): 
 class Agreed(_Goal, frozen=True, tag="agreed"):
     """Every running agent sees all running agents, and no other agents, as alive.
 
-    They also agree on which external members are alive. Those are members that the cluster did not start. An entry
-    does not count as alive if it has an old address, or has been under suspicion for `SUSPICION_MAX`.
+    A member without a process must be gone, so not even `leaving`. The agents also agree on which external members
+    are alive. Those are members that the cluster did not start. An entry does not count as alive if it has an old
+    address, or has been under suspicion for `SUSPICION_MAX`.
 
     In all goals, a client that sends heartbeats counts only in the views of a connected majority of the servers.
     """

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from functools import lru_cache, partial
+from functools import partial
 from math import inf
 from typing import Final, assert_never
 
@@ -46,9 +46,10 @@ from moot.lab.model.selectors import ALL, CLONE, original_of, value_names
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.values import CurrentValues, Reporter, no_values
 from moot.lab.model.views import Views
-from moot.lab.model.waiting import Situation
+from moot.lab.model.waiting import GoalCheck
 from moot.lab.model.world import World
-from moot.lab.model.world.epochs import Epochs
+from moot.lab.model.world.epochs import following
+from moot.lab.model.world.present import Present
 
 PEERS_MAX: Final = 3
 """How many running members a starting agent tries to join, unless the operation names them."""
@@ -85,6 +86,7 @@ class Interpreter:
     ) -> None:
         self.roster = Roster(spec, backend.member_name)
         self.world = World(spec.names, keeps_past=False)
+        self.epochs = following(self.world)
         self.faults: ActiveFaults = ()
         self._spec = spec
         self._backend = backend
@@ -97,7 +99,6 @@ class Interpreter:
         self._starts: Counter[str] = Counter()
         self._joining: dict[str, tuple[str, ...]] = {}
         """The members whose pool each agent that is about to start will join."""
-        self._last_epoch = lru_cache(maxsize=1)(lambda revision: Epochs(self.world).last)
         self._founders = set(spec.names)
         self._planned: dict[str, Sequence[str]] = {name: pool for pool in spec.pools for name in pool}
         """For each agent that has had no chance to join yet, the members whose pool it is meant for."""
@@ -156,29 +157,12 @@ class Interpreter:
                 changes.append(op.Kill((name,)))
         return changes
 
-    def state(self) -> Situation:
-        """The current state, which says whether a goal is reached."""
-        world = self.world
-        coverage = {name: world.as_shown(self._backend.coverage(name)) for name in self.roster.members}
-        needs_majority = any(each.needs_majority or each.sends_heartbeats for each in coverage.values())
-        epoch = self._last_epoch(world.revision) if needs_majority else None
-        return Situation(
-            views=self.views(),
-            members=self.roster.members,
-            processes={name: self._backend.state(name) for name in self.roster.names},
-            coverage=coverage,
-            left={name for name, process in world.latest.items() if process.has_left},
-            strangers=world.claims.listed.difference(self.roster.names),
-            external=world.outsiders.difference(self.roster.names),
-            unreadable=world.unreadable(),
-            outdated=world.outdated(self._scheduler.now),
-            faults=self.faults,
-            transports=world.transports,
-            with_quorum=set(filter(epoch.has_quorum, epoch.awake)) if epoch else set(),
-            pool_of={name: epoch.pool_of(name) for name in epoch.awake} if epoch else {},
-            agent_names=self.roster.by_member,
-            values=CurrentValues(self.reporters()),
-        )
+    def present(self) -> Present:
+        return Present(self.world, self.epochs().last, self._scheduler.now)
+
+    def goal_check(self) -> GoalCheck:
+        starting = self.in_state(ProcessState.NEW, self.roster.names)
+        return GoalCheck(self.present(), self.roster.members, starting, self.roster.by_member)
 
     @property
     def has_views(self) -> bool:
@@ -358,9 +342,7 @@ class Interpreter:
         match operation:
             case op.Clear():
                 return {_FAULTS, *self.roster.names}
-            case op.Heal() | op.LinkOperation() | op.Partition():
-                return {_FAULTS}
-            case op.Slow() | op.SetClock() | op.Flood():
+            case op.Heal() | op.LinkOperation() | op.Partition() | op.Slow() | op.SetClock() | op.Flood():
                 return {_FAULTS}
             case op.Add() | op.Clone():
                 return {_ROSTER}

@@ -1,15 +1,9 @@
-"""Views, and what it means for them to agree. Goals, checkers and `moot cluster views` all use these definitions.
-
-The live page repeats `groups` in JavaScript; `tests/fixtures/lab/views.json` keeps the two the same.
-"""
+"""Views: the statuses that an observer gives the members. `world.present` says whether they agree."""
 
 import enum
 import re
-from collections.abc import Mapping, Set
+from collections.abc import Mapping
 from typing import Final, TypeAlias
-
-from moot.gossip.faults.model import FORGED_NAMES
-from moot.lab.model.selectors import original_of
 
 
 class Status(enum.StrEnum):
@@ -46,22 +40,14 @@ def alive_in(view: View) -> frozenset[str]:
     return frozenset(name for name, status in view.items() if status is Status.ALIVE)
 
 
-def agreed(views: Views, external: Set[str] = frozenset(), clients: Set[str] = frozenset()) -> bool:
-    """Whether every member is settled, given the views of all running agents. False if no agent is running.
-
-    `external` are real members that the cluster did not start. Only the agents can tell whether those are running, so
-    it is enough that they agree. A forged member is never running. `clients` are running members that have no view.
-    """
-    if not views:
-        return False
-    alive = alive_in(next(iter(views.values())))
-    running = {original_of(observer) for observer in views} | alive.intersection(external).difference(FORGED_NAMES)
-    return all(alive_in(view) == running | clients for view in views.values())
-
-
 def groups(views: Views) -> list[list[str]]:
     """Group the observers that see the same members as alive, with the largest group first."""
+    return group_by_alive({observer: alive_in(view) for observer, view in views.items()})
+
+
+def group_by_alive(alive: Mapping[str, frozenset[str]]) -> list[list[str]]:
+    """Like `groups`, for the members that each observer sees as alive."""
     by_alive: dict[frozenset[str], list[str]] = {}
-    for observer, view in views.items():
-        by_alive.setdefault(alive_in(view), []).append(observer)
+    for observer, members in alive.items():
+        by_alive.setdefault(members, []).append(observer)
     return sorted(by_alive.values(), key=len, reverse=True)

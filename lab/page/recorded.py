@@ -8,6 +8,7 @@ import trio
 
 from moot.gossip.errors import ConfigError
 from moot.http.messages import LINES, HttpError, Request, Response
+from moot.lab.page.commentary import notes_on
 from moot.lab.page.logs import log_records
 from moot.lab.page.server import Handler
 from moot.lab.runs.library import history_of, logs_beside
@@ -21,7 +22,7 @@ class RecordedRuns:
         self.handlers: dict[tuple[str, str], Handler] = {("GET", "history"): self.history}
 
     async def history(self, request: Request) -> Response:
-        """Serve one run's history and logs, with the names of all runs added to the header."""
+        """Serve one run's history, notes and logs, with the names of all runs added to the header."""
         run = request.query.first("run") or next(iter(self._files))
         if run not in self._files:
             raise HttpError(404, "there is no such run")
@@ -29,7 +30,8 @@ class RecordedRuns:
         first, _, records = text.partition("\n")
         header = json.loads(first) | {"run": run, "runs": list(self._files)}
         logs = await trio.to_thread.run_sync(log_records, header.get("began", 0.0), logs_beside(self._files[run]))
-        lines = [json.dumps(header), records.rstrip("\n"), *logs]
+        notes = await trio.to_thread.run_sync(lambda: notes_on(history_of(self._files[run])))
+        lines = [json.dumps(header), records.rstrip("\n"), *notes, *logs]
         return Response("\n".join(lines).encode(), LINES)
 
 

@@ -8,6 +8,7 @@ from functools import partial
 from typing import Final
 
 import trio
+from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import address_of
@@ -16,6 +17,7 @@ from moot.http.client.inspection import MemberList, member_list
 from moot.http.schema import Event, EventKind, MemberView
 from moot.lab.cluster.access import connect
 from moot.lab.cluster.server.records import RecentRecords
+from moot.lab.model.coverage import MOOT
 from moot.lab.model.history.records import Life, LifeEvent, Seen
 from moot.lab.model.views import Status, View
 from moot.lab.page.server import records_handlers
@@ -26,6 +28,8 @@ POLL_INTERVAL: Final = 1.0
 """Seconds between requests for a member list, and between attempts to reconnect."""
 OVERLAP: Final = "5s"
 """How far back a new connection replays events, so that none is missed."""
+REMOTE: Final = replace(MOOT, admits_outsiders=True)
+"""The members that are not followed are outsiders: nothing says whether they are running."""
 STATUSES: Final = {status.value: status for status in Status}
 
 
@@ -112,7 +116,7 @@ class RemotePool:
         observer = listed.observer
         if observer not in self._views:
             own = next((address_of(member) for member in listed.members if member["Name"] == observer), "")
-            self._records.add(Life(now, observer, LifeEvent.STARTED, address=own))
+            self._records.add(Life(now, observer, LifeEvent.STARTED, address=own, coverage=REMOTE))
         before = self._views.get(observer, {})
         view = {member["Name"]: STATUSES.get(member["Status"], Status.NONE) for member in listed.members}
         self._views[observer] = view

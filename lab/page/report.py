@@ -15,6 +15,7 @@ from moot.lab.checks.verdicts import Outcome, Verdict, took
 from moot.lab.model.history import History
 from moot.lab.model.scenario import Expect
 from moot.lab.page.bundle import one_file
+from moot.lab.page.commentary import notes_on
 from moot.lab.page.logs import log_records
 from moot.lab.page.summary import Reported, command_lines, setup_of, summary
 from moot.lab.runs.headlines import format_tally, headline_of, known_problem
@@ -68,9 +69,9 @@ def write_report(runs: Sequence[Result], directory: Path) -> Path:
             if _has_page(result):
                 lines = _lines(run)
                 _write(directory / f"{name}.jsonl", "".join(f"{line}\n" for line in lines))
-                logs = log_records(result.history.began, result.logs)
+                shown = [*lines, *notes_on(result.history), *log_records(result.history.began, result.logs)]
                 title = printable(result.scenario.name)
-                _write(directory / f"{name}.html", one_file([*lines, *logs], title, _verdicts(result, run.replay)))
+                _write(directory / f"{name}.html", one_file(shown, title, _verdicts(result, run.replay)))
             else:  # an earlier report in this folder may have them
                 (directory / f"{name}.jsonl").unlink(missing_ok=True)
                 (directory / f"{name}.html").unlink(missing_ok=True)

@@ -2,6 +2,7 @@
 
 import errno
 import hashlib
+import json
 import secrets
 import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -9,9 +10,7 @@ from pathlib import Path
 from typing import Final
 
 import trio
-from msgspec.json import encode
 
-from moot.gossip.decoding import decode_json
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.record import Address
 from moot.http.hosts import check_origin, is_local
@@ -32,6 +31,7 @@ from moot.lab.cluster.server.records import RecentRecords
 from moot.lab.model.history import encode_record
 from moot.lab.model.history.records import Record
 from moot.lab.page.bundle import asset_files, served_page
+from moot.lab.page.commentary import Commentary, notes_on
 
 PORTS: Final = range(4640, 4740)
 HEADERS: Final[Headers] = (("X-Content-Type-Options", "nosniff"), ("Referrer-Policy", "no-referrer"))
@@ -121,24 +121,28 @@ def records_handlers(
 
     async def history(_request: Request) -> Response:
         """Serve all records so far. The first line gives the position from which to stream newer ones."""
-        first, *lines = records.history([]).dump()
-        live = {"live": True, "now": records.now(), "position": records.position}
-        return Response("\n".join([encode(decode_json(first) | header() | live).decode(), *lines]).encode(), LINES)
+        so_far = records.history([])
+        fields = so_far.header() | header() | {"live": True, "now": records.now(), "position": records.position}
+        lines = await trio.to_thread.run_sync(lambda: [*map(encode_record, so_far.records), *notes_on(so_far)])
+        return Response("\n".join([json.dumps(fields), *lines]).encode(), LINES)
 
     async def stream(request: Request) -> Response:
-        """Stream arrays of new records as Server-Sent Events. Also send the current time once a second."""
+        """Stream arrays of new records and notes as Server-Sent Events. Also send the current time once a second."""
         position = int_parameter(request.query, "after")
 
         async def write(send: Send) -> None:
             sent = position
+            commentary = Commentary([])
+            await trio.to_thread.run_sync(commentary.add, _in_order(records.until(sent)))  # the page has these
             while True:
                 with trio.move_on_after(CLOCK_INTERVAL):
                     await records.wait(sent)
                     await trio.sleep(BATCH_TIME)
-                fresh = records.since(sent)
+                fresh = _in_order(records.since(sent))
                 sent = records.position
                 if fresh:
-                    await send(_event(fresh, sent))
+                    notes = await trio.to_thread.run_sync(commentary.add, fresh)
+                    await send(f"id: {sent}\ndata: [{','.join([*map(encode_record, fresh), *notes])}]\n\n".encode())
                 await send(b"event: now\ndata: %f\n\n" % records.now())
 
         return Response(content_type="text/event-stream", stream=Stream(write))
@@ -146,9 +150,8 @@ def records_handlers(
     return {("GET", "history"): history, ("GET", "stream"): stream}
 
 
-def _event(records: Sequence[Record], position: int) -> bytes:
-    lines = [encode_record(record) for record in sorted(records, key=lambda record: record.at)]
-    return f"id: {position}\ndata: [{','.join(lines)}]\n\n".encode()
+def _in_order(records: Sequence[Record]) -> list[Record]:
+    return sorted(records, key=lambda record: record.at)
 
 
 def int_parameter(query: Parameters, name: str) -> int:

@@ -109,10 +109,10 @@ class SimulatedSession(Session):
         return self._interpreter.is_busy
 
     def _is_reached(self, goal: Goal, *, is_startup: bool) -> bool:
-        return self._interpreter.state().is_reached(goal)
+        return self._interpreter.goal_check().is_reached(goal)
 
     def _obstacles(self, goal: Goal) -> Sequence[Obstacle]:
-        return self._interpreter.state().obstacles(goal)
+        return self._interpreter.goal_check().obstacles(goal)
 
     def _record(self, record: Record) -> None:
         self._history.add(record)

@@ -14,6 +14,10 @@ from moot.lab.model.history.records import Command, Ended, FaultBegan, FaultEnde
 from moot.lab.model.operations import Fault, Prune
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.views import Status
+from moot.lab.model.waiting import GoalCheck
+from moot.lab.model.world import World
+from moot.lab.model.world.epochs import Epochs
+from moot.lab.model.world.present import Present
 
 NAMES = ("a", "b", "c")
 POLLED = Coverage("polled", (Observable.MEMBERS, Observable.VALUES), 0.5, is_exact=False)
@@ -95,3 +99,9 @@ def covered(run: History, coverage: Coverage, names: Sequence[str] = NAMES) -> H
         for record in run.records
     ]
     return replace(run, records=records)
+
+
+def at_the_end(run: History) -> GoalCheck:
+    """Compare goals with the end of a run."""
+    world = World.of(run)
+    return GoalCheck(Present(world, Epochs(world).last, world.end), run.names)

@@ -10,9 +10,9 @@ from moot.cli.console import COLOURS, echo
 from moot.gossip import text
 from moot.gossip.text import natural
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus
-from moot.lab.model.selectors import CLONE, format_selector, numbered, original_of
+from moot.lab.model.selectors import CLONE, format_selector, numbered
 from moot.lab.model.spec import Role
-from moot.lab.model.views import Status, agreed, alive_in, groups
+from moot.lab.model.views import Status, alive_in, groups
 
 HEAD = ["Name", "Status", "Seen by", "Gossip", "HTTP", "Pid"]
 SYMBOLS = {"alive": "+", "suspect": "s", "leaving": "<", "left": "-", "failed": "x"}
@@ -187,11 +187,8 @@ def _agreement(status: ClusterStatus) -> list[str]:
     if len(status.views) == 1:
         return [f"only one agent {'has a view' if len(running) > 1 else 'is running'}"]
     if len(agreeing) == 1:
-        external = alive_in(status.views[agreeing[0][0]]).difference(agent.name for agent in status.agents)
-        clients = {original_of(agent.name) for agent in running if agent.role == "client"}
-        is_agreed = agreed(status.views, external, clients)
-        what = "agree" if is_agreed else "see the same members as alive, but not the running ones"
-        subject = "servers" if clients - status.views.keys() else "agents"
+        what = "agree" if status.is_agreed else "see the same members as alive, but not the running ones"
+        subject = "servers" if any(agent.sends_heartbeats for agent in running) else "agents"
         return [f"all {len(status.views)} running {subject} {what}"]
     numbers = {agent.name: number for number, agent in enumerate(status.members, 1)}
     lines = []

@@ -14,6 +14,7 @@ from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.processes.sockets import is_from_other_network
 from moot.lab.cluster.server.shutdown import Shutdown
 from moot.lab.cluster.server.supervisor import Supervisor
+from moot.lab.model.world.causes import Causes
 
 
 class ControlServer:
@@ -85,7 +86,9 @@ class ControlServer:
             case control.WaitFor(goal, within, starting):
                 return await supervisor.wait(goal, within, starting=starting)
             case control.GetObstacles(goal):
-                return supervisor.interpreter.state().obstacles(goal)
+                return supervisor.interpreter.goal_check().obstacles(goal)
+            case control.GetFaultsAgainst(members, observer):
+                return Causes(supervisor.interpreter.world).faults_against(members, observer)
             case control.GetChanges():
                 return supervisor.interpreter.changes()
             case control.GetHistory():

@@ -10,7 +10,17 @@ import trio
 
 from moot.lab.cluster.clock import ClusterClock
 from moot.lab.model.history import History, encode_record
-from moot.lab.model.history.records import FaultBegan, FaultEnded, Introduced, Life, LifeEvent, Record, Seen, Value
+from moot.lab.model.history.records import (
+    FaultBegan,
+    FaultEnded,
+    Introduced,
+    Life,
+    Listing,
+    Record,
+    Seen,
+    Sockets,
+    Value,
+)
 
 RECENT_MAX: Final = 200_000
 """When there are more records than this in memory, the older half is compacted."""
@@ -91,9 +101,13 @@ class RecentRecords:
         first = len(self.records) - (self.position - position)
         return self.records[first:] if 0 <= first <= len(self.records) else list(self.records)
 
+    def until(self, position: int) -> list[Record]:
+        """The records that `since` leaves out."""
+        return self.records[: len(self.records) - len(self.since(position))]
+
 
 def _compact(records: Sequence[Record]) -> list[Record]:
-    """Keep only the records of the final state: the latest views, values, process states and active faults."""
+    """Keep only the records that the present of a `World` depends on. A test compares the two worlds."""
     latest: dict[Hashable, Record] = {}
     for record in records:
         match record:
@@ -102,7 +116,9 @@ def _compact(records: Sequence[Record]) -> list[Record]:
             case Introduced():
                 latest["introduced", *record.members] = record
             case Life():
-                latest[record.agent, record.what is LifeEvent.STARTED] = record
+                latest["life", record.agent, record.what] = record
+            case Listing() | Sockets():
+                latest[type(record), record.agent] = record
             case Value():
                 latest["value", record.agent, record.name] = record
             case FaultBegan():

@@ -161,6 +161,8 @@ class Supervisor:
             self._outline(),
             views=views,
             suspects={name: interpreter.world.claims.suspects(name) for name in views},
+            is_agreed=interpreter.present().is_agreed,
+            exits={agent: each.fate for agent, each in interpreter.world.latest.items() if each.fate is not None},
             reporters=interpreter.reporters(),
             unobservable=self.launcher.unobservable(),
             age=self._scheduler.now,
@@ -300,7 +302,7 @@ class Supervisor:
             return 0.0
         began = trio.current_time()
         self.launcher.check_observed()
-        while not self.interpreter.state().is_reached(goal):
+        while not self.interpreter.goal_check().is_reached(goal):
             self.launcher.check_observed()
             if starting:
                 await self.launcher.check_running(self._started())

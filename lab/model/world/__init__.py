@@ -7,13 +7,14 @@ and the checkers apply those of a history, so both arrive at the same world. It 
   active, and which requests were sent. A fact is something that happened, never something that was only intended.
 - **Claims**: what each process reported, in its member list and in its values. A claim can be wrong.
 
-Two more modules derive everything else from the facts, and never from the claims:
+Two more modules use only the facts:
 
-- `epochs` divides the run at each disturbance. Nothing that the lab controls changes during an epoch, so an epoch can
-  say who is awake, who reaches whom, and who has a majority.
-- `rumours` says who has a reason to doubt a member. This is the only kind of excuse for a wrong claim.
+- `epochs` divides the run at each disturbance. Nothing that the lab controls changes during an epoch, so each epoch
+  has its awake members, its working links, and its majorities.
+- `rumours` finds the agents that have a reason to doubt a member. This is the only kind of excuse for a wrong claim.
 
-`moot.lab.checks.promises` compares the claims with the epochs.
+Three compare the claims with them: `present` says whether the members agree now, `causes` names the trigger of each
+change in a view, and `moot.lab.checks.promises` says whether the claims were right in time.
 """
 
 from collections.abc import Iterator, Sequence
@@ -304,10 +305,6 @@ class World:
         unread = dict.fromkeys(sorted(self.value_names.get(process.start.coverage.program, ())))
         values = {name: changes[-1].value for name, changes in process.values.items()}
         return Reporter(agent, process.pool_name, process.address, unread | values)
-
-    def unreadable(self) -> set[str]:
-        """The agents whose member lists cannot be read at the moment."""
-        return {agent for agent, each in self.latest.items() if each.listings and not each.listings[-1].is_readable}
 
     def misplacement(self, seen: Seen, at: float) -> Claim | None:
         """The wrong claim that the address in a running member's entry makes, or None if it is right."""

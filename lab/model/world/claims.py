@@ -32,6 +32,7 @@ class Claims:
         self._current: dict[str, dict[str, Status]] = {}
         """The views that `current` has been asked for."""
         self._snapshots: dict[str, View] = {}
+        self._by_status: dict[str, dict[Status, frozenset[str]]] = {}
 
     def add(self, seen: Seen) -> None:
         changes = self._changes.setdefault(seen.observer, {})[seen.subject] = self.changes(
@@ -46,7 +47,7 @@ class Claims:
                 self._end_suspicion(seen)
             if seen.suspected:
                 self.suspicions.setdefault((seen.observer, seen.subject), []).append((Span(seen.at, inf), seen))
-        self._snapshots.pop(seen.observer, None)
+        self._drop_copies(seen.observer)
         current = self._current.get(seen.observer, {})
         if seen.status is Status.NONE:
             current.pop(seen.subject, None)
@@ -68,7 +69,11 @@ class Claims:
         for observer in introduced.members:
             self._introductions[observer] = introduced
             self._current.pop(observer, None)
-            self._snapshots.pop(observer, None)
+            self._drop_copies(observer)
+
+    def _drop_copies(self, observer: str) -> None:
+        self._snapshots.pop(observer, None)
+        self._by_status.pop(observer, None)
 
     def forget(self, observer: str, at: float) -> None:
         """Empty an observer's list, because it has a new process."""
@@ -94,6 +99,13 @@ class Claims:
         if observer not in self._snapshots:
             self._snapshots[observer] = dict(self.current(observer))
         return self._snapshots[observer]
+
+    def with_status(self, observer: str, status: Status) -> frozenset[str]:
+        """The members to which an observer gives a status now."""
+        known = self._by_status.setdefault(observer, {})
+        if status not in known:
+            known[status] = frozenset(member for member, each in self.current(observer).items() if each is status)
+        return known[status]
 
     def suspects(self, observer: str) -> set[str]:
         """The members that an observer suspects now."""

@@ -7,8 +7,8 @@ that follow each other without a break count together.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
-from functools import cache, cached_property
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache, cached_property, lru_cache
 from itertools import pairwise
 from math import inf
 from operator import attrgetter
@@ -291,9 +291,7 @@ class Epochs:
         self.faults = _lasting(world.faults, self.shortest)
         """The faults that have an effect, in the order in which they began."""
         disturbances = [*_disturbances(world, self), Disturbance(inf, "")]
-        self.all = [
-            Epoch(world, self, disturbance, following.at) for disturbance, following in pairwise(disturbances)
-        ]
+        self.all = [Epoch(world, self, disturbance, next_one.at) for disturbance, next_one in pairwise(disturbances)]
 
     def __iter__(self) -> Iterator[Epoch]:
         return iter(self.all)
@@ -312,6 +310,12 @@ class Epochs:
     def during(self, span: Span) -> list[Epoch]:
         """The epochs that an interval touches, including one that begins at its end."""
         return self.all[self.index(span.began) : self.index(span.ended) + 1]
+
+
+def following(world: World, shortest: float | None = None) -> Callable[[], Epochs]:
+    """Return a function that gives the epochs of a growing world. It divides the run again only if facts change."""
+    at_revision = lru_cache(maxsize=1)(lambda revision: Epochs(world, shortest))
+    return lambda: at_revision(world.revision)
 
 
 def is_disturbing(world: World, command: Command) -> bool:

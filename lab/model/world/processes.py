@@ -77,6 +77,18 @@ class Process:
         return any(leave.covers(at) for leave in self.leaves)
 
     @property
+    def is_readable(self) -> bool:
+        """Whether the lab can read its member list at the moment."""
+        return not self.listings or self.listings[-1].is_readable
+
+    @property
+    def fate(self) -> LifeEvent | None:
+        """How it has exited, if it has. A signal that no operation has sent counts as ENDED."""
+        if self.exit is None:
+            return None
+        return LifeEvent.ENDED if self.exit.is_unasked else self.exit.what
+
+    @property
     def has_left(self) -> bool:
         """Whether it has exited after a graceful leave."""
         return self.exit is not None and self.exit.what is LifeEvent.LEFT

@@ -71,7 +71,7 @@ class Page {
   async follow(position) {
     const onRecords = (records) => {
       this.model.add(records);
-      this.player.syncClock(records.at(-1).at);
+      this.player.syncClock(this.model.end);
       this.change();
     };
     const onConnected = (connected) => {

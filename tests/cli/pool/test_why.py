@@ -5,15 +5,12 @@ from typing import Any, Literal
 
 import pytest
 
-from moot.cli.pool.causes import is_between
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, Process, find_problems
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.http.client.nomad import Member
 from moot.http.schema import Contact, Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation
 from moot.lab.model.backend import ProcessState
-from moot.lab.model.operations import Fault
-from moot.lab.model.operations.syntax import parse_operation
 from tests.cli.responses import TIME, event, member_view
 
 HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}
@@ -167,19 +164,6 @@ def test_every_situation_is_found_by_some_facts() -> None:
     found = {situation for _, expected in CASES.values() for situation, *_ in expected}
     assert found == set(Situation) - {Situation.FORCED}  # only the force-leave itself reports that
     assert set(DESCRIPTIONS) == set(Situation)
-
-
-@pytest.mark.parametrize(
-    ("text", "expected"),
-    [
-        *((text, True) for text in ("cut a", "cut b>a", "loss 5%", "partition b,c", "slow b 1s")),
-        *((text, False) for text in ("cut c", "cut a>c", "partition a,b", "partition c", "slow c 1s")),
-    ],
-)
-def test_only_a_fault_between_two_members_is_named_as_the_cause(text: str, expected: bool) -> None:
-    fault = parse_operation(text)
-    assert isinstance(fault, Fault)
-    assert is_between(fault, "a", "b") is expected
 
 
 def test_commands_quote_names_and_go_to_the_agent_that_was_asked() -> None:

@@ -3,18 +3,24 @@
 import pytest
 from msgspec.structs import replace
 
-from moot.lab.model.backend import ProcessState
 from moot.lab.model.coverage import Coverage
 from moot.lab.model.goals import parse_goal
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Record, Seen, Waited
-from moot.lab.model.operations import Fault
-from moot.lab.model.operations.syntax import parse_operation
-from moot.lab.model.views import Status
-from moot.lab.model.waiting import Situation
-from moot.lab.model.world import World
-from moot.lab.model.world.epochs import Epochs
-from tests.support.runs import POLLED, covered, crash, fault, history, life, outcome, pause, saw, started, symptoms
+from tests.support.runs import (
+    POLLED,
+    at_the_end,
+    covered,
+    crash,
+    fault,
+    history,
+    life,
+    outcome,
+    pause,
+    saw,
+    started,
+    symptoms,
+)
 
 CLIENT = Coverage(POLLED.program, (), is_exact=False, sends_heartbeats=True, failover=300.0)
 
@@ -121,15 +127,8 @@ def test_a_client_that_leaves_need_not_be_listed_as_left() -> None:
     ],
 )
 def test_goals_ask_a_majority(goal: str, client: str, statuses: str, cut: str | None, is_reached: bool) -> None:
-    faults = () if cut is None else (parse_operation(cut),)
-    servers = dict.fromkeys("abc", Status.ALIVE)
-    epoch = Epochs(World.of(run_of(*([] if cut is None else [lasting(cut)])))).last
-    state = Situation(
-        with_quorum=set(filter(epoch.has_quorum, epoch.awake)),
-        views={name: servers | {"x": Status(word)} for name, word in zip("abc", statuses.split(), strict=True)},
-        members="abcx",
-        processes=dict.fromkeys("abc", ProcessState.RUNNING) | {"x": ProcessState(client)},
-        coverage=dict.fromkeys("abc", POLLED) | {"x": CLIENT},
-        faults=tuple(each for each in faults if isinstance(each, Fault)),
-    )
+    records: list[Record] = [saw(20, name, "x", word) for name, word in zip("abc", statuses.split(), strict=True)]
+    records += [] if cut is None else [lasting(cut)]
+    records += [crash(10, "x")] if client == "ended" else []
+    state = at_the_end(run_of(*records))
     assert state.is_reached(parse_goal(goal)) == is_reached

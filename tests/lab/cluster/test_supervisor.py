@@ -14,12 +14,13 @@ from moot.lab.cluster.server import records
 from moot.lab.cluster.server.records import HistoryFile, RecentRecords
 from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.goals import parse_goal
-from moot.lab.model.history import decode_record
-from moot.lab.model.history.records import Command, Life, Record, Sample
+from moot.lab.model.history import History, decode_record
+from moot.lab.model.history.records import Command, Life, Listing, Record, Sample
 from moot.lab.model.operations import Kill, Leave
 from tests.cli.commands import moot
 from tests.support.agents import do, reach, run_cluster
 from tests.support.processes import Piped, until
+from tests.support.runs import at_the_end, crash, fault, history, life, pause, saw, started
 
 pytestmark = pytest.mark.usefixtures("own_state_folder")
 
@@ -117,6 +118,22 @@ async def test_the_history_file_keeps_the_records_that_the_page_drops(
     await file.flush()
     assert file.size == file.path.stat().st_size
     assert [decode_record(line) for line in file.path.read_text().splitlines()] == added
+
+
+def test_the_records_that_the_page_keeps_give_the_same_present(monkeypatch: pytest.MonkeyPatch) -> None:
+    def present(kept: list[Record]) -> object:
+        now = at_the_end(History(records=sorted(kept, key=lambda record: record.at))).present
+        return now.views, now.unreadable, now.epoch.up.keys(), now.epoch.awake, list(now.epoch.faults)
+
+    monkeypatch.setattr(records, "RECENT_MAX", 60)
+    changes = [*pause(2, 5, "a"), life(6, "a", "paused"), life(7, "a", "leaving"), crash(8, "b"), started(10, "b")]
+    faults = [*fault(11, 15, "cut a"), fault(16, 999, "cut b")[0], Listing(17, "c", is_readable=False)]
+    run = history(changes, faults, (saw(at, "c", "a", "failed" if at % 2 else "alive") for at in range(20, 100)))
+    recent = RecentRecords()
+    for record in run.records:
+        recent.add(record)
+    assert len(recent.records) <= 60
+    assert present(recent.records) == present(run.records)
 
 
 async def test_records_wait_for_a_full_disk_but_never_leave_a_gap(

@@ -7,17 +7,17 @@ from hypothesis import given
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model.backend import ProcessState
 from moot.lab.model.coverage import MOOT, Coverage, Observable
 from moot.lab.model.goals import Agreed, Goal, Groups, format_goal, parse_goal
-from moot.lab.model.history.records import Record
+from moot.lab.model.history import History
+from moot.lab.model.history.records import FaultBegan, Listing, Record
 from moot.lab.model.operations import Partition
+from moot.lab.model.selectors import original_of
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import Status, View, Views, groups
-from moot.lab.model.waiting import Situation
-from moot.lab.model.world import World
+from moot.lab.model.waiting import GoalCheck
 from tests.lab.model.strategies import goals
-from tests.support.runs import crash, history, saw, started
+from tests.support.runs import at_the_end, crash, history, saw, started
 
 
 def view(alive: str, **others: str) -> View:
@@ -46,6 +46,7 @@ def test_an_invalid_goal_is_refused(text: str) -> None:
         ({"a": view("ab", c="failed"), "b": view("ab")}, ["agreed", "groups 1"]),
         ({"a": view("ab"), "b": view("ab")}, ["agreed", "groups 1", "c gone"]),
         ({"a": view("a", b="leaving"), "b": view("ab")}, ["c gone"]),
+        ({"a": view("ab", c="leaving"), "b": view("ab", c="left")}, []),
         ({"a": view("ab"), "b": view("ab"), "c": view("c")}, ["groups 2"]),
         ({"a": view("a"), "a~2": view("a")}, ["agreed", "groups 1", "c gone"]),
     ],
@@ -60,10 +61,16 @@ def test_observers_are_grouped_by_the_members_that_they_see_as_alive() -> None:
     assert groups(views) == [["b", "c"], ["a"]]
 
 
-def state_of(views: Views, **processes: ProcessState) -> Situation:
-    """The members are a, b and c. Those without a view have exited, unless `processes` says otherwise."""
-    states = {name: ProcessState.RUNNING if name in views else ProcessState.ENDED for name in "abc"} | processes
-    return Situation(views=views, members="abc", processes=states, strangers={"x", "z", "ghost-1"}, external={"x"})
+def state_of(views: Views, *records: Record, coverage: Coverage = MOOT) -> GoalCheck:
+    """The members are a, b and c. Those without a view have exited. x is an outsider, and z was invented."""
+    starts = [
+        started(0, name, coverage=coverage, member=original_of(name)) for name in dict.fromkeys([*"abc", *views])
+    ]
+    earlier = [saw(1, "a", name, "alive", address="a:2" if name == "x" else "") for name in "bcxz"]
+    earlier += [saw(2, "a", name, "none", address="") for name in "bcxz"]
+    exits = [crash(3, name) for name in "abc" if name not in views]
+    listed = [saw(4, each, name, status, address="") for each in views for name, status in views[each].items()]
+    return at_the_end(History(list("abc"), records=[*starts, *earlier, *exits, *listed, *records]))
 
 
 @pytest.mark.parametrize(
@@ -109,7 +116,7 @@ def test_the_obstacles_to_a_goal_are_named(goal: str, views: Views, obstacles: l
 
 
 def test_an_agent_that_is_starting_is_an_obstacle() -> None:
-    [obstacle] = state_of({"a": view("a")}, c=ProcessState.NEW).obstacles(parse_goal("agreed"))
+    [obstacle] = dataclasses.replace(state_of({"a": view("a")}), starting=["c"]).obstacles(parse_goal("agreed"))
     assert obstacle.text == "still starting: c"
 
 
@@ -137,38 +144,31 @@ INEXACT = Coverage("service", (Observable.MEMBERS,), is_exact=False)
 def test_a_goal_accepts_the_kinds_of_gone_that_a_program_has(
     coverage: Coverage, shown: str, reached: list[str]
 ) -> None:
-    state = dataclasses.replace(state_of({"a": view("a", c=shown)}), coverage={"a": coverage})
+    state = state_of({"a": view("a", c=shown)}, coverage=coverage)
     assert [word for word in ("failed", "left", "gone") if state.is_reached(parse_goal(f"c {word}"))] == reached
 
 
+def partition(name: str) -> Record:
+    return FaultBegan(5, Partition(((name,),)))
+
+
 def test_a_group_cannot_span_a_partition() -> None:
-    state = state_of({"a": view("ab"), "b": view("ab"), "c": view("c")})
-    assert dataclasses.replace(state, faults=(Partition((("c",),)),)).is_reached(Groups(2))
-    assert not dataclasses.replace(state, faults=(Partition((("a",),)),)).is_reached(Groups(2))
+    views = {"a": view("ab"), "b": view("ab"), "c": view("c")}
+    assert state_of(views, partition("c")).is_reached(Groups(2))
+    assert not state_of(views, partition("a")).is_reached(Groups(2))
 
 
 @pytest.mark.parametrize(
-    ("majority_view", "with_quorum", "reached"),
-    [
-        (view("ab", c="failed"), {"a", "b"}, ["groups 2", "c failed"]),
-        (view("abc"), {"a", "b"}, []),
-        (view("abc"), set(), ["groups 2", "agreed"]),
-    ],
+    ("majority_view", "reached"), [(view("ab", c="failed"), ["groups 2", "c failed"]), (view("abc"), [])]
 )
-def test_no_goal_waits_for_a_list_that_lacks_its_majority(
-    majority_view: View, with_quorum: set[str], reached: list[str]
-) -> None:
-    state = dataclasses.replace(
-        state_of({"a": majority_view, "b": majority_view, "c": view("abc")}),
-        coverage=dict.fromkeys("abc", replace(INEXACT, needs_majority=True)),
-        faults=(Partition((("c",),)),),
-        with_quorum=with_quorum,
-    )
+def test_no_goal_waits_for_a_list_that_lacks_its_majority(majority_view: View, reached: list[str]) -> None:
+    views = {"a": majority_view, "b": majority_view, "c": view("abc")}
+    state = state_of(views, partition("c"), coverage=replace(INEXACT, needs_majority=True))
     assert [goal for goal in ("groups 2", "c failed", "agreed") if state.is_reached(parse_goal(goal))] == reached
 
 
 def test_a_list_that_cannot_be_read_reaches_no_goal() -> None:
-    assert not dataclasses.replace(state_of({"a": view("a")}), unreadable={"a"}).is_reached(Agreed())
+    assert not state_of({"a": view("a")}, Listing(5, "a", is_readable=False)).is_reached(Agreed())
 
 
 MOVED = [
@@ -191,8 +191,6 @@ MOVED = [
     ],
 )
 def test_an_outdated_entry_does_not_count_as_alive(records: list[Record], obstacles: list[str]) -> None:
-    world = World.of(history(records, names="ab"))
-    state = state_of({name: world.claims.current(name) for name in "ab"})
-    state = dataclasses.replace(state, outdated=world.outdated(100.0))
+    state = at_the_end(history(records, names="ab"))
     assert [obstacle.text for obstacle in state.obstacles(Agreed())] == obstacles
     assert state.is_reached(parse_goal("b alive")) == (not obstacles)

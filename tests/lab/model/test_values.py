@@ -5,18 +5,18 @@ import re
 import pytest
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model.backend import ProcessState
 from moot.lab.model.errors import Unsupported
 from moot.lab.model.goals import parse_goal
+from moot.lab.model.history.records import FaultBegan, Record, Value
 from moot.lab.model.operations import Partition
 from moot.lab.model.operations.faults import ActiveFaults
 from moot.lab.model.selectors import parse_selector, select
 from moot.lab.model.values import CurrentValues, Reporter
-from moot.lab.model.waiting import Situation
+from moot.lab.model.waiting import GoalCheck
 from moot.lab.runs import simulated
 from moot.lab.runs.scenario_file import load
 from moot.testing import SimulatedCluster
-from tests.support.runs import POLLED
+from tests.support.runs import POLLED, at_the_end, covered, crash, history
 
 NAMES = ["m-1", "m-2", "m-3"]
 
@@ -67,6 +67,15 @@ def test_a_selector_without_a_clear_meaning_is_refused(values: CurrentValues, se
         values.pinned(parse_selector(selector))
 
 
+def state_with(values: CurrentValues, faults: ActiveFaults = ()) -> GoalCheck:
+    """A run that ends with these values. The members without any have exited."""
+    records: list[Record] = [crash(2, name) for name in NAMES if name not in values.of("id")]
+    for name in ("id", "role", "state", "leader"):
+        records += [Value(3, agent, name, value) for agent, value in values.of(name).items()]
+    records += [FaultBegan(4, fault) for fault in faults]
+    return at_the_end(covered(history(records, names=NAMES), POLLED, NAMES))
+
+
 @pytest.mark.parametrize(
     ("values", "faults", "goal", "obstacle"),
     [
@@ -82,9 +91,7 @@ def test_a_selector_without_a_clear_meaning_is_refused(values: CurrentValues, se
     ],
 )
 def test_goals_by_value(values: CurrentValues, faults: ActiveFaults, goal: str, obstacle: str) -> None:
-    processes = {name: ProcessState.RUNNING if name in values.of("id") else ProcessState.ENDED for name in NAMES}
-    coverage = dict.fromkeys(NAMES, POLLED)
-    state = Situation(views={}, members=NAMES, processes=processes, coverage=coverage, faults=faults, values=values)
+    state = state_with(values, faults)
     found = "".join(map(str, state.obstacles(parse_goal(goal))))
     assert found.startswith(obstacle) if obstacle else not found
 
@@ -113,6 +120,6 @@ def test_the_simulator_has_no_values() -> None:
 
 
 def test_a_goal_about_no_member_is_an_error() -> None:
-    state = Situation(views={}, members=NAMES, processes={}, coverage=dict.fromkeys(NAMES, POLLED), values=ROLES)
+    state = state_with(ROLES)
     with pytest.raises(ConfigError, match="selects no member"):
         state.is_reached(parse_goal("!1-3 role=master"))

@@ -11,7 +11,7 @@ from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Expect, RandomFaults, Step, Wait
 from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
-from moot.lab.model.waiting import Situation
+from moot.lab.model.waiting import GoalCheck
 from moot.lab.runs.nemesis import KINDS, expand_random_steps
 from moot.lab.runs.results import judge
 from moot.lab.runs.simulated import run
@@ -118,7 +118,7 @@ def test_clear_ends_all_faults() -> None:
 
 def test_a_pool_that_was_never_ready_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        Situation, "_obstacles", lambda *_: iter([Obstacle("stuck", Symptom("", "", Truth.DEAD, Claim.MISSING))])
+        GoalCheck, "_obstacles", lambda *_: iter([Obstacle("stuck", Symptom("", "", Truth.DEAD, Claim.MISSING))])
     )
     result = run(scenario_of(expects=(Expect(check="accuracy"),)), 1)
     assert [expect.check for expect, verdict in result.verdicts if not verdict] == ["reached"]

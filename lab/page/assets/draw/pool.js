@@ -52,7 +52,7 @@ export class PoolView {
     if (traced) drawArrows(c, this.spots, messagesOf(model, traced, now), focus);
     drawFaults(c, model, state, this.spots, this.areas);
     this.drawNames(c, model, state, selected, hovered);
-    drawLeader(c, this.spots.get(model.values.leaderAt(now)));
+    drawLeader(c, this.spots.get(model.leaderAt(now)));
     if (drag) drawOperation(c, drag, width);
   }
 

@@ -1,12 +1,14 @@
 // Model: reads a history, and provides the pool's state at any time and the timeline's data.
+// It judges nothing. Agreement, leaders and causes come from the notes of lab/page/commentary.py.
 import { isPartition, sidesOf } from "moot/model/faults.js";
 import { News } from "moot/model/news.js";
-import { ALIVE, DOWN, PoolState, RUNNING, codeOf, isAlive, lastBefore } from "moot/model/state.js";
+import { ALIVE, DOWN, PoolState, RUNNING, codeOf, lastBefore } from "moot/model/state.js";
 import { Values } from "moot/model/values.js";
 import { printable, ranges } from "moot/format.js";
 
 const COPY_EVERY = 400; // minimum records between two copies of the state
 const SAMPLES_MAX = 2000; // for each agent
+const NOTES = ["agreement", "leader", "named", "effects"];
 const SAME_TIME = 0.0001; // seconds; closer changes are merged
 
 export class Model {
@@ -19,6 +21,10 @@ export class Model {
     this.clients = new Set(); // the names of agents that are not members; they have no views, and are not shown
     this.heartbeatClients = new Set(); // the members that have no views, and that their servers must list
     this.samples = []; // by agent: its metrics over time
+    this.agreements = []; // each change of the number of pools that have agreed
+    this.leaders = []; // each change of the leader; `agent` is undefined while there is none
+    this.namedAgents = new Map(); // the agent that each value of `leader` stands for
+    this.effects = new Map(); // by the key of a change: the note that names its trigger
     this.clear();
     for (const name of names) this.number(name);
   }
@@ -89,6 +95,10 @@ export class Model {
 
   add(lines) {
     for (const line of lines) {
+      if (NOTES.includes(line.t)) {
+        this.addNote(line);
+        continue;
+      }
       if (line.t === "introduced") {
         this.introduce(line);
         continue;
@@ -101,6 +111,14 @@ export class Model {
       }
       this.append(this.resolve(line));
     }
+  }
+
+  addNote(note) {
+    const agent = this.numbers.get(note.agent);
+    if (note.t === "agreement") this.agreements.push(note);
+    else if (note.t === "leader") this.leaders.push({ at: note.at, key: keyOf(note), agent });
+    else if (note.t === "named") this.namedAgents.set(note.value, agent);
+    else for (const change of note.changes) this.effects.set(JSON.stringify(change), note);
   }
 
   // Members that start with a list of each other see each other as alive. That is not news.
@@ -151,6 +169,7 @@ export class Model {
         t: "seen",
         at: happened,
         happened,
+        key: keyOf(line),
         observer: this.number(line.observer),
         subject: this.number(line.subject),
         accuser: line.accuser ? this.number(line.accuser) : null,
@@ -160,7 +179,7 @@ export class Model {
         incarnation: line.incarnation || 0,
       };
     }
-    const record = { ...line, happened, sender };
+    const record = { ...line, happened, sender, key: keyOf(line) };
     if (line.t === "command") return { ...record, began: line.at - (line.seconds ?? 0) };
     if (line.t === "fault-began" || line.t === "fault-ended") return { ...record, fault: faultOf(line) };
     if (!line.agent) return record;
@@ -191,12 +210,8 @@ export class Model {
 
   noteLife(record) {
     const { at, agent, what, address, coverage, role, command } = record;
-    if (what === "started") {
-      this.coverages[agent] = coverage;
-      this.values.noteStart(record);
-    }
+    if (what === "started") this.coverages[agent] = coverage;
     if (this.now.processes[agent] === DOWN) this.values.forget(agent, at);
-    this.values.noteLeader(at);
     if (address) this.addresses[agent] = address;
     this.lives[agent].push({ at, what, role, command, process: this.now.processes[agent] });
     this.viewers = new Map(this.now.groups().map((group) => [this.now.views[group[0]], group.length]));
@@ -250,18 +265,13 @@ export class Model {
     return this.samples[agent]?.findLast(({ at, health }) => at <= time && health !== undefined)?.health;
   }
 
-  // Whether the agents of one group see each other as alive, and no other members.
-  // If that holds for the only group, the pool has `agreed` as defined in lab/model/views.py.
-  isPool(state, group) {
-    const members = new Set(group.map((agent) => this.memberOf[agent]));
-    const known = this.agents.filter((member) => !state.viewless[member]); // the others may be outside the pool
-    return known.every((member) => isAlive(state.status(group[0], member)) === members.has(member));
+  // How many pools the agents form at `time`, if each has agreed, and otherwise 0.
+  poolsAt(time) {
+    return this.agreements[lastBefore(this.agreements, time)]?.pools ?? 0;
   }
 
-  // Whether a server lists exactly the running clients as alive.
-  knowsClients(state, server) {
-    const isRight = (client) => isAlive(state.status(server, client)) === (state.processes[client] === RUNNING);
-    return [...this.heartbeatClients].every(isRight);
+  leaderAt(time) {
+    return this.leaders[lastBefore(this.leaders, time)]?.agent;
   }
 
   // The sides of the active partition, or all agents as the only side.
@@ -279,4 +289,9 @@ export class Model {
 // A fault from its first or last record. Both give the same `key`.
 function faultOf({ operation, display }) {
   return { operation, display, key: JSON.stringify(operation) };
+}
+
+// The key by which notes refer to a line; see `Change` in commentary.py.
+function keyOf({ t, at, observer, agent, subject, name }) {
+  return JSON.stringify([t, at, observer ?? agent, subject ?? name ?? ""]);
 }

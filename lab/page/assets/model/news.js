@@ -21,24 +21,26 @@ export class News {
     if (record.t === "seen") this.addStatus(record, before);
     else if (record.t === "event-delivered") this.addEvent(record);
     else if (record.t === "refuted") {
-      this.refutations.push({ kind: "refuted", at: record.at, subject: this.model.memberOf[record.agent] });
+      const { at, key, agent } = record;
+      this.refutations.push({ kind: "refuted", at, key, subject: this.model.memberOf[agent] });
     }
   }
 
-  addStatus({ at, observer, subject, code, incarnation, accuser, sender, transport }, before) {
+  addStatus({ at, key, observer, subject, code, incarnation, accuser, sender, transport }, before) {
     if (this.model.memberOf[observer] === subject || code === before) return;
     const joined = before === NONE;
     const isCatchingUp = joined && !(code === ALIVE && this.isNew(subject, observer));
     if (isCatchingUp && this.model.isRemote) return; // only this page is new
     const of = sum(this.model.now.countsOf(subject));
-    const change = { kind: "status", at, observer, subject, code, before, accuser, sender, transport, of };
+    const change = { kind: "status", at, key, observer, subject, code, before, accuser, sender, transport, of };
     this.changes.push(change);
     if (!isCatchingUp) this.addReceipt(`${subject} ${code} ${incarnation} ${joined}`, change);
   }
 
-  addEvent({ at, agent: observer, name, payload, ltime, sender, transport }) {
+  addEvent({ at, key, agent: observer, name, payload, ltime, sender, transport }) {
     const of = this.model.agents.filter((agent) => this.model.now.observes(agent)).length;
-    this.changes.push({ kind: "event", at, observer, code: EVENT, name, payload, ltime, sender, transport, of });
+    const event = { code: EVENT, name, payload, ltime };
+    this.changes.push({ kind: "event", at, key, observer, ...event, sender, transport, of });
   }
 
   // Whether a member started after an observer, or together with it.

@@ -1,5 +1,4 @@
 // The sections of "What happened": each has a cause, and rows with the changes that it has led to.
-import { CauseFinder } from "moot/model/causes.js";
 import { FRESH } from "moot/model/news.js";
 import { ALIVE, LEAVING, NONE, lastBefore } from "moot/model/state.js";
 import { Triggers } from "moot/model/triggers.js";
@@ -26,13 +25,12 @@ export function currentSections(model) {
 // All sections, the oldest first. Changes that no operation explains are in sections whose `cause` is undefined.
 export function sectionsOf(model) {
   const triggers = new Triggers(model);
-  const finder = new CauseFinder(model, triggers);
   const byCause = new Map(triggers.causes.map((cause) => [cause, { began: cause.began, cause, rows: [] }]));
   const starts = triggers.causes.map(({ began }) => ({ at: began })).sort((a, b) => a.at - b.at);
   const unexplained = new Map(); // by the index of the last cause before them
   const changes = [...model.news.changes, ...unseenRefutations(model), ...valueChanges(model)];
   for (const change of changes.sort((a, b) => a.at - b.at)) {
-    const cause = finder.find(change);
+    const cause = triggers.causeOf(change);
     const period = lastBefore(starts, change.at);
     if (!cause && !unexplained.has(period)) unexplained.set(period, { began: change.at, rows: [] });
     addChange(cause ? byCause.get(cause) : unexplained.get(period), change);
@@ -72,10 +70,10 @@ function unseenRefutations({ news }) {
 }
 
 // The changes of the leader, and of values with few variants, such as roles. Counters would bury all other news.
-function valueChanges({ values }) {
-  const leaders = values.leaders.map(({ at, agent }) => ({ kind: "leader", at, subject: agent }));
+function valueChanges({ values, leaders: elections }) {
+  const leaders = elections.map(({ at, key, agent }) => ({ kind: "leader", at, key, subject: agent }));
   const others = values.changes.filter(({ name }) => values.byName.get(name).numbers.size <= VARIANTS_MAX);
-  const asChange = ({ at, agent, name, value }) => ({ kind: "value", at, subject: agent, name, value });
+  const asChange = ({ at, key, agent, name, value }) => ({ kind: "value", at, key, subject: agent, name, value });
   return [...leaders, ...others.map(asChange)];
 }
 

@@ -137,7 +137,7 @@ export class PoolState {
   }
 
   // Group the running agents that see the same members as alive, with the largest group first.
-  // This repeats `groups` of lab/model/views.py; tests/fixtures/lab/views.json keeps the two the same.
+  // The matrix draws their rows together. Whether they are right is not decided here.
   groups() {
     const byView = new Map();
     for (let observer = 0; observer < this.size; observer += 1) {

@@ -2,9 +2,8 @@
 //
 // A trigger has a time, `at`, and a `cause`. The cause is the command that it was part of. Without a command, it is
 // the trigger's own process change or fault, or the start of the cluster. Each cause is the title of one section.
-import { isHarmful, isPartition, reachOf } from "moot/model/faults.js";
 
-export const ROUNDING = 1e-5; // seconds; times in a history are rounded
+const ROUNDING = 1e-5; // seconds; times in a history are rounded
 const COMMAND_SLACK = 0.25; // seconds by which the records of a command's effects can lie outside the command
 
 export class Triggers {
@@ -13,15 +12,33 @@ export class Triggers {
     this.commands = model.commands.map((command) => ({ ...command, kind: "command", newcomers: new Set() }));
     this.forming = { kind: "forming", began: 0, newcomers: new Set() };
     this.causes = [this.forming, ...this.commands];
-    this.faults = model.faults.map((fault) => this.ofFault(fault)).filter(({ fault }) => isHarmful(fault));
+    this.faults = model.faults.map((fault) => this.ofFault(fault));
     const disturbances = model.lives.flat().filter(({ what }) => what !== "started");
     const firsts = [model.commands[0]?.began, model.faults[0]?.began, ...disturbances.map(({ at }) => at)];
     this.formingUntil = Math.min(...firsts.filter((at) => at !== undefined));
     this.lives = model.lives.map((_, agent) => this.ofLives(agent)); // by agent
-    this.joins = this.withVerbs("join").filter((join) => this.hasConnected(join));
-    this.removals = Map.groupBy(this.withVerbs("force-leave", "prune"), ({ operation }) =>
-      model.numbers.get(operation.member[0]),
-    );
+    for (const join of this.withVerbs("join")) join.newcomers = new Set(model.named(join.operation.members));
+    this.ofNotes = new Map(); // the results of `causeOf`, by note
+  }
+
+  // The cause of a change, or undefined. The note "effects" of lab/page/commentary.py names its trigger.
+  causeOf({ key }) {
+    const note = this.model.effects.get(key);
+    if (!note) return undefined;
+    if (!this.ofNotes.has(note)) {
+      const distance = ({ at }) => Math.abs(at - note.at);
+      const [nearest] = this.triggersNamedBy(note).toSorted((a, b) => distance(a) - distance(b));
+      this.ofNotes.set(note, nearest?.cause);
+    }
+    return this.ofNotes.get(note);
+  }
+
+  triggersNamedBy({ agent, operation }) {
+    if (agent) return this.lives[this.model.numbers.get(agent)] ?? [];
+    const faults = this.faults.filter(({ fault }) => fault.display.text === operation);
+    const commands = this.commands.filter(({ display }) => display.text === operation);
+    const requests = commands.map((command) => ({ at: command.began, cause: command }));
+    return [...faults.flatMap(({ start, end }) => [start, end]), ...requests];
   }
 
   withVerbs(...verbs) {
@@ -47,7 +64,7 @@ export class Triggers {
     const start = { at: began, cause: this.causeAt(began, begins, { kind: "fault", began, display }) };
     const end = { at: ended };
     if (ended < Infinity) end.cause = this.causeAt(ended, ends, { kind: "healed", began: ended, display });
-    return { fault, start, end, isPartition: isPartition(fault), ...reachOf(this.model, fault) };
+    return { fault, start, end };
   }
 
   ofLives(agent) {
@@ -72,13 +89,5 @@ export class Triggers {
 
   isAdded(at) {
     return this.withVerbs("add", "clone").some(({ began }) => began <= at + ROUNDING);
-  }
-
-  // Whether a join brought its members together with others. A join within one pool explains nothing.
-  hasConnected(join) {
-    const members = (join.newcomers = new Set(this.model.named(join.operation.members)));
-    const isNews = ({ kind, observer, subject }) =>
-      kind === "status" && (members.has(observer) || members.has(subject));
-    return this.model.news.between(join.began - ROUNDING, join.at + 1).some(isNews);
   }
 }

@@ -27,9 +27,9 @@ export function explainPool(model, state, now) {
   if (!groups.length && running.length) {
     const summary = `${running.length} of ${count(model.agents.length, "agent")} running`;
     if (!model.values.byName.has(LEADER)) return { mark: "open", summary, details: "none reports a member list" };
-    const leader = model.values.leaderAt(now);
+    const leader = model.leaderAt(now);
     if (leader === undefined) return { mark: "bad", summary: "No majority names a running leader", details: summary };
-    const namesLeader = (agent) => model.values.agentNamedBy(model.values.at(agent, LEADER, now)) === leader;
+    const namesLeader = (agent) => model.namedAgents.get(model.values.at(agent, LEADER, now)) === leader;
     const votes = running.filter(namesLeader).length;
     const details = `named by ${votes} of ${count(running.length, "running agent")}`;
     return { mark: votes === running.length ? "good" : "open", summary: `${model.label(leader)} leads`, details };
@@ -38,10 +38,10 @@ export function explainPool(model, state, now) {
     const offer = { label: "Start all", operation: "start all" };
     return { mark: "bad", summary: "No agent is running", details: "", offer };
   }
-  const arePools = groups.every((group) => model.isPool(state, group));
-  const isAgreed = arePools && groups.length === 1 && model.knowsClients(state, groups[0][0]);
-  if (isAgreed) return explainAgreement(model, state, groups[0]);
+  const pools = model.poolsAt(now);
+  if (pools === 1) return explainAgreement(model, state, groups.flat());
   if (groups.length === 1) return explainSameView(model, state, now, groups[0]);
+  const arePools = pools === groups.length;
   if (arePools && areStrangers(state, groups)) return explainSeparate(model, groups);
   if (arePools && areSides(model, state, groups)) return explainSplit(model, state, groups);
   return explainSpreading(model, state, now, groups.flat()) ?? explainDisagreement(model, groups);
@@ -60,11 +60,7 @@ function explainSameView(model, state, now, running) {
   const seesAlive = (member) => isAlive(state.status(running[0], member));
   const isOut = (member) => [DOWN, PAUSED].includes(state.processes[member]);
   const late = model.members.find((member) => isOut(member) && seesAlive(member));
-  if (late === undefined) {
-    // if they see each other as alive, the only difference is in members whose processes the page cannot observe
-    const seeEachOther = running.every((agent) => seesAlive(model.memberOf[agent]));
-    return { mark: seeEachOther && model.knowsClients(state, running[0]) ? "good" : "open", summary, details };
-  }
+  if (late === undefined) return { mark: "open", summary, details };
   const life = model.lifeAt(late, now);
   const change = `${model.label(late)} ${CHANGES[life.what] ?? "went down"} ${ago(now - life.at)}`;
   return { mark: "open", summary, details: `${details} (${change})` };

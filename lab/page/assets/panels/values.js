@@ -18,7 +18,7 @@ export function valueTable(page) {
     return html`<tr>
       <th scope="row">
         <button class="link" @click=${() => page.select(agent)}>${model.label(agent)}</button>
-        ${agent === values.leaderAt(now) ? html`<b class="badge event">leader</b>` : nothing}
+        ${agent === model.leaderAt(now) ? html`<b class="badge event">leader</b>` : nothing}
       </th>
       ${outage ? html`<td class="hint" colspan=${names.length}>${outage}</td>` : cells}
     </tr>`;

@@ -1,0 +1,186 @@
+"""Notes on a history, which tell the page what the records mean. The page itself only draws.
+
+Notes are lines of JSON, like records, but no history file has them. The lab's world supplies all of their content.
+"""
+
+import json
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
+from math import inf
+from typing import Final, NamedTuple, TypeAlias
+
+from msgspec import Struct, to_builtins
+
+from moot.lab.model.goals import Groups
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, EventDelivered, HttpProbe, Record, Refuted, Sample, Seen, Value
+from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.selectors import LEADER
+from moot.lab.model.values import named_by
+from moot.lab.model.waiting import GoalCheck
+from moot.lab.model.world import World
+from moot.lab.model.world.causes import Causes, Trigger
+from moot.lab.model.world.epochs import following
+from moot.lab.model.world.present import Present
+
+MOMENT: Final = 0.01
+"""Records that follow each other within this many seconds are applied together."""
+LOOK_INTERVAL: Final = 1.0
+"""Seconds between looks at a pool in which nothing changes, because a suspicion can become overdue."""
+LATE_MAX: Final = 3.0
+"""How many seconds after its effects the record of a fault or a process can arrive."""
+
+
+class _Note(Struct, frozen=True, tag_field="t"): ...
+
+
+class Agreement(_Note, frozen=True, tag="agreement"):
+    """From now on, the members form this many pools, each of which has agreed. It is 0 if any has not.
+
+    So 1 means that the goal `agreed` is reached, and 2 that `groups 2` is.
+    """
+
+    at: float
+    pools: int
+
+
+class Leader(_Note, frozen=True, tag="leader"):
+    """From now on, this agent is the leader for the goal `leader`. It is empty if there is none."""
+
+    at: float
+    agent: str
+
+
+class Named(_Note, frozen=True, tag="named"):
+    """A value of `leader` stands for this agent."""
+
+    value: str
+    agent: str
+
+
+class Change(NamedTuple):
+    """Identifies a record or a Leader by its type, its time, its agent, and its subject or name."""
+
+    kind: str
+    at: float
+    agent: str
+    subject: str = ""
+
+
+class Effects(_Note, frozen=True, tag="effects"):
+    """These changes have one trigger: at time `at`, the process of `agent` changed, or `operation` began or ended.
+
+    Both are empty if nothing explains the changes. A later note about a change replaces an earlier one.
+    """
+
+    at: float
+    agent: str
+    operation: str
+    changes: list[Change]
+
+
+Note: TypeAlias = Agreement | Leader | Named | Effects
+_Effect: TypeAlias = Seen | Refuted | EventDelivered | Value | Leader
+
+
+class Commentary:
+    """Follows a history, which may still grow. `names` are the members with which the cluster began."""
+
+    def __init__(self, names: Sequence[str]) -> None:
+        self._world = World(names)
+        self._epochs = following(self._world)
+        self._causes = Causes(self._world)
+        self._pools = 0
+        self._leader = ""
+        self._named: dict[str, str] = {}
+        self._looked_at = -inf
+        self._effects: list[_Effect] = []
+        self._triggers: dict[Change, Trigger] = {}
+
+    def add(self, records: Iterable[Record]) -> list[str]:
+        """Apply more records in chronological order, and return the new notes as lines."""
+        revision, explained = self._world.revision, len(self._effects)
+        notes: list[Note] = []
+        facts_since = inf
+        for _, together in groupby(records, key=lambda record: record.at // MOMENT):
+            is_news = False
+            for record in together:
+                before = self._world.revision
+                self._world.apply(record)
+                if self._world.revision != before:
+                    facts_since = min(facts_since, record.began if isinstance(record, Command) else record.at)
+                if isinstance(record, Seen | Refuted | EventDelivered | Value):
+                    self._effects.append(record)
+                is_news |= not isinstance(record, Sample | HttpProbe)
+            if is_news or self._world.end >= self._looked_at + LOOK_INTERVAL:
+                notes += self._look()
+        if self._world.revision != revision:
+            self._causes = Causes(self._world)
+            # A request is recorded when it has ended, and so after its first effects.
+            while explained and self._effects[explained - 1].at > facts_since - LATE_MAX:
+                explained -= 1
+        notes += self._explain(self._effects[explained:])
+        return [json.dumps(to_builtins(note), separators=(",", ":")) for note in notes]
+
+    def _look(self) -> Iterator[Note]:
+        """Yield a note for each way in which the present differs from the last look."""
+        world = self._world
+        present = Present(world, self._epochs().last, world.end)
+        at = self._looked_at = round(world.end, 6)
+        if (pools := _count_pools(present)) != self._pools:
+            self._pools = pools
+            yield Agreement(at, pools)
+        if not any(LEADER in names for names in world.value_names.values()):
+            return
+        for value in set(filter(None, present.values.of(LEADER).values())):
+            named = named_by(value, world.processes)
+            if named and self._named.get(value) != named[-1].agent:
+                self._named[value] = named[-1].agent
+                yield Named(value, named[-1].agent)
+        if (leader := present.leader or "") != self._leader:
+            self._leader = leader
+            note = Leader(at, leader)
+            self._effects.append(note)
+            yield note
+
+    def _explain(self, effects: Iterable[_Effect]) -> Iterator[Effects]:
+        """Yield notes for the changes whose triggers the page does not know yet."""
+        by_trigger: dict[Trigger | None, list[Change]] = {}
+        for change, trigger in dict(map(self._trigger_of, effects)).items():
+            if trigger != self._triggers.pop(change, None):
+                by_trigger.setdefault(trigger, []).append(change)
+            if trigger is not None:
+                self._triggers[change] = trigger
+        for trigger, changes in by_trigger.items():
+            if trigger is None:
+                yield Effects(0.0, "", "", changes)
+            elif isinstance(trigger.about, str):
+                yield Effects(trigger.at, trigger.about, "", changes)
+            else:
+                yield Effects(trigger.at, "", format_operation(trigger.about), changes)
+
+    def _trigger_of(self, effect: _Effect) -> tuple[Change, Trigger | None]:
+        at = round(effect.at, 6)  # as in the history
+        match effect:
+            case Seen():
+                return Change("seen", at, effect.observer, effect.subject), self._causes.of_view(effect)
+            case Refuted():
+                return Change("refuted", at, effect.agent), self._causes.of_refutation(effect)
+            case EventDelivered():
+                return Change("event-delivered", at, effect.agent, effect.name), self._causes.of_event(effect)
+            case Value():
+                return Change("value", at, effect.agent, effect.name), self._causes.of_value(effect.at)
+            case Leader():
+                return Change("leader", at, effect.agent), self._causes.of_value(effect.at)
+
+
+def _count_pools(present: Present) -> int:
+    if present.is_agreed:
+        return 1
+    count = len(present.groups)
+    return count if count > 1 and GoalCheck(present, members=()).is_reached(Groups(count)) else 0
+
+
+def notes_on(history: History) -> list[str]:
+    """The notes on a whole history, as lines."""
+    return Commentary(history.names).add(history.records)
