@@ -94,6 +94,10 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
         lenient = replace(self, **{name: seconds + slack for name, seconds in limits.items()}).judge(review)
         return violation if lenient.outcome is Outcome.VIOLATED else explained(violation, cause, lenient.decided_at)
 
+    def slowdown(self, review: Review, pace: float) -> float:
+        """How many times longer than usual a correct program of this pace may need in a run. It is at least 1."""
+        return 1.0
+
     def durations(self) -> dict[str, float]:
         """The bounds that are durations, in seconds, including those that have their default values."""
         kind: object = Seconds

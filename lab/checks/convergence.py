@@ -41,6 +41,10 @@ class Convergence(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
 
+    def slowdown(self, review: Review, pace: float) -> float:
+        """Each member that stays dead wastes its share of the attempts to reconnect."""
+        return max([1, *(len(epoch.crashed) for epoch in review.epochs if epoch.span.lasts(self.within * pace))])
+
     def judge(self, review: Review) -> Verdict:
         alive = RunningIsAlive(review, self.within, excuses_splits=self.excuse_splits)
         gone = DownIsListedAlike(review) if self.listed else DownIsGone(review)

@@ -34,6 +34,12 @@ class Detection(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
 
+    def slowdown(self, review: Review, pace: float) -> float:
+        """After a mass outage, each survivor has to probe several members, one after the other."""
+        epochs = [epoch for epoch in review.epochs if epoch.awake and epoch.span.lasts(review.shortest)]
+        lost = {epoch: len(epoch.crashed) + len(epoch.up) - len(epoch.awake) for epoch in epochs}
+        return max([1.0, *(lost[epoch] / len(epoch.awake) for epoch in epochs)])
+
     def judge(self, review: Review) -> Verdict:
         promise = LossIsNoticed(review)
         tally = kept(review, [promise], self.within)

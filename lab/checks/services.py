@@ -8,6 +8,8 @@ from functools import partial
 from math import inf
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
 from moot.lab.checks.gaps import doubted, list_gaps, unreadable_list
@@ -308,6 +310,8 @@ class Exits(Checker):
         summary = f"{count(len(exits), 'exit')} that no operation caused"
         if len(evidence) > self.most:
             return violated(summary, evidence, exits=len(exits))
+        if not exits:
+            return replace(holds(summary, exits=0), is_vacuous=True)
         allowed += [piece.symptom.subject for piece in evidence if piece.symptom]
         return holds(summary, exits=len(exits)).noting(f"allowed: {', '.join(allowed)}" if allowed else "")
 

@@ -58,7 +58,7 @@ class Verdict(Struct, frozen=True):
     decided_at: float | None = None
     """If the run ended too early: the time until which it would have to continue, at most."""
     is_vacuous: bool = False
-    """Whether it is unknown only because no premise has lasted for its bound, as when nobody has crashed."""
+    """Whether nothing has put the property to the test, as when no member has crashed. That alone passes no run."""
     description: str = ""
     """The first paragraph of the checker's docstring."""
 

@@ -4,15 +4,14 @@ from msgspec.structs import replace
 
 from moot.gossip.durations import format_duration
 from moot.gossip.errors import GossipError
-from moot.lab.checks.verdicts import Verdict
 from moot.lab.model.errors import Aborted, Refused, Unsupported
 from moot.lab.model.history import History
 from moot.lab.model.operations import Operation, Request, inverse
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.scenario import TIME_DIGITS, Expect, Scenario, Step, Wait
+from moot.lab.model.scenario import TIME_DIGITS, Scenario, Step, Wait
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.results import Result, judge_so_far, without_silent
+from moot.lab.runs.results import Result, final_verdicts, judge_so_far
 from moot.lab.session.session import Session
 
 
@@ -50,8 +49,9 @@ class Player:
         history, verdicts = self._session.decide(
             lambda history: judge_so_far(self._scenario, self.labelled(history), trusted=trusted), within
         )
-        said = without_silent(self._scenario, map(_with_timeout_noted, verdicts))
-        return Result(self._scenario, self.labelled(history), said, omitted=tuple(self.omitted))
+        history = self.labelled(history)
+        said = final_verdicts(self._scenario, history, verdicts)
+        return Result(self._scenario, history, said, omitted=tuple(self.omitted))
 
     def labelled(self, history: History) -> History:
         """A copy of the session's history that names the scenario and the seed."""
@@ -88,11 +88,3 @@ class Player:
         except GossipError as error:  # the interpreter has recorded this
             if not isinstance(operation, Request):  # the session reports those, also from the background
                 session.report(f"{text}: {error}")
-
-
-def _with_timeout_noted(pair: tuple[Expect, Verdict]) -> tuple[Expect, Verdict]:
-    """A promise that still needs more time was cut short by the timeout, so the run must not pass."""
-    expect, verdict = pair
-    if verdict.decided_at is None or not verdict.is_vacuous:
-        return pair
-    return expect, replace(verdict, is_vacuous=False).noting("increase the scenario's `timeout`")

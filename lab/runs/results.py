@@ -166,7 +166,7 @@ def judge(scenario: Scenario, history: History, *, trusted: bool = True) -> tupl
 
     Pass `trusted=False` for a scenario that the user has not named. Its own checkers are then not imported.
     """
-    return without_silent(scenario, judge_so_far(scenario, history, trusted=trusted))
+    return final_verdicts(scenario, history, judge_so_far(scenario, history, trusted=trusted))
 
 
 def judge_so_far(scenario: Scenario, history: History, *, trusted: bool = True) -> list[tuple[Expect, Verdict]]:
@@ -191,21 +191,24 @@ def judge_so_far(scenario: Scenario, history: History, *, trusted: bool = True) 
     return verdicts
 
 
-def without_silent(
-    scenario: Scenario, verdicts: Iterable[tuple[Expect, Verdict]]
+def final_verdicts(
+    scenario: Scenario, history: History, verdicts: Iterable[tuple[Expect, Verdict]]
 ) -> tuple[tuple[Expect, Verdict], ...]:
-    """Leave out the standing promises that do not apply to the program, or that had nothing to judge."""
+    """Leave out the standing promises that do not apply to the program, or that had nothing to judge.
 
-    def is_silent(expect: Expect, verdict: Verdict) -> bool:
-        has_no_exits = expect.check == "exits" and not verdict.figures.get("exits")  # that alone must not pass a run
-        is_empty = verdict.is_vacuous or verdict.outcome is Outcome.NOT_APPLICABLE or (has_no_exits and bool(verdict))
-        return is_empty and (expect.lenient or expect not in scenario.expects)
-
-    return tuple(pair for pair in verdicts if not is_silent(*pair))
+    The run of a scenario continues until each deadline, so one that is still open was cut short by the timeout.
+    """
+    said = []
+    for expect, verdict in verdicts:
+        if verdict.is_vacuous and verdict.decided_at is not None and history.scenario:
+            said.append((expect, replace(verdict, is_vacuous=False).noting("increase the scenario's `timeout`")))
+        elif expect in scenario.expects or not (verdict.is_vacuous or verdict.outcome is Outcome.NOT_APPLICABLE):
+            said.append((expect, verdict))
+    return tuple(said)
 
 
 def _implicit(scenario: Scenario, history: History) -> Iterator[Expect]:
-    """What a scenario's steps expect, unless that has nothing to report."""
+    """Yield `reached` if the run has waited for a goal, and `commands` if a command has failed."""
     waits = history.of(Waited)  # a cluster that was operated by hand records no waits
     has_waited = bool(waits) and any(isinstance(step, Wait) for step in scenario.steps)
     if has_waited or any(not wait.reached for wait in waits):

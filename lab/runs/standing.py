@@ -17,7 +17,6 @@ from moot.lab.checks.review import Review
 from moot.lab.model.scenario import TIME_DIGITS, Expect, Scenario
 from moot.lab.model.spec import SERF_PROGRAMS
 from moot.lab.model.walk import final_roster
-from moot.lab.model.world.epochs import Epoch
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.scenario_file import expects_of
 
@@ -85,13 +84,9 @@ def _is_same_promise(promise: Expect, stated: Expect) -> bool:
 
 
 def _default_bounds(check: str, scenario: Scenario, review: Review) -> dict[str, object]:
-    factor = _pace(scenario, review)
-    durations = CHECKERS[check]().durations()
-    if check == "convergence":
-        factor *= max(1, _most_dead(review, durations["within"] * factor))
-    elif check == "detection":
-        factor *= max(1.0, _most_lost_per_survivor(review))
-    return {name: round(seconds * factor, TIME_DIGITS) for name, seconds in durations.items()}
+    checker, pace = CHECKERS[check](), _pace(scenario, review)
+    factor = pace * checker.slowdown(review, pace)
+    return {name: round(seconds * factor, TIME_DIGITS) for name, seconds in checker.durations().items()}
 
 
 def _pace(scenario: Scenario, review: Review) -> float:
@@ -103,21 +98,3 @@ def _pace(scenario: Scenario, review: Review) -> float:
     return max(
         review.world.pace, swim.probe_interval * swim.suspicion_mult / (LAN.probe_interval * LAN.suspicion_mult)
     )
-
-
-def _most_dead(review: Review, seconds: float) -> int:
-    """How many members were dead at once for that long. Each wastes its share of the attempts to reconnect."""
-    lasting = (epoch for epoch in review.epochs if epoch.span.lasts(seconds))
-    return max(_count_dead(review, epoch) for epoch in lasting)
-
-
-def _most_lost_per_survivor(review: Review) -> float:
-    """After a mass outage, each survivor has to probe several members, one after the other."""
-    epochs = [epoch for epoch in review.epochs if epoch.awake and epoch.span.lasts(review.shortest)]
-    lost = {epoch: _count_dead(review, epoch) + len(epoch.up) - len(epoch.awake) for epoch in epochs}
-    return max((lost[epoch] / len(epoch.awake) for epoch in epochs), default=0.0)
-
-
-def _count_dead(review: Review, epoch: Epoch) -> int:
-    exits = (epoch.last_exit(member) for member in review.world.by_member.keys() - epoch.up.keys())
-    return sum(last is not None and not last.has_left for last in exits)

@@ -110,6 +110,12 @@ class Epoch:
         last = max(started, key=attrgetter("ended"), default=None)
         return last if last is not None and last.ended <= self.began else None
 
+    @cached_property
+    def crashed(self) -> list[str]:
+        """The members that are down without having left."""
+        exits = map(self.last_exit, self._world.by_member.keys() - self.up.keys())
+        return [last.member for last in exits if last is not None and not last.has_left]
+
     def truth(self, member: str) -> Truth:
         """Whether a member is running, paused, has left, is dead, or never existed."""
         if processes := self.processes_of(member):
