@@ -327,8 +327,9 @@ class World:
     def outdated(self, now: float) -> dict[tuple[str, str], Claim]:
         """The entries of running members that say `alive`, but do not count as such, by observer and member."""
         found = dict(self._misplaced_after_moves(now))
-        for pair, (*_, (span, first)) in self.claims.suspicions.items():
-            if span.ended == inf and self.overdue_at(first, now) <= now:
+        shortest = SUSPICION_MAX * min((coverage.pace for coverage in self.coverage.values()), default=1.0)
+        for pair, first in self.claims.open_suspicions.items():
+            if first.at + shortest <= now and self.overdue_at(first, now) <= now:  # the first test is much faster
                 found.setdefault(pair, Claim.SUSPECT)
         return {pair: claim for pair, claim in found.items() if self.claims.at(*pair, inf).status is Status.ALIVE}
 

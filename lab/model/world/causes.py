@@ -4,9 +4,10 @@ Being the latest operation is not enough. An accusation belongs to the cause of 
 without a trigger is one that the checker `accuracy` would not excuse. A return belongs to the end of such a cause.
 """
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from functools import cached_property
+from itertools import dropwhile, islice
 from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
@@ -49,8 +50,7 @@ class Causes:
         if seen.observer not in self._world.by_agent:
             return None
         if seen.subject in FORGED_NAMES:
-            floods = (Trigger(span.began, fault) for span, fault in self._world.faults if isinstance(fault, op.Flood))
-            return _latest(floods, -inf, seen.at)
+            return self._of_forgery(seen.at)
         before = self._states_before(seen)
         if _is_accusation(seen):
             return _start_of(self._cause_of_doubt([seen, *before]))
@@ -69,7 +69,7 @@ class Causes:
             if isinstance(trigger.about, op.SendEvent)
             and (trigger.about.name, trigger.about.payload) == (event.name, event.payload)
         )
-        return _latest(sent, -inf, event.at)
+        return _latest(sent, -inf, event.at) or self._of_forgery(event.at)
 
     def of_value(self, at: float) -> Trigger | None:
         """The lab knows nothing about a program's values or elections, so this is the latest trigger of any kind."""
@@ -83,6 +83,10 @@ class Causes:
         causes = {rumour.cause.about for rumour in ongoing if self._rumours.has_heard(observer, rumour, now)}
         return [fault for fault in self._world.faults_at(now) if fault in causes]
 
+    def _of_forgery(self, at: float) -> Trigger | None:
+        floods = (Trigger(span.began, fault) for span, fault in self._world.faults if isinstance(fault, op.Flood))
+        return _latest(floods, -inf, at)
+
     # accusations
 
     def _states_before(self, seen: Seen) -> list[Seen]:
@@ -93,9 +97,9 @@ class Causes:
         process = self._world.process_at(seen.observer, seen.at)
         since = -inf if process is None else process.began
         changes = self._world.claims.changes(seen.observer, seen.subject)
+        newest_first = reversed(changes[: bisect_right(changes, seen.at, key=_TIME)])
         states = []
-        for index in reversed(range(bisect_left(changes, seen.at, key=_TIME))):
-            state = changes[index]
+        for state in islice(dropwhile(lambda each: each is not seen, newest_first), 1, None):
             if state.at < since or (state.at == since and state.status is Status.NONE):
                 break
             states.append(state)
@@ -111,7 +115,7 @@ class Causes:
             is_departure = seen.status in (Status.LEAVING, Status.LEFT, Status.NONE)
             cause = self._cause_of_departure(seen, rumours, alive_at) if is_departure else None
             others = (rumour for rumour in rumours if rumour.doubt is not Doubt.REMOVAL or not is_departure)
-            if cause := cause or _likeliest(others, seen.at, {seen.observer, seen.subject, seen.accuser}):
+            if cause := cause or _likeliest(others, seen.at, {seen.accuser or seen.observer, seen.subject}):
                 return cause
         return None
 
@@ -161,7 +165,8 @@ class Causes:
     def _triggers(self) -> list[Trigger]:
         """All triggers in order, without the requests that have failed."""
         world = self._world
-        found = [Trigger(command.began, command.operation) for command in world.commands if not command.error]
+        requests = (command for command in world.commands if isinstance(command.operation, op.Request))
+        found = [Trigger(request.began, request.operation) for request in requests if not request.error]
         found += [Trigger(at, fault) for span, fault in world.faults for at in span]
         for process in world.processes:
             spans = ((process.began, process.ended), *process.pauses, *process.leaves)

@@ -25,6 +25,8 @@ class Claims:
         """The members that any observer has listed at some time."""
         self.suspicions: dict[tuple[str, str], list[tuple[Span, Seen]]] = {}
         """Each unbroken suspicion and its first record, by observer and member."""
+        self.open_suspicions: dict[tuple[str, str], Seen] = {}
+        """The first records of those that have not ended."""
         self._keeps_past = keeps_past
         self._changes: dict[str, dict[str, list[Seen]]] = {}
         self._introductions: dict[str, Introduced] = {}
@@ -47,6 +49,7 @@ class Claims:
                 self._end_suspicion(seen)
             if seen.suspected:
                 self.suspicions.setdefault((seen.observer, seen.subject), []).append((Span(seen.at, inf), seen))
+                self.open_suspicions[seen.observer, seen.subject] = seen
         self._drop_copies(seen.observer)
         current = self._current.get(seen.observer, {})
         if seen.status is Status.NONE:
@@ -57,6 +60,7 @@ class Claims:
 
     def _end_suspicion(self, seen: Seen) -> None:
         pair = seen.observer, seen.subject
+        del self.open_suspicions[pair]
         if self._keeps_past:
             span, first = self.suspicions[pair].pop()
             self.suspicions[pair].append((Span(span.began, seen.at), first))

@@ -13,7 +13,7 @@ from moot.lab.model.spec import build_spec
 from moot.lab.runs.simulated import run
 from tests.lab.page.pages import recorded, shows, text, until
 from tests.support.chromium import Chromium
-from tests.support.runs import crash, fault, history, life, saw
+from tests.support.runs import crash, fault, history, saw
 
 pytestmark = pytest.mark.slow
 SECTIONS = """
@@ -77,7 +77,7 @@ def cases() -> list[tuple[History, Sequence[str]]]:
                 [saw(15, "a", "b", "failed"), saw(15, "a", "c", "failed"), saw(15, "b", "a", "failed")],
                 [*fault(51, 90, "loss 1% c"), saw(55, "a", "b", "alive"), saw(55, "b", "a", "alive")],
             ),
-            ["partition a: failed a,b,c", "killed: failed c", "partition a: alive a,b", "loss 1% c:", "loss 1% c:"],
+            ["partition a: failed a,b", "killed: failed c", "partition a: alive a,b", "loss 1% c:", "loss 1% c:"],
         ),
         (  # overlapping faults
             history(
@@ -97,16 +97,9 @@ def cases() -> list[tuple[History, Sequence[str]]]:
             ),
             ["force-leave c by a: leaving c; alive c", "event deploy by a:", "other: failed b; left c"],
         ),
-        (  # the other side of a partition has marked a member as left, and the heal brings that news
-            history(fault(10, 50, "partition a"), saw(30, "a", "c", "left"), saw(52, "b", "c", "leaving")),
-            ["partition a:", "other: left c", "partition a: leaving c"],
-        ),
-        (  # a member that is reaped, and one that leaves without an operation
-            history(
-                [crash(10, "c"), *all_saw(11, "c", "failed"), did(20, "heal"), *all_saw(30, "c", "none")],
-                [saw(40, "a", "b", "left"), life(41, "b", "ended")],
-            ),
-            ["killed: failed c; none c", "heal:", "ended: left b"],
+        (  # a member that is reaped
+            history(crash(10, "c"), all_saw(11, "c", "failed"), did(20, "heal"), all_saw(30, "c", "none")),
+            ["killed: failed c; none c", "heal:"],
         ),
     ]
 

@@ -147,7 +147,7 @@ async def test_requests_go_to_agents_that_can_carry_them_out(browser: Chromium, 
 @pytest.mark.slow
 async def test_an_agreement_names_the_differences_that_remain(browser: Chromium, tmp_path: Path) -> None:
     gone = [saw(11, "a", "d", "failed"), saw(11, "b", "d", "left"), saw(11, "c", "d", "none")]
-    run = history(crash(10, "d"), gone, saw(20, "a", "b", "suspect"), names=NAMES)
+    run = history(crash(10, "d"), gone, saw(90, "a", "b", "suspect"), names=NAMES)
     async with recorded(browser, tmp_path, run=run):
         assert await text(browser, ".verdict") == "… All 3 agents agree 3 alive, b suspect, d failed or left"
         await browser.run("page.seek(10.5)")
