@@ -45,14 +45,14 @@ def processes_of(local: LocalAgent) -> dict[str, Process]:
     return processes
 
 
-def _describe(agent: ClusterAgent, fate: LifeEvent | None) -> str:
+def _describe(agent: ClusterAgent, cause: LifeEvent | None) -> str:
     if agent.state is ProcessState.PAUSED:
         return f"{agent.name} is paused"
     if not agent.has_ended:
         return f"{agent.name} is running"
-    if fate is LifeEvent.KILLED:
+    if cause is LifeEvent.KILLED:
         return f"{agent.name} was killed by `moot chaos kill`"
-    if fate is LifeEvent.LEFT:
+    if cause is LifeEvent.LEFT:
         return f"{agent.name} exited after a request to leave"
     return f"{agent.name} has exited (see `moot cluster logs {agent.name}`)"
 

@@ -168,7 +168,7 @@ class ClusterStatus(Struct, kw_only=True):
     is_agreed: bool = False
     """Whether these views reach the goal `agreed`."""
     exits: dict[str, LifeEvent] = {}
-    """How each agent that is down has exited. See `Process.fate`."""
+    """How each agent that is down has exited. See `Process.cause_of_exit`."""
     reporters: list[Reporter] = []
     """The values of all members that are running and not paused."""
     unobservable: dict[str, str] = {}

@@ -196,13 +196,15 @@ def final_verdicts(
 ) -> tuple[tuple[Expect, Verdict], ...]:
     """Leave out the standing promises that do not apply to the program, or that had nothing to judge.
 
-    The run of a scenario continues until each deadline, so one that is still open was cut short by the timeout.
+    A promise that the timeout has cut short stays, so that the run does not pass.
     """
+    is_cut_short = any(ended.is_cut_short for ended in history.of(Ended))
     said = []
     for expect, verdict in verdicts:
-        if verdict.is_vacuous and verdict.decided_at is not None and history.scenario:
+        is_required = expect in scenario.expects and not expect.lenient
+        if is_cut_short and verdict.is_vacuous and verdict.decided_at is not None:
             said.append((expect, replace(verdict, is_vacuous=False).noting("increase the scenario's `timeout`")))
-        elif expect in scenario.expects or not (verdict.is_vacuous or verdict.outcome is Outcome.NOT_APPLICABLE):
+        elif is_required or not (verdict.is_vacuous or verdict.outcome is Outcome.NOT_APPLICABLE):
             said.append((expect, verdict))
     return tuple(said)
 

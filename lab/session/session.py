@@ -242,8 +242,10 @@ class Session(ABC):
                 for expect, verdict in verdicts
                 if verdict.decided_at is not None and verdict.decided_at >= end
             }
-            if not needed or end >= began + within:
+            if not needed:
                 return history, verdicts
+            if end >= began + within:
+                return replace(history, records=[*history.records[:-1], Ended(end, is_cut_short=True)]), verdicts
             for name in needed.keys() - announced:
                 self.report(f"observing until {name} is decided, {format_duration(ceil(needed[name] - end))} at most")
             announced.update(needed)

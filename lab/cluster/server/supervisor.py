@@ -162,7 +162,7 @@ class Supervisor:
             views=views,
             suspects={name: interpreter.world.claims.suspects(name) for name in views},
             is_agreed=interpreter.present().is_agreed,
-            exits={agent: each.fate for agent, each in interpreter.world.latest.items() if each.fate is not None},
+            exits={name: cause for name, each in interpreter.world.latest.items() if (cause := each.cause_of_exit)},
             reporters=interpreter.reporters(),
             unobservable=self.launcher.unobservable(),
             age=self._scheduler.now,

@@ -299,10 +299,12 @@ class Ended(_Record, frozen=True, tag="ended"):
     """The run ended. `abort_reason` is set if that happened early, such as after Ctrl-C or a timeout.
 
     `unobservable` are the members that ended it early, because they stopped answering after the pool had formed.
+    `is_cut_short` means that all steps were done, but that a checker needed more time than the timeout had left.
     """
 
     abort_reason: str = ""
     unobservable: tuple[str, ...] = ()
+    is_cut_short: bool = False
 
 
 Record: TypeAlias = (

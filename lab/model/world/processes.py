@@ -82,7 +82,7 @@ class Process:
         return not self.listings or self.listings[-1].is_readable
 
     @property
-    def fate(self) -> LifeEvent | None:
+    def cause_of_exit(self) -> LifeEvent | None:
         """How it has exited, if it has. A signal that no operation has sent counts as ENDED."""
         if self.exit is None:
             return None

@@ -16,6 +16,7 @@ from typing import Any, TypeAlias
 import click
 import pytest
 from msgspec import convert
+from msgspec.structs import replace
 
 from moot.agent.serf_rpc.client import RpcClient, RpcError
 from moot.cli.lab.cluster.commands import proxy_exceptions
@@ -79,7 +80,7 @@ def test_the_matrix_shows_each_view_and_the_groups_that_agree() -> None:
     ]
     assert status_json(found)["groups"] == [["a-1"], ["a-3"]]
     late = {"a-1": {"a-1": "alive", "a-2": "failed", "a-3": "alive"}, "a-3": {"a-1": "alive", "a-3": "alive"}}
-    assert matrix(cluster(late, *found.agents))[-1] == "all 2 running agents agree"
+    assert matrix(replace(cluster(late, *found.agents), is_agreed=True))[-1] == "all 2 running agents agree"
     stale = dict.fromkeys(late, dict.fromkeys(["a-1", "a-2", "a-3"], "alive"))
     assert matrix(cluster(stale, *found.agents))[-1].endswith("but not the running ones")
 

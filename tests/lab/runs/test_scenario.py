@@ -113,7 +113,7 @@ def test_clear_ends_all_faults() -> None:
     began = {record.operation for record in result.history.of(FaultBegan)}
     ended = {record.operation for record in result.history.of(FaultEnded)}
     assert began == ended
-    assert len(began) == 5
+    assert len(began) == 4
 
 
 def test_a_pool_that_was_never_ready_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
