@@ -34,7 +34,10 @@ def triggers(lines: list[str]) -> list[str]:
     [
         ([crash(10, "c"), saw(12, "a", "c", "failed"), saw(13, "b", "c", "failed")], [(1, 1), (10, 0), (13, 1)]),
         (
-            [fault(10, 999, "partition c")[0], *(saw(15, *pair, "failed") for pair in ("ac", "bc", "ca", "cb"))],
+            [
+                fault(10, 999, "partition c")[0],
+                *(saw(15, pair[0], pair[1], "failed") for pair in ("ac", "bc", "ca", "cb")),
+            ],
             [(1, 1), (15, 2)],
         ),
         ([saw(10, "a", "b", "suspect"), HttpProbe(39, "a"), HttpProbe(41, "a")], [(1, 1), (41, 0)]),
