@@ -111,7 +111,7 @@ class Agent:
         """The addresses the HTTP API listens on."""
         self.http_address: Address | None = None
         """The advertised address of the HTTP API."""
-        self._app = build_app(self, logs.logger("http").debug)
+        self._app = build_app(self, logs.logger("http").debug, warn=logs.logger("http").warn)
         self.server = HttpServer(self._app, report=self._log_http_error)
         self._configure_http_and_tls()
         self._started_at = time.monotonic()

@@ -89,9 +89,6 @@ class Admission:
 
     def _join(self, peer: Address, request: PushPull) -> Steps:
         if refusal := self._loopback_conflict([peer]):
-            if self._pool == "nomad":  # without connecting, we cannot tell
-                warning = f"If the peer is real Nomad, moot never joins it at any address. {_safe_commands(peer)}"
-                return Refusal(refusal.kind, f"{refusal.detail}. {warning}")
             return refusal
         preview = yield Request(PREVIEW, self._label)
         if isinstance(preview, PushPull):

@@ -10,7 +10,7 @@ import re
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from http import HTTPStatus
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal, NoReturn, TypeAlias, TypeVar
 from urllib.parse import quote
 
 import msgspec
@@ -45,6 +45,8 @@ Handler = Callable[[Request], Awaitable[Struct | str | list[str] | Response | No
 The OpenAPI document shows the first line of its docstring, and the schema of its return type.
 """
 T = TypeVar("T", bound=Struct)
+Log: TypeAlias = Callable[..., None]
+"""Takes a message, and its fields as keywords."""
 
 
 class Content(Struct, frozen=True):
@@ -85,14 +87,19 @@ class App:
 
     `hosts` lists the allowed host name patterns, and `headers` is added to every route's response. Both can be
     reassigned at run time. `log` is called for each request, without the query string, which may contain secrets.
+    `warn` is called once for each path that needs a role that the agent lacks.
     """
 
-    def __init__(self, agent: ApiAgent, routes: Iterable[Route], log: Callable[..., None] | None = None) -> None:
+    def __init__(
+        self, agent: ApiAgent, routes: Iterable[Route], log: Log | None = None, warn: Log | None = None
+    ) -> None:
         self.routes = {route.path: route for route in routes}
         self.hosts: Collection[str] = ()
         self.headers: Headers = ()
         self._agent = agent
         self._log = log
+        self._warn = warn
+        self._warned_about: set[str] = set()
 
     async def __call__(self, request: Request) -> Response:
         started = time.perf_counter()
@@ -136,15 +143,26 @@ class App:
         if request.method not in route.methods:
             raise HttpError(405, "Invalid method")
         if route.role == "server" and not self._agent.identity.is_server:
-            raise HttpError(501, "Invalid method")
+            self._refuse(
+                route, "only a server has this endpoint; ask one, or restart this agent with --server --client"
+            )
         if route.role == "client" and self._agent.client is None:
-            raise HttpError(501, "Invalid method")
+            self._refuse(
+                route, "only a client has this endpoint; ask one, or restart this agent with --server --client"
+            )
         if request.method != "GET" or not route.allows_cors:
             check_origin(request)
         if route.checks_query:
             check_query(request.query)
         if route.needs_token:
             check_token(self._agent.api.token, sent_token(request))
+
+    def _refuse(self, route: Route, advice: str) -> NoReturn:
+        """Nomad's response does not say what is wrong, so the log does."""
+        if self._warn is not None and route.path not in self._warned_about:
+            self._warned_about.add(route.path)
+            self._warn("responded with 501", path=route.path, hint=advice)
+        raise HttpError(501, "Invalid method")
 
 
 def error_response(error: HttpError | GossipError, request: Request) -> Response:

@@ -1,11 +1,11 @@
 """The agent's route table, which also drives request checks and the OpenAPI document."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from moot.http import openapi, schema
 from moot.http.agent import ApiAgent
-from moot.http.app import GET, PUT, App, Content, Handler, Route, json_response
+from moot.http.app import GET, PUT, App, Content, Handler, Log, Route, json_response
 from moot.http.handlers.agent_api import LEADER_TIMEOUT, AgentApi, Regions
 from moot.http.handlers.event_stream import StreamApi
 from moot.http.handlers.moot_api import MootApi
@@ -16,7 +16,9 @@ from moot.http.schema.nomad import Health, MetricsResponse
 KEY_ERRORS: Final = {409: Content(JSON, schema.KeyRefusal, "the change could cut members off")}
 
 
-def build_app(agent: ApiAgent, log: Callable[..., None] | None = None, leader_timeout: float = LEADER_TIMEOUT) -> App:
+def build_app(
+    agent: ApiAgent, log: Log | None = None, leader_timeout: float = LEADER_TIMEOUT, warn: Log | None = None
+) -> App:
     """Build the API. `leader_timeout` is how long a request waits for a leader, in seconds."""
 
     async def describe(request: Request) -> Response:
@@ -28,7 +30,7 @@ def build_app(agent: ApiAgent, log: Callable[..., None] | None = None, leader_ti
         *_moot_routes(agent),
         Route(GET, "/v1/moot/openapi", describe, needs_token=False, sends=Content(JSON, dict[str, Any])),
     ]
-    return App(agent, routes, log)
+    return App(agent, routes, log, warn)
 
 
 def _nomad_routes(agent: ApiAgent, leader_timeout: float) -> list[Route]:

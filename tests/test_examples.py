@@ -22,8 +22,8 @@ EXAMPLE_SERVICE = DOCS.parent / "examples" / "leader"
 EXAMPLE = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ |```).*\n)*)", re.MULTILINE)
 FILE = re.compile(r"^```\w+\n# ([\w-]+\.\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 VARIABLE = re.compile(r"\b[0-9a-f]{8}\b|\d[\d.]*|…")
-OMITTED = (". .venv/bin/activate", "moot lab explore")
-"""The environment is already active, and a search of a real program takes minutes."""
+OMITTED = (". .venv/bin/activate", "moot lab explore", "moot cluster up 3 --program nomad")
+"""The environment is already active, a search of a real program takes minutes, and Nomad has its own tests."""
 TOOL_TEST = "import nomad\ndef test_pool(): assert len(nomad.Nomad().agent.get_members()['Members']) == 3"
 """A test for the README's `moot cluster run 3 -- pytest` to find."""
 
@@ -42,7 +42,8 @@ def run(script: str, documented: str) -> str:
 
 
 @pytest.mark.parametrize(
-    "name", ["../README", "cluster", "configuration", "events", "lab", "members", "monitoring", "page", "security"]
+    "name",
+    ["../README", "agent", "cluster", "configuration", "events", "lab", "members", "monitoring", "page", "security"],
 )
 def test_the_examples_of_a_page_work(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     follow_page(name, tmp_path, monkeypatch)
@@ -64,21 +65,29 @@ def follow_page(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("BROWSER", "true")
     net = Net()
-    text = (DOCS / f"{name}.md").read_text().replace("127.0.0.41", net.host()).replace("127.0.0.42", net.host())
+    text = (DOCS / f"{name}.md").read_text()
+    for address in ("127.0.0.41", "127.0.0.42", "127.0.0.43"):
+        text = text.replace(address, net.host())
     for file, content in FILE.findall(text):
         Path(file).write_text(content)
     Path("test_tool.py").write_text(TOOL_TEST)
     assert EXAMPLE.search(text)
     exports, subnet = "", "127.77.0."
+    jobs: list[subprocess.Popen[bytes]] = []
     with ExitStack() as stack:
         for command, documented in EXAMPLE.findall(text):
             if command.startswith(OMITTED):
                 continue
-            if command.startswith(("export ", "eval ")):
+            if command.startswith("kill "):  # the shell's job numbers
+                subprocess.run(
+                    re.sub(r"%(\d)", lambda job: str(jobs[int(job[1]) - 1].pid), command), shell=True, check=True
+                )
+            elif command.startswith(("export ", "eval ")):
                 exports += f"{command}\n"
             elif command.endswith(("&", "until Ctrl-C")):
                 process = stack.enter_context(subprocess.Popen(f"{exports}exec {command.rstrip('&')}", shell=True))
                 stack.callback(process.kill)
+                jobs.append(process)
                 with pytest.raises(subprocess.TimeoutExpired):
                     process.wait(2)
             else:

@@ -190,13 +190,6 @@ async def test_a_node_with_a_loopback_address_does_not_connect_to_other_hosts(ho
         assert pool["a"].counters.streams_out == 0
 
 
-async def test_a_nomad_pool_with_a_loopback_address_also_names_the_safe_commands() -> None:
-    async with open_pool(settings_of("a", **NOMAD_POOL)) as pool:
-        cause = str((await join(pool["a"], OTHER_HOST)).error)
-        assert "real Nomad" in cause
-        assert "`moot why` or `moot ui` with --address 192.0.2.1:4646" in cause
-
-
 def test_the_addresses_of_all_interfaces_belong_to_this_host() -> None:
     own = ["127.9.9.9", "::1", "::ffff:127.0.0.1", "0.0.0.0", *(str(entry.ip) for entry in interface_addresses())]
     assert [host for host in own if not is_this_host(Address.parse(host, 7946))] == []
