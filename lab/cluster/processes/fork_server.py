@@ -304,8 +304,8 @@ class ForkServer:
     def _start(self, request: Fork, fds: list[int]) -> None:
         log = Path(request.log)
         logs.append(log, b"")
-        log_start = logs.end_of(log)
         try:
+            log_start = logs.end_of(log)
             pipe, output = _open_output(request.body)
             os.set_blocking(pipe, False)
             self._logs[pipe] = log

@@ -45,10 +45,10 @@ def read_newest(path: Path, after: int, limit: int) -> LogPart:
 
 
 def end_of(path: Path) -> int:
-    """The position of the end of a log, or 0 if it cannot be read."""
+    """The position of the end of a log, or 0 if there is none yet. Raises OSError if it cannot be read."""
     try:
         return read_newest(path, after=0, limit=0).end
-    except OSError:
+    except FileNotFoundError:
         return 0
 
 
