@@ -225,6 +225,7 @@ def main() -> None:
     if request.saved is not None:
         with contextlib.suppress(OSError):  # only relative paths need it
             os.chdir(request.saved.working_directory)
+        os.environ["PATH"] = os.pathsep.join(dict.fromkeys([*request.saved.search_path, *os.get_exec_path()]))
     try:
         _open_log(folder)
         fast_clock = None if request.speed == 1 else FastClock()

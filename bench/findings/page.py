@@ -8,8 +8,8 @@ from bench.findings.plan import Job
 from bench.findings.runner import summary_of
 from bench.findings.symptoms import SYMPTOMS, Symptom
 from moot.lab.checks.verdicts import Outcome, Verdict
+from moot.lab.programs.known_problems import known_problems
 from moot.lab.runs import library
-from moot.lab.runs.headlines import known_problems
 from moot.lab.runs.results import Result
 
 INTRODUCTION: Final = """\

@@ -1,7 +1,9 @@
 """`moot chaos`: inject faults into a running cluster, and repair them."""
 
+import os
 import shlex
 import threading
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
@@ -18,11 +20,14 @@ from moot.cli.sections import write_sections
 from moot.gossip.errors import ConfigError
 from moot.gossip.system import open_descriptors, path_of
 from moot.lab.cluster.client import Cluster, find
+from moot.lab.cluster.model import ClusterAgent, ClusterStatus
 from moot.lab.model import operations as op
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.operations.result import OperationResult
-from moot.lab.model.operations.syntax import MESSAGE_KINDS, VERBS, parse_operation
+from moot.lab.model.operations.syntax import MESSAGE_KINDS, PATH_WORDS, VERBS, escaped, parse_operation
 from moot.lab.model.selectors import Selector, parse_selector
+from moot.lab.model.spec import program_name
+from moot.lab.model.spec_file import locate_paths
 
 DONE: dict[type[op.Operation], str] = {
     op.Kill: "killed {}",
@@ -91,10 +96,13 @@ def _add_verb(verb: str) -> None:
     @json_option
     def run(arguments: tuple[str, ...], name: str | None, as_json: bool) -> None:
         with usage_errors():
-            operation = parse_operation(" ".join([verb, *arguments]))
+            operation = locate_paths(parse_operation(_text_of(verb, arguments)))
         cluster = find(name)
+        if isinstance(operation, op.Restart) and operation.config is not None:
+            _check_config(cluster.status(), operation)
         if isinstance(operation, op.LinkOperation | op.Heal):
             _refuse_redirection(cluster)
+        before = cluster.status().agents if isinstance(operation, op.Kill | op.Pause | op.Move) else []
         outcome = cluster.do(operation)
         for warning in outcome.warnings:
             echo(f"warning: {warning}", err=True)
@@ -102,6 +110,24 @@ def _add_verb(verb: str) -> None:
             print_json(msgspec.to_builtins(outcome))
         else:
             _print_outcome(operation, outcome, name)
+        _note_stale_address([agent for agent in before if agent.name in outcome.agents], name)
+
+
+def _text_of(verb: str, arguments: Sequence[str]) -> str:
+    """A path that the shell has passed as one argument stays one word."""
+    is_path = [verb == "restart" and before in PATH_WORDS for before in (verb, *arguments)]
+    return " ".join([verb, *(escaped(word) if is_path[index] else word for index, word in enumerate(arguments))])
+
+
+def _check_config(status: ClusterStatus, restart: op.Restart) -> None:
+    """Warn of ignored settings. Raises ConfigError if the file is malformed, before any member has stopped."""
+    from moot.lab.programs.description import config_warnings  # slow to import
+
+    programs = {agent.program for agent in status.select(restart.members)}
+    groups = [group for group in status.spec.member_groups if program_name(group.program) in programs]
+    changed = [replace(group, config=restart.config) for group in groups]
+    for warning in dict.fromkeys(warning for group in changed for warning in config_warnings(status.spec, group)):
+        echo(f"warning: {warning}", err=True)
 
 
 def _complete_drop(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
@@ -120,6 +146,15 @@ def _print_outcome(operation: op.Operation, outcome: OperationResult, name: str 
     if outcome.undo:
         undo_command = shlex.join(["moot", "chaos", *outcome.undo.split(), *(["--name", name] if name else [])])
         echo(f"undo: {undo_command}")
+
+
+def _note_stale_address(silenced: Sequence[ClusterAgent], name: str | None) -> None:
+    """Say if the user's shell still points a program's own commands to an address that no longer answers."""
+    for agent in silenced:
+        if agent.address_variable and os.environ.get(agent.address_variable) == agent.url:
+            command = "moot cluster env" + (f" --name {name}" if name else "")
+            problem = f"{agent.address_variable} points to {agent.name}, which no longer answers there"
+            echo(f'note: {problem}; for a running member, run: eval "$({command})"', err=True)
 
 
 def _refuse_redirection(cluster: Cluster) -> None:

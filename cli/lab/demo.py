@@ -14,6 +14,7 @@ from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.directory import Purpose
 from moot.lab.cluster.model import ClusterAgent
+from moot.lab.model.abilities import abilities_of
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.operations import Add, Kill
 from moot.lab.programs.description import local_spec
@@ -97,7 +98,7 @@ def _wait_until(goal: str, check: Callable[[], bool]) -> None:
 def _members(agent: ClusterAgent) -> dict[str, str]:
     """The status of each member in an agent's view. The result is empty if the agent does not respond."""
     try:
-        if agent.program == "serf":
+        if abilities_of(agent.program).has_serf_rpc:
             with RpcClient(agent.rpc, timeout=TIMEOUT) as client:
                 return {member.name: member.status for member in client.members()}
         return {member["Name"]: member["Status"] for member in ApiClient(agent.url).members()["Members"]}

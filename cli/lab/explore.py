@@ -97,7 +97,7 @@ def _real_programs(scenarios: Sequence[Scenario], program: str | None) -> list[s
     """The programs to run. The list is empty if no program was asked for, and the simulator can do the job."""
     if program:
         return [program]
-    if all(scenario.cluster.programs == ["moot"] and not library.needs_processes(scenario) for scenario in scenarios):
+    if all(scenario.cluster.is_native and not library.needs_processes(scenario) for scenario in scenarios):
         return []
     return list(dict.fromkeys(name for scenario in scenarios for name in scenario.cluster.programs))
 

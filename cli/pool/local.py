@@ -16,6 +16,7 @@ from moot.http.client.nomad import Member
 from moot.lab.cluster.client import Cluster, find
 from moot.lab.cluster.directory import selected_cluster
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus
+from moot.lab.model.abilities import abilities_of
 from moot.lab.model.selectors import parse_selector
 
 
@@ -35,7 +36,7 @@ class LocalAgent(NamedTuple):
     @property
     def has_serf_rpc(self) -> bool:
         """Whether `serf_members` can ask it."""
-        return self.agent.program == "serf"
+        return abilities_of(self.agent.program).has_serf_rpc
 
     def select(self, text: str) -> list[ClusterAgent]:
         """The cluster's agents that an argument selects. Raises ConfigError for a number that is out of range."""

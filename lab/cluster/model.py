@@ -11,6 +11,7 @@ from moot.gossip.record import Transport
 from moot.lab.cluster.clock import ClusterClock
 from moot.lab.cluster.directory import HISTORY
 from moot.lab.model.backend import ProcessState
+from moot.lab.model.builds import Build
 from moot.lab.model.goals import Agreed, Goal, Groups
 from moot.lab.model.history import History, decode_record
 from moot.lab.model.history.records import Life, LifeEvent
@@ -56,6 +57,8 @@ class HostLocation(Struct):
     """The user namespace in which the host's processes are root, if they are."""
     mounts: HostMounts | None
     """None if the machine forbids mounts."""
+    earlier_starts: int = 0
+    """How many processes of its agent the host has had."""
 
 
 class ClusterAgent(Struct):
@@ -86,6 +89,8 @@ class ClusterAgent(Struct):
     role: Role | None = None
     address_variable: str = ""
     web_url: str | None = None
+    build: Build | None = None
+    """The executable of the latest process. None for moot's own agents."""
 
     @property
     def is_running(self) -> bool:
@@ -263,3 +268,7 @@ class SavedCluster(Struct, kw_only=True):
     token: str
     working_directory: str
     """Configuration files may have relative paths."""
+    search_path: list[str] = []
+    """The folders of `PATH`, so that the members run the same executables again."""
+    starts: dict[str, int] = {}
+    """How many processes each agent has had."""

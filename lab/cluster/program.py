@@ -63,7 +63,7 @@ class Program(Protocol):
         """The name under which the pool lists an agent."""
 
     def check_group(self, group: Group) -> None:
-        """Raise ConfigError if the program cannot honor a group's region, datacenter, configuration or tags."""
+        """Raise ConfigError if the program cannot honor a group's binary, location, configuration or tags."""
 
     def check(self, operation: Operation) -> None:
         """Raise Unsupported if an operation cannot take effect.

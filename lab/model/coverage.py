@@ -56,6 +56,8 @@ class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
     """Whether its list changes only while it belongs to a connected majority."""
     disturbing: tuple[str, ...] = ()
     """The names of its own operations after which members need time to agree again, such as `failover`."""
+    commands: tuple[str, ...] = ()
+    """The names of its own operations that are commands. They also work while it is down."""
 
     @property
     def unlisted(self) -> frozenset[Status]:

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError, GossipError
 from moot.lab.model import operations as op
 from moot.lab.model.backend import Backend, ProcessState, Scheduler, Signal, Startup, first_startups, supported
+from moot.lab.model.builds import Build
 from moot.lab.model.coverage import Observable
 from moot.lab.model.crashes import LastOutput
 from moot.lab.model.errors import ClusterError, Refused
@@ -176,7 +177,9 @@ class Interpreter:
 
     # reports from the backend
 
-    def on_starting(self, name: str, address: str, *, role: str = "", command: str = "") -> None:
+    def on_starting(
+        self, name: str, address: str, *, role: str = "", command: str = "", build: Build | None = None
+    ) -> None:
         """Record that a process is about to start at this gossip address. The arguments are as in `Life`."""
         if self._joining.get(name) or name in self._founders:
             self._planned.pop(name, None)
@@ -196,6 +199,7 @@ class Interpreter:
             location="/".join(filter(None, (agent.group.region, agent.group.datacenter))),
             role=role,
             command=command,
+            build=build,
         )
         self._record(start)
 
@@ -370,7 +374,7 @@ class Interpreter:
         async with self._turn(job):
             if isinstance(job.operation, op.Fault | op.Add):
                 self._backend.check(job.operation)  # the members or the faults may have changed while it waited
-            job.operation = checked(job.operation, self._backend.state, self._is_leaving)
+            job.operation = checked(job.operation, self._backend.state, self._is_leaving, self._repairable(job))
             if isinstance(job.operation, Removal):
                 self._choose_sender(job, job.operation)
             elif isinstance(job.operation, op.PoolRequest):
@@ -392,6 +396,14 @@ class Interpreter:
         if job.watch is not None and job.error is None:
             lag = self._backend.coverage(job.watch.sender).interval  # of a view that is polled
             await self._scheduler.until(job.watch.has_settled, PATIENCE + lag)
+
+    def _repairable(self, job: _Job) -> list[str]:
+        """The members that can carry out a `call` while they are down: it names them, and is a command."""
+        call = job.operation
+        if not isinstance(call, op.Custom) or not isinstance(job.given, op.Custom) or job.given.by == ALL:
+            return []
+        down = self.in_state(ProcessState.ENDED, call.by)
+        return [name for name in down if call.name in self._backend.coverage(name).commands]
 
     def _choose_sender(self, job: _Job, request: Removal) -> None:
         """Narrow `by` to a member that can force the other one out, and follow its view. Raises Refused."""
@@ -490,6 +502,8 @@ class Interpreter:
     async def _restart(self, operation: op.Start | op.Restart | op.Move) -> None:
         names = operation.members
         await self._signal([name for name in names if not self._has_ended(name)], Signal.TERMINATE)
+        if isinstance(operation, op.Restart) and operation.changes_members:
+            self.roster.add(self.roster.restarted(operation))
         if isinstance(operation, op.Move):
             for name in names:
                 await self._backend.attach(self.roster.agents[name])
@@ -573,12 +587,13 @@ class Interpreter:
 
     async def _call(self, job: _Job, name: str, request: op.Request) -> None:
         start = self._starts[name]
+        was_up = name not in self._repairable(job)
         try:
             job.replies.append(await self._backend.call(name, request))
             if isinstance(request, op.Leave):
                 await self._scheduler.until(lambda: not self._is_leaving(name))
         except GossipError as error:
-            has_exited = name in self._signalled or self._starts[name] > start or self._has_ended(name)
+            has_exited = was_up and (name in self._signalled or self._starts[name] > start or self._has_ended(name))
             job.is_interrupted = has_exited and (job.error is None or job.is_interrupted)
             job.error = job.error or ClusterError(f"{name} exited during the request" if has_exited else str(error))
             if isinstance(request, op.Leave) and not has_exited:

@@ -12,8 +12,13 @@ from moot.lab.model.errors import Refused
 StateOf: TypeAlias = Callable[[str], ProcessState]
 
 
-def checked(operation: op.Operation, state_of: StateOf, is_leaving: Callable[[str], bool]) -> op.Operation:
-    """Raises Refused if a member is in the wrong state. Narrows `by` to the running members, leaving ones last."""
+def checked(
+    operation: op.Operation, state_of: StateOf, is_leaving: Callable[[str], bool], repairable: Sequence[str] = ()
+) -> op.Operation:
+    """Raises Refused if a member is in the wrong state. Narrows `by` to the running members, leaving ones last.
+
+    If none of them is running, it is narrowed to the `repairable` ones, which need no process for the request.
+    """
     match operation:
         case op.Kill(members) | op.Pause(members) | op.Resume(members):
             _require(members, state_of, ProcessState.RUNNING, ProcessState.PAUSED)
@@ -25,9 +30,9 @@ def checked(operation: op.Operation, state_of: StateOf, is_leaving: Callable[[st
                 raise Refused(f"{already[0]} is leaving")
         case op.PoolRequest():
             running = [name for name in operation.by if state_of(name) is ProcessState.RUNNING]
-            if not running:
+            if not (running or repairable):
                 raise Refused("none of the selected agents is running")
-            return replace(operation, by=tuple(sorted(running, key=is_leaving)))
+            return replace(operation, by=tuple(sorted(running, key=is_leaving) or repairable))
     return operation
 
 

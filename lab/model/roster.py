@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.lab.model import operations as op
+from moot.lab.model.abilities import abilities_of
 from moot.lab.model.errors import Refused
 from moot.lab.model.goals import Goal, MemberGoal
 from moot.lab.model.operations import Operation, map_selectors
@@ -25,7 +26,7 @@ from moot.lab.model.selectors import (
     value_names,
     with_agent_names,
 )
-from moot.lab.model.spec import SERF_PROGRAMS, AgentSpec, ClusterSpec, Group, clients_of
+from moot.lab.model.spec import AgentSpec, ClusterSpec, Group, clients_of
 
 
 class Roster:
@@ -79,6 +80,14 @@ class Roster:
             clones.append(replace(self.agents[original], name=f"{original}{CLONE}{number}"))
         return clones
 
+    def restarted(self, operation: op.Restart) -> list[AgentSpec]:
+        """The agents of a resolved restart, with its binary and configuration. Raises ConfigError."""
+        changed = []
+        for agent in (self.agents[name] for name in operation.members):
+            binary, config = operation.binary or agent.group.binary, operation.config or agent.group.config
+            changed.append(replace(agent, group=replace(agent.group, binary=binary, config=config)))
+        return changed
+
     def after(self, operation: Operation) -> "Roster":
         """The roster after an operation, which need not be resolved. This one stays unchanged. Raises ConfigError."""
         if not isinstance(operation, op.Add | op.Clone):
@@ -97,7 +106,7 @@ class Roster:
         """The group that gets the new members, with the operation's changes. Raises ConfigError."""
         group = self._find_group(operation.program)
         if operation.clients and group.role != "client":
-            clients = (each for each in self._spec.member_groups if each.role == "client")
+            clients = (each for each in self._groups() if each.role == "client")
             group = next((each for each in clients if each.program == group.program), None) or clients_of(group)
         return replace(
             group,
@@ -107,13 +116,17 @@ class Roster:
             tags={**group.tags, **dict(operation.tags)},
         )
 
+    def _groups(self) -> list[Group]:
+        """The groups of the initial members, with the changes that restarts have made."""
+        return [self.agents[name].group for name in self._spec.names]
+
     def _find_group(self, program: str | None) -> Group:
         """A program that no group runs gets a group with the first one's name."""
-        groups = self._spec.member_groups
+        groups = self._groups()
         if program is None:
             return groups[0]
         matches = [group for group in groups if group.program == program]
-        if not matches and program not in SERF_PROGRAMS:
+        if not matches and abilities_of(program).has_recipe:
             matches = [group for group in groups if group.name == program]
         return matches[0] if matches else Group(name=groups[0].name, program=program)
 
@@ -124,13 +137,13 @@ class Roster:
         islands = pools.split([agent.name for agent in members])
         labels = tuple(self.agents[island[0]].label for island in islands) if self._spec.labels else ()
         join = self._spec.join or len(islands) < len(members)
-        is_all_moot = all(agent.program == "moot" for agent in members)
+        is_native = all(agent.group.abilities.is_native for agent in members)
         return replace(
             self._spec,
             groups=tuple(replace(group, size=len(list(run))) for group, run in runs),
             clients=self._spec.moot_clients,
             join=join,
-            start=self._spec.start if self._spec.start == "joins" or is_all_moot else None,
+            start=self._spec.start if self._spec.start == "joins" or is_native else None,
             islands=tuple(islands) if join and (labels or len(islands) > 1) else (),
             labels=labels,
         )

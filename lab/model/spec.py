@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.pools import PoolKind, pool_label
+from moot.lab.model.abilities import Abilities, abilities_of
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.errors import InvalidField, UnsupportedOption
 from moot.lab.model.goals import Agreed, Goal, Groups
@@ -32,9 +33,7 @@ SETTING_TYPES: Final[dict[str, Any]] = {
     for info in (*dataclasses.fields(SwimConfig), *dataclasses.fields(SerfConfig))
 }
 """The type of each key in `ClusterSpec.settings`."""
-SERF_PROGRAMS: Final = ("moot", "serf")
-"""The programs that the lab runs as Serf agents. Every other program needs a recipe."""
-SHORT_FORM: Final = ("size", "prefix", "program", "region", "datacenter", "config")
+SHORT_FORM: Final = ("size", "prefix", "program", "binary", "region", "datacenter", "config")
 """The keys that describe the only group of a cluster. They are fields of `Group`, where `prefix` is the `name`."""
 SIZE_MAX: Final = 10_000
 PROCESSES_MAX: Final = 500
@@ -58,6 +57,8 @@ class Group(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The number of members."""
     program: str = "moot"
     """`moot`, `serf`, the name of a built-in recipe, or the path of a recipe."""
+    binary: str | None = None
+    """The path of the program's executable, if it is not the one in `PATH`."""
     region: Name | None = None
     """The members' region, if it is not `global`."""
     datacenter: Name | None = None
@@ -70,8 +71,14 @@ class Group(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """With `client`, the members follow the `[clients]` of their recipe."""
 
     def __post_init__(self) -> None:
-        if self.role == "client" and self.program in SERF_PROGRAMS:
+        if self.role == "client" and not self.abilities.has_recipe:
             raise InvalidField("role", f"only programs with a recipe have groups of clients, not {self.program}")
+        if self.binary is not None and self.abilities.is_native:
+            raise InvalidField("binary", "moot's own agents have no binary; only other programs do")
+
+    @property
+    def abilities(self) -> Abilities:
+        return abilities_of(self.program)
 
     @property
     def location(self) -> dict[str, str]:
@@ -158,7 +165,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
             raise InvalidField("clients", "without a recipe, only nomad pools have clients")
         if self.islands and not self.join:
             raise InvalidField("join", "cannot be false if there are islands, whose members join each other")
-        if self.start == "list" and self.programs != ["moot"]:
+        if self.start == "list" and not self.is_native:
             raise InvalidField("start", "only moot agents can start from a list of members; other programs must join")
         if self.start and not self.join:
             raise InvalidField("start", "has no effect if `join` is false; remove one of them")
@@ -177,7 +184,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     @property
     def moot_clients(self) -> int:
         """The number of `clients` that are client-only moot agents, because the first group has no recipe."""
-        return self.clients if self.groups[0].program in SERF_PROGRAMS else 0
+        return 0 if self.groups[0].abilities.has_recipe else self.clients
 
     @property
     def member_groups(self) -> tuple[Group, ...]:
@@ -192,8 +199,13 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         return list(dict.fromkeys(group.program for group in self.groups))
 
     @property
+    def is_native(self) -> bool:
+        """Whether all initial members are moot's own agents."""
+        return all(group.abilities.is_native for group in self.groups)
+
+    @property
     def network_kind(self) -> NetworkKind:
-        return self.network or ("namespaces" if HAS_NAMESPACES and self.programs != ["moot"] else "loopback")
+        return self.network or ("namespaces" if HAS_NAMESPACES and not self.is_native else "loopback")
 
     @property
     def names(self) -> list[str]:
@@ -221,7 +233,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     def starts_from_list(self) -> bool:
         """Whether the initial members know each other from the start, instead of joining."""
         if self.start is None:
-            return self.join and self.size > JOINS_MAX and self.programs == ["moot"]
+            return self.join and self.size > JOINS_MAX and self.is_native
         return self.start == "list"
 
     @property
@@ -289,8 +301,9 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
                 "network namespaces exist only on Linux; use a Linux virtual machine, or use --network loopback, "
                 "where link faults work only between moot agents"
             )
-        if "serf" in self.programs and (self.pool != "serf" or self.label or self.labels):
-            raise UnsupportedOption("real serf agents need a serf pool without labels (--pool serf)")
+        for group in self.groups:
+            if not group.abilities.has_labels and (self.pool != "serf" or self.label or self.labels):
+                raise UnsupportedOption(f"real {group.program} agents need a serf pool without labels (--pool serf)")
 
     def with_size(self, size: int) -> "ClusterSpec":
         """A copy of a cluster that has one group, with this many members."""
@@ -325,7 +338,7 @@ def build_spec(*, in_scenario: bool = True, serf: int = 0, **given: Any) -> Clus
         given["groups"] = (Group(name=short.pop("prefix", "moot"), **short),)
     groups = given["groups"] = with_serf(given["groups"], serf)
     if not in_scenario:
-        given.setdefault("pool", "nomad" if all(group.program == "moot" for group in groups) else "serf")
+        given.setdefault("pool", "nomad" if all(group.abilities.is_native for group in groups) else "serf")
         given.setdefault("profile", "local" if sum(group.size for group in groups) <= LOCAL_SIZE_MAX else "wan")
         if given["profile"] == "local":
             given["settings"] = {**LOCAL_SETTINGS, **given.get("settings", {})}

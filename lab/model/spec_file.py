@@ -18,12 +18,13 @@ program = "ring.toml"    # relative to this file
 """
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import TypeAlias
 
 from msgspec.structs import fields, replace
 
-from moot.lab.model.operations import Add, Operation
+from moot.lab.model.operations import Add, Operation, Restart
 from moot.lab.model.selectors import format_selector, parse_selector
 from moot.lab.model.spec import SETTING_TYPES, ClusterSpec, Group, build_spec, is_recipe_file
 from moot.lab.model.tables import (
@@ -59,7 +60,8 @@ def read_cluster(table: TomlValue, folder: Path, build: Build = build_spec) -> C
     """Read a `[cluster]` table, whose paths are relative to `folder`. Raises Mistake."""
     paths = {
         "program": parsed(lambda program: locate_program(program, folder)),
-        "config": parsed(lambda path: str((folder / path).absolute())),
+        "binary": parsed(partial(_located, folder=folder)),
+        "config": parsed(partial(_located, folder=folder)),
     }
     readers: dict[str, Reader] = {
         **paths,
@@ -84,15 +86,19 @@ def locate_program(program: str, folder: Path = Path()) -> str:
     return str((folder / program).absolute()) if is_recipe_file(program) else program
 
 
-def locate_recipe(operation: Operation, folder: Path = Path()) -> Operation:
+def locate_paths(operation: Operation, folder: Path = Path()) -> Operation:
     """Make the paths in `add 1 ring.toml config ring.conf` absolute; the supervisor has another working directory."""
-    if not isinstance(operation, Add):
-        return operation
-    if operation.program is not None:
+    if isinstance(operation, Add) and operation.program is not None:
         operation = replace(operation, program=locate_program(operation.program, folder))
-    if operation.config is not None:
-        operation = replace(operation, config=str((folder / operation.config).absolute()))
+    if isinstance(operation, Restart) and operation.binary is not None:
+        operation = replace(operation, binary=_located(operation.binary, folder))
+    if isinstance(operation, Add | Restart) and operation.config is not None:
+        operation = replace(operation, config=_located(operation.config, folder))
     return operation
+
+
+def _located(path: str, folder: Path) -> str:
+    return str((folder / path).absolute())
 
 
 def cluster_table(spec: ClusterSpec) -> dict[str, object]:

@@ -15,9 +15,10 @@ from moot.lab.cluster.lines import encode_line
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.processes.logs import read_newest
 from moot.lab.cluster.server.supervisor import Supervisor
+from moot.lab.model.abilities import abilities_of
 from moot.lab.model.backend import Scheduler, supported
 from moot.lab.model.errors import Refused
-from moot.lab.model.operations import Add
+from moot.lab.model.operations import Add, Restart
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.page.server import Handler, Page, int_parameter, listen, records_handlers
 from moot.lab.runs.replay import scenario_of
@@ -96,28 +97,35 @@ class LivePage:
             if len(body.operation) > OPERATION_MAX:
                 raise ConfigError(f"an operation can have at most {OPERATION_MAX} characters")
             operation = parse_operation(body.operation)
-            if isinstance(operation, Add):
+            if isinstance(operation, Add | Restart):
                 self._check_is_in_use(operation)
             return Response(encode_line(await self._supervisor.do(operation)), JSON)
         except GossipError as error:
             return Response(encode_line({"error": str(error)}), JSON)
 
-    def _check_is_in_use(self, operation: Add) -> None:
-        """A recipe or a configuration can run any command, which is more than the page's token should allow."""
+    def _check_is_in_use(self, operation: Add | Restart) -> None:
+        """A recipe, a binary or a configuration can run any command, which the page's token should not allow."""
         roster = self._supervisor.interpreter.roster
-        wanted = roster.group_for(operation)
-        in_use = {(agent.program, agent.group.config) for agent in roster.agents.values()}
-        if (wanted.program, wanted.config) not in in_use:
+        if isinstance(operation, Add):
+            wanted, command = [roster.group_for(operation)], "moot cluster add"
+        elif operation.changes_members:
+            resolved = roster.resolve(operation)
+            assert isinstance(resolved, Restart)
+            wanted, command = [agent.group for agent in roster.restarted(resolved)], "moot chaos restart"
+        else:
+            return
+        in_use = {(agent.program, agent.group.binary, agent.group.config) for agent in roster.agents.values()}
+        if any((group.program, group.binary, group.config) not in in_use for group in wanted):
             raise Refused(
-                "the page can add only programs and configurations that the cluster already uses; "
-                "run `moot cluster add` instead"
+                "the page can start only programs and configurations that the cluster already uses; "
+                f"run `{command}` instead"
             )
 
     async def member(self, request: Request) -> Response:
         """The tags of a member, how some of the moot agents see it, and why it does not support some operations."""
         subject = self._agent(request.query)
         running = [agent for agent in self._supervisor.members if agent.is_running and agent is not subject]
-        others = [agent for agent in running if agent.program == "moot"]
+        others = [agent for agent in running if abilities_of(agent.program).is_native]
         views: dict[str, Any] = {}
         tags: dict[str, str] = {}
 

@@ -2,13 +2,14 @@
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import pairwise
+from itertools import groupby, pairwise
 from typing import Final, NamedTuple
 
 from moot import __version__
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import count, printable
 from moot.lab.checks.verdicts import Evidence
+from moot.lab.model.builds import Build, build_labels
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, Life, LifeEvent, Seen
 from moot.lab.model.operations.keys import without_key
@@ -62,7 +63,23 @@ def setup_of(history: History) -> list[tuple[str, str]]:
     if history.speed != 1:
         described += f", at {history.speed:g} times its speed; all times are on its clock"
     members = [(label, ", ".join(_at_most(names, MEMBERS_MAX))) for label, names in groups.items()]
-    return [("Program", described), *members] if starts else []
+    return [("Program", described), *members, *_versions_of_members(history)] if starts else []
+
+
+def _versions_of_members(history: History) -> Iterator[tuple[str, str]]:
+    """Facts such as `("nomad 1.9.7, then 1.11.3", "moot-1, moot-2")`, for programs that ran in several builds."""
+    by_program: dict[str, dict[str, list[Build]]] = {}
+    for life in history.of(Life):
+        if life.build is not None:
+            by_program.setdefault(life.coverage.program, {}).setdefault(life.agent, []).append(life.build)
+    for program, by_agent in by_program.items():
+        labels = build_labels(build for builds in by_agent.values() for build in builds)
+        agents: dict[str, list[str]] = {}
+        for agent, builds in by_agent.items():
+            agents.setdefault(", then ".join(labels[build] for build, _ in groupby(builds)), []).append(agent)
+        if len(labels) > 1:
+            for sequence, names in agents.items():
+                yield f"{program} {sequence}", ", ".join(_at_most(names, MEMBERS_MAX))
 
 
 def command_lines(history: History) -> list[str]:

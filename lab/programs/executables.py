@@ -12,9 +12,9 @@ def executable_for(group: Group) -> str:
     if group.program in ("moot", "client"):
         raise ConfigError("moot's agents are forked from the supervisor; use --sim, or choose another --program")
     if group.program == "serf":
-        return serf_path()
+        return serf_path(group.binary)
     recipe = recipe_for(load_recipe(group.program), group.role)
-    executable = executable_of(recipe)
+    executable = executable_of(recipe, group.binary)
     if executable is None:
         raise ConfigError(f"{recipe.file}: command: its first word depends on the member")
     return executable

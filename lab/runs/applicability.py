@@ -4,9 +4,10 @@ from collections.abc import Sequence
 
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.directory import Purpose
+from moot.lab.model.abilities import abilities_of
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import SERF_PROGRAMS, build_spec
+from moot.lab.model.spec import build_spec
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.requirements import check_recipe
 from moot.lab.runs.library import for_program
@@ -22,7 +23,7 @@ def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:
     size, *_ = possible_sizes(program, least=2)
     spec = build_spec(size=size, program=program)
     with Cluster.start(spec, "lab", Purpose.EXPERIMENT, numbered=True) as cluster:
-        if program not in SERF_PROGRAMS and not load_recipe(program).speaks_memberlist:
+        if abilities_of(program).has_recipe and not load_recipe(program).speaks_memberlist:
             cluster.start_agents()
             if cluster.wait(spec.formed, spec.start_timeout * load_recipe(program).pace, starting=True) is None:
                 obstacles = "; ".join(map(str, cluster.obstacles(spec.formed)))
@@ -32,7 +33,7 @@ def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:
 
 def possible_sizes(program: str, least: int) -> list[int]:
     """The three smallest sizes from `least` on that a program's pool can have, or else its largest one."""
-    if program in SERF_PROGRAMS:
+    if not abilities_of(program).has_recipe:
         return list(range(least, least + 3))
     recipe = load_recipe(program)
     first = max(least, recipe.size_min)

@@ -1,16 +1,13 @@
 """Puts results into words, for the terminal, the report and `--json` alike."""
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Iterable
 from typing import NamedTuple
 
-from moot.gossip.errors import ConfigError
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.model.scenario import Expect
-from moot.lab.programs import serf
+from moot.lab.programs.known_problems import known_problems
 from moot.lab.programs.problems import KnownProblem
-from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.results import INCONCLUSIVE, Conclusion, Result
 
 
@@ -60,15 +57,6 @@ def tally(results: Iterable[Result]) -> dict[Conclusion, int]:
 def format_tally(results: Iterable[Result]) -> str:
     """A line such as `20 passed, 1 failed, 13 skipped`."""
     return ", ".join(f"{count} {conclusion}" for conclusion, count in tally(results).items())
-
-
-def known_problems(program: str) -> Sequence[KnownProblem]:
-    """The problems of a program, given by its name or the path of its recipe."""
-    if program == "serf":
-        return serf.PROBLEMS
-    with suppress(ConfigError):  # moot has no recipe, and that of a saved run may be gone
-        return list(load_recipe(program).problems.values())
-    return ()
 
 
 def known_problem(result: Result, expect: Expect, verdict: Verdict) -> KnownProblem | None:

@@ -21,10 +21,11 @@ from moot.gossip.text import printable
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.values import AtMost, SameValue
 from moot.lab.model import history
+from moot.lab.model.abilities import abilities_of
 from moot.lab.model.history import History
 from moot.lab.model.operations import StartOperation
 from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
-from moot.lab.model.spec import SERF_PROGRAMS, program_name
+from moot.lab.model.spec import program_name
 from moot.lab.programs.recipe.file import joins_peers, load_recipe
 from moot.lab.runs.results import Result, result_of
 from moot.lab.runs.scenario_file import load
@@ -97,7 +98,7 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
     if others:
         raise ConfigError(f"{scenario.name} has groups; set their programs in the file")
     changed = replace(scenario, cluster=replace(scenario.cluster, groups=(replace(first, program=program),)))
-    if program in SERF_PROGRAMS:
+    if not abilities_of(program).has_recipe:
         return changed
     recipe = load_recipe(program)
     if built_in and recipe.scenario_servers is not None:
@@ -123,6 +124,8 @@ def needs_processes(scenario: Scenario) -> str:
         return f"run {program_name(recipes[0])}"
     if scenario.cluster.clients:
         return "run client agents"
+    if any(group.binary for group in scenario.cluster.groups):
+        return "run a binary"
     return "read configuration files" if any(group.config for group in scenario.cluster.groups) else ""
 
 

@@ -17,9 +17,11 @@ from moot.lab.cluster.clock import SPEED_MAX
 from moot.lab.cluster.directory import Purpose
 from moot.lab.cluster.fast_clock import FastClock
 from moot.lab.cluster.saved import SavedRun
+from moot.lab.model.abilities import abilities_of
+from moot.lab.model.builds import build_labels
 from moot.lab.model.errors import ClusterError, Unsupported
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Ended, Life
+from moot.lab.model.history.records import Ended, Life, LifeEvent
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import program_name
 from moot.lab.model.walk import final_roster
@@ -29,7 +31,6 @@ from moot.lab.runs.library import run_names
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.play import Player
 from moot.lab.runs.results import Conclusion, Result, Trial, not_started, result_of
-from moot.lab.runs.standing import recipes_of
 from moot.lab.session.processes import ProcessSession
 
 JUDGE_TIME: Final = 3.0
@@ -90,12 +91,15 @@ def _check_observed(cluster: Cluster) -> None:
         raise ClusterError(f"{name} cannot be observed: {reason}")
 
 
-def _versions(scenario: Scenario) -> dict[str, str]:
-    """The known versions of a scenario's programs, by their short names."""
+def _versions(history: History) -> dict[str, str]:
+    """The known versions of the programs that have run, by their short names."""
+    starts = [life for life in history.of(Life) if life.what is LifeEvent.STARTED]
     versions = {}
-    for program in dict.fromkeys([*scenario.cluster.programs, *recipes_of(scenario)]):
-        with suppress(ConfigError):  # only an optional step may need a program that is not installed
-            versions[program_name(program)] = version_of(program)
+    for program in dict.fromkeys(start.coverage.program for start in starts):
+        builds = [start.build for start in starts if start.coverage.program == program and start.build]
+        versions[program] = " and ".join(build_labels(builds).values())
+        if abilities_of(program).is_native:
+            versions[program] = version_of(program)
     return {name: version for name, version in versions.items() if version}
 
 
@@ -107,7 +111,8 @@ def check_speed(scenario: Scenario, speed: float) -> None:
     if speed == 1:
         return
     fast_clock = FastClock()
-    groups = {(agent.program, agent.group.role): agent.group for agent in final_roster(scenario).agents.values()}
+    agents = final_roster(scenario).agents.values()
+    groups = {(agent.program, agent.group.role, agent.group.binary): agent.group for agent in agents}
     for group in groups.values():
         try:
             fast_clock.check(executable_for(group))
@@ -184,7 +189,7 @@ def run_trial_on_agents(
             if options.keep and not result.error:
                 cluster.detach()
                 progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")
-        return replace(result, history=replace(result.history, versions=_versions(scenario)))
+        return replace(result, history=replace(result.history, versions=_versions(result.history)))
     except Unsupported as error:
         return Result(scenario, history, skip_reason=str(error))
     except GossipError as error:

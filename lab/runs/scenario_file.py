@@ -17,7 +17,7 @@ from moot.lab.model.operations.syntax import format_operation, parse_operation
 from moot.lab.model.scenario import EXPECT_KEYS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.selectors import format_selector, parse_selector, select
 from moot.lab.model.spec import SIZE_MAX, ClusterSpec
-from moot.lab.model.spec_file import cluster_table, locate_recipe, read_cluster
+from moot.lab.model.spec_file import cluster_table, locate_paths, read_cluster
 from moot.lab.model.tables import (
     Mistake,
     TomlValue,
@@ -96,7 +96,7 @@ def _import_checkers(expects: Sequence[Expect]) -> None:
 def _read_step(step: TomlValue, folder: Path) -> AnyStep:
     keys = step.table()
     if "do" in keys:
-        return step.struct(Step, do=each(parsed(lambda text: locate_recipe(parse_operation(text), folder))))
+        return step.struct(Step, do=each(parsed(lambda text: locate_paths(parse_operation(text), folder))))
     if "until" in keys:
         return step.struct(Wait, until=parsed(parse_goal))
     if "random" in keys:

@@ -14,8 +14,8 @@ from typing import Final, NamedTuple
 from moot.gossip.config import LAN, PROFILES, SerfConfig
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.review import Review
+from moot.lab.model.abilities import abilities_of
 from moot.lab.model.scenario import TIME_DIGITS, Expect, Scenario
-from moot.lab.model.spec import SERF_PROGRAMS
 from moot.lab.model.walk import final_roster
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.scenario_file import expects_of
@@ -42,7 +42,7 @@ class Duty(NamedTuple):
 def recipes_of(scenario: Scenario) -> list[str]:
     """The recipes that a scenario's members run, including members that its steps add."""
     programs = dict.fromkeys(agent.program for agent in final_roster(scenario).agents.values() if agent.is_member)
-    return [program for program in programs if program not in SERF_PROGRAMS]
+    return [program for program in programs if abilities_of(program).has_recipe]
 
 
 def promised_by_recipes(scenario: Scenario, *, import_checkers: bool = False) -> list[Expect]:
@@ -92,7 +92,7 @@ def _default_bounds(check: str, scenario: Scenario, review: Review) -> dict[str,
 def _pace(scenario: Scenario, review: Review) -> float:
     """That of the slowest program. For moot and Serf, it follows from the time that a suspicion lasts."""
     cluster = scenario.cluster
-    if set(SERF_PROGRAMS).isdisjoint(cluster.programs):
+    if all(group.abilities.has_recipe for group in cluster.groups):
         return review.world.pace
     swim, _ = cluster.apply_settings(PROFILES[cluster.profile], SerfConfig())
     return max(

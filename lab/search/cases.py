@@ -17,12 +17,13 @@ from msgspec.structs import replace
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.directory import Purpose
 from moot.lab.model import operations as op
+from moot.lab.model.abilities import abilities_of
 from moot.lab.model.errors import Unsupported
 from moot.lab.model.operations import Operation
 from moot.lab.model.outlook import Outlook
 from moot.lab.model.scenario import Expect, Scenario, Step
 from moot.lab.model.selectors import LEADER
-from moot.lab.model.spec import SERF_PROGRAMS, ClusterSpec, build_spec, program_name
+from moot.lab.model.spec import ClusterSpec, build_spec, program_name
 from moot.lab.model.world.fates import Fate
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.applicability import possible_sizes
@@ -106,7 +107,7 @@ class Target(Struct, frozen=True):
     has_leader: bool = False
 
     def cluster(self, size: int, *, snapshots: bool = False) -> ClusterSpec:
-        if self.program in SERF_PROGRAMS:
+        if not abilities_of(self.program).has_recipe:
             return build_spec(size=size, program=self.program, profile="lan", snapshots=snapshots)
         return build_spec(size=size, program=self.program)
 
@@ -121,7 +122,7 @@ class Target(Struct, frozen=True):
 def examine(program: str) -> Target:
     """Find out what a real program supports. This starts a supervisor, but no member. Raises GossipError."""
     target = Target(program, sizes=possible_sizes(program, SIZE_MIN))
-    if program not in SERF_PROGRAMS:
+    if abilities_of(program).has_recipe:
         recipe = load_recipe(program)
         has_members = recipe.members is not None
         target = replace(target, pace=recipe.pace, has_members=has_members, has_leader=LEADER in recipe.values)

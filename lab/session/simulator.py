@@ -30,7 +30,7 @@ from moot.lab.model.operations.faults import ActiveFaults, check_without_ip_pack
 from moot.lab.model.operations.keys import key_of
 from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import SERF_PROGRAMS, AgentSpec, ClusterSpec, Group, program_name
+from moot.lab.model.spec import AgentSpec, ClusterSpec, Group, program_name
 from moot.lab.model.values import no_values
 from moot.lab.model.views import Status
 from moot.lab.programs.moot.settings import protocol_of
@@ -333,6 +333,8 @@ def _check_operation(operation: op.Operation, roster: Roster) -> None:
     op.check_not_custom(operation, "moot")
     if isinstance(operation, op.Add):
         _check_group(roster.group_for(operation))
+    if isinstance(operation, op.Restart) and operation.changes_members:
+        raise Unsupported("the simulator runs no binaries, and reads no configuration files; leave out --sim")
     if isinstance(operation, op.Join):
         for target in operation.targets:
             if target not in roster.agents:
@@ -347,7 +349,9 @@ def _check_agent(agent: AgentSpec) -> None:
 
 def _check_group(group: Group) -> None:
     """Raises Unsupported if the simulator cannot stand in for a group. For serf, it runs moot's engine."""
-    if group.program not in SERF_PROGRAMS:
+    if group.abilities.has_recipe:
         raise Unsupported(f"the simulator cannot run {program_name(group.program)}; leave out --sim")
+    if group.binary is not None:
+        raise Unsupported("the simulator runs no binaries; leave out --sim")
     if group.config is not None:
         raise Unsupported("the simulator reads no configuration files; use [cluster.settings], or leave out --sim")

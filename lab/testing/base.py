@@ -20,7 +20,7 @@ from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import Expect
 from moot.lab.model.spec import ClusterSpec
-from moot.lab.model.spec_file import locate_recipe
+from moot.lab.model.spec_file import locate_paths
 from moot.lab.model.symptoms import Obstacle
 from moot.lab.model.views import Views
 from moot.lab.model.waiting import describe_views
@@ -104,7 +104,7 @@ class BaseCluster(ABC):
         The result's `problem` reports a force-leave or a prune that the member has refuted.
         Raises ConfigError if the text is not an operation, and ClusterError if the operation is refused or fails.
         """
-        return self._session.do(locate_recipe(parse_operation(operation)))
+        return self._session.do(locate_paths(parse_operation(operation)))
 
     @contextmanager
     def fault(self, operation: str) -> Iterator[OperationResult]:

@@ -1,9 +1,9 @@
-"""The keyword arguments of test clusters. They have the names and the defaults of `moot cluster up`."""
+"""The keyword arguments of test clusters. They have the names of `moot cluster up`, and most of its defaults."""
 
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Literal, Required, TypeAlias, TypedDict
+from typing import Final, Literal, Required, TypeAlias, TypedDict
 
 from moot.gossip.serf.pools import PoolKind
 from moot.lab.model.spec import ClusterSpec, NetworkKind, Profile, Role, Start
@@ -13,6 +13,8 @@ from moot.lab.programs.description import local_spec
 
 Duration: TypeAlias = float | str
 """A number of seconds, or text such as `200ms`."""
+_NOMAD_OPTIONS: Final = ("clients", "region", "datacenter", "config")
+"""The arguments that ask for a nomad pool, or may choose the pool themselves."""
 
 
 class Settings(TypedDict, total=False):
@@ -82,6 +84,7 @@ class Group(SimulatedGroup, total=False):
     """A group of real agents, which can have its own program and configuration file."""
 
     program: str | Path
+    binary: str | Path
     config: str | Path
     role: Role
 
@@ -90,7 +93,8 @@ class _CommonOptions(TypedDict, total=False):
     profile: Profile
     """The protocol's timing. The default is `local`, or `wan` above 200 members."""
     pool: PoolKind
-    """The default is `nomad` if all members are moot agents, and otherwise `serf`."""
+    """The default is `serf`, as for `moot.member`. With `clients`, a region, a datacenter or a `config`, it is that
+    of `moot cluster up`."""
     encrypt: bool
     """Encrypt all gossip. Real agents then also require an access token."""
     join: bool
@@ -119,11 +123,13 @@ class ClusterOptions(_CommonOptions, total=False):
     """The keyword arguments of `BlockingCluster` and `LocalCluster`. Paths are relative to the working directory."""
 
     group: Sequence[Group]
-    """Replaces `size`, `region`, `datacenter`, `program` and `config`."""
+    """Replaces `size`, `region`, `datacenter`, `program`, `binary` and `config`."""
     config: str | Path
     """A configuration file for the agents. It supplies defaults for the other arguments."""
     program: str | Path
     """`moot` (the default), `serf`, a built-in recipe such as `consul`, or the path of a recipe."""
+    binary: str | Path
+    """The program's executable, if it is not the one in `PATH`."""
     clients: int
     """The number of additional clients, which are named `moot-client-1` and so on."""
     network: NetworkKind
@@ -146,7 +152,16 @@ def spec_of(size: int | None, options: ClusterOptions | SimulatedOptions) -> Clu
     if size is not None:
         table["size"] = size
     encrypt = bool(table.pop("encrypt", False))
+    if not _asks_for_nomad(table):
+        table.setdefault("pool", "serf")
     return read_cluster(TomlValue(table), Path(), partial(local_spec, encrypt=encrypt))
+
+
+def _asks_for_nomad(table: object) -> bool:
+    """Whether a cluster's table, or that of one of its groups, has one of the `_NOMAD_OPTIONS`."""
+    if isinstance(table, list):
+        return any(map(_asks_for_nomad, table))
+    return isinstance(table, dict) and (any(map(table.get, _NOMAD_OPTIONS)) or _asks_for_nomad(table.get("group")))
 
 
 def _plain(value: object) -> object:

@@ -91,6 +91,13 @@ agent_options = _together(
 
 cluster_options = _together(
     agent_options,
+    click.option(
+        "--binary",
+        type=click.Path(exists=True, dir_okay=False, path_type=Path),
+        callback=lambda _ctx, _param, path: path and str(path.absolute()),
+        metavar="FILE",
+        help="The program's executable, if it is not the one in PATH.",
+    ),
     network_option,
     click.option(
         "--start",
@@ -126,6 +133,7 @@ class Description:
     """The values of `cluster_options`."""
 
     program: str | None
+    binary: str | None
     config: str | None
     region: str | None
     datacenter: str | None
@@ -168,7 +176,7 @@ class Description:
 def with_config_file(operation: Add, spec: ClusterSpec) -> Add:
     """Take the region and datacenter of new agents from their file, unless they are given. Raises ConfigError."""
     group = Roster(spec).group_for(operation)
-    if operation.config is None or group.program != "moot":
+    if operation.config is None or not group.abilities.is_native:
         return operation
     from moot.lab.programs.moot.group_file import GroupFile  # slow to import
 

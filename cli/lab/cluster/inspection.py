@@ -21,9 +21,9 @@ from moot.lab.cluster.client import Cluster, Unresponsive, choose, find
 from moot.lab.cluster.directory import Phase, clusters_in, default_clusters, running_clusters, selected_cluster
 from moot.lab.cluster.model import ClusterStatus
 from moot.lab.cluster.saved import SavedRun, describe_end, last_run
+from moot.lab.model.abilities import abilities_of
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.selectors import parse_selector
-from moot.lab.model.spec import SERF_PROGRAMS
 
 FOLLOW_INTERVAL = 0.2
 """Seconds between reads of the logs that are being followed."""
@@ -72,8 +72,8 @@ def _print_status(status: ClusterStatus) -> None:
     encryption = "encrypted" if status.encrypted else "not encrypted"
     agents = f"{running} of {text.count(len(status.agents), 'agent')} running"
     programs = list(dict.fromkeys(agent.program for agent in status.members))
-    facts = [agents, " and ".join(programs)] if programs not in ([], ["moot"]) else [agents]
-    if any(program in SERF_PROGRAMS for program in programs):
+    facts = [agents] if all(abilities_of(each).is_native for each in programs) else [agents, " and ".join(programs)]
+    if any(not abilities_of(program).has_recipe for program in programs):
         facts += [f"{status.spec.pool} pool", f"{status.spec.profile} profile", encryption]
     echo(f"cluster {status.name}: {', '.join(facts)}")
     if status.spec.network_kind == "namespaces":

@@ -10,8 +10,11 @@ from moot.cli.console import COLOURS, echo
 from moot.gossip import text
 from moot.gossip.text import natural
 from moot.lab.cluster.model import ClusterAgent, ClusterStatus
-from moot.lab.model.selectors import CLONE, format_selector, numbered
+from moot.lab.model.abilities import abilities_of
+from moot.lab.model.builds import build_labels
+from moot.lab.model.selectors import CLONE, LEADER, format_selector, numbered
 from moot.lab.model.spec import Role
+from moot.lab.model.values import Reporter, named_by
 from moot.lab.model.views import Status, alive_in, groups
 
 HEAD = ["Name", "Status", "Seen by", "Gossip", "HTTP", "Pid"]
@@ -41,6 +44,8 @@ def status_json(status: ClusterStatus) -> dict[str, Any]:
                 "name": agent.name,
                 "member": agent.member,
                 "program": agent.program,
+                "version": (agent.build.version or None) if agent.build else None,
+                "build": agent.build.digest if agent.build else None,
                 "role": _role(agent),
                 "state": agent.state,
                 "pid": agent.pid,
@@ -111,12 +116,14 @@ def _shown(status: ClusterStatus, observer: str, member: str) -> str:
 
 
 def table(status: ClusterStatus) -> tuple[Sequence[str], list[list[str]]]:
-    """The header and the rows of a table of all members, clones and clients. Roles and values come last, if any."""
+    """The header and the rows of a table of all members, clones and clients. Further columns come last, if any."""
     agents = {agent.name: agent for agent in status.agents}
     rows = []
     for name, (seen_as, observers) in majority(status).items():
         seen_by = f"{observers}/{len(status.views)}" if status.views else ""
-        rows.append([name, seen_as, seen_by, *_process_cells(agents.pop(name, None))])
+        own = agents.pop(name, None)
+        is_unnoticed = own is not None and own.has_ended and seen_as in ("alive", "suspect")
+        rows.append([name, f"down (seen as {seen_as})" if is_unnoticed else seen_as, seen_by, *_process_cells(own)])
     for name, agent in agents.items():
         rows.append([name, "clone" if agent.is_member else "client", "", *_process_cells(agent)])
     columns = _recipe_columns(status)
@@ -131,8 +138,38 @@ def _recipe_columns(status: ClusterStatus) -> list[tuple[str, dict[str, str]]]:
     values: dict[str, dict[str, str]] = {}
     for agent, reported in status.values.items():
         for name, value in reported.items():
-            values.setdefault(name, {})[agent] = "?" if value is None else _shortened(value) or "-"
-    return [*([("Role", roles)] if roles else []), *sorted(values.items())]
+            shown = _member_named_by(value, status) if name == LEADER and value else value
+            values.setdefault(name, {})[agent] = "?" if shown is None else _shortened(shown) or "-"
+    columns = [*_ports(status), ("Role", roles), ("Version", _versions(status)), *sorted(values.items())]
+    return [(title, cells) for title, cells in columns if cells]
+
+
+def _member_named_by(value: str, status: ClusterStatus) -> str:
+    """The member that an address or an id stands for, or else the value itself."""
+    values = status.values
+    members = [Reporter(each.name, each.member, each.gossip, values.get(each.name, {})) for each in status.members]
+    return next((named.member for named in named_by(value, members)), value)
+
+
+def _ports(status: ClusterStatus) -> list[tuple[str, dict[str, str]]]:
+    """A column for each port at which clients can reach a recipe's program that has no HTTP port."""
+    columns: dict[str, dict[str, str]] = {}
+    for agent in status.members:
+        if not agent.url and abilities_of(agent.program).has_recipe:
+            for port in (port for port in agent.ports if port != "gossip"):
+                columns.setdefault(port.capitalize(), {})[agent.name] = f"{agent.host}:{agent.port_on_machine(port)}"
+    return list(columns.items())
+
+
+def _versions(status: ClusterStatus) -> dict[str, str]:
+    """The version of each member whose program runs in several builds."""
+    versions: dict[str, str] = {}
+    for program in {agent.program for agent in status.agents}:
+        builds = {agent.name: agent.build for agent in status.agents if agent.program == program and agent.build}
+        labels = build_labels(builds.values())
+        if len(labels) > 1:
+            versions |= {name: labels[build] for name, build in builds.items()}
+    return versions
 
 
 def _shortened(value: str) -> str:

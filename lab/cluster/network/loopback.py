@@ -4,14 +4,13 @@ moot's agents apply the faults in their own transport. Other programs can run he
 """
 
 import socket
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from subprocess import CompletedProcess
 
 import trio
 
 from moot.lab.cluster.model import ClusterAgent, Endpoint, HostNeeds
-from moot.lab.cluster.network import HttpExchange, NetworkRecord
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command, start_command
 from moot.lab.cluster.network.feed import FaultFeed
@@ -31,26 +30,12 @@ from moot.lab.model.spec import USE_NAMESPACES
 class Loopback:
     """Implements `Network`."""
 
-    counts_traffic = False
-    capture_problem = None
-    drop_problem = None
-
     def __init__(self, addresses: AddressAllocator | PortAllocator, scheduler: Scheduler) -> None:
-        self.notes: list[str] = []
         self._scheduler = scheduler
         self._addresses = addresses
         self._feed = FaultFeed(scheduler)
         self._victims: list[ClusterAgent] = []
         self._is_flooding = False
-
-    async def run(self, report: Callable[[NetworkRecord], None]) -> None:
-        """The kernel carries the packets."""
-
-    async def take_records(self) -> Sequence[NetworkRecord]:
-        return []
-
-    async def stop(self) -> None:
-        """There is nothing to complete."""
 
     def check(self, fault: Fault, members: Sequence[ClusterAgent]) -> None:
         check_without_ip_packets(fault)
@@ -62,23 +47,8 @@ class Loopback:
                     f"network, only moot agents can apply this fault; {USE_NAMESPACES}"
                 )
 
-    async def check_gossip(self) -> None:
-        """Each agent rewrites its own packets, with its own keys."""
-
     async def attach(self, name: str, ports: Mapping[str, int], needs: HostNeeds) -> Endpoint:
         return self._addresses.next(name, ports)
-
-    async def wipe(self, agent: ClusterAgent) -> None:
-        """Agents share the machine's temporary files."""
-
-    async def admit(self, agent: ClusterAgent) -> None:
-        """Agents listen on the machine itself."""
-
-    def release(self, agent: ClusterAgent) -> None:
-        """The agent's ports have closed with its process."""
-
-    def host_of(self, agent: ClusterAgent) -> None:
-        return None
 
     async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent], keys: Sequence[bytes]) -> None:
         names = flooded(faults)
@@ -90,9 +60,6 @@ class Loopback:
 
     def open_channel(self, agent: ClusterAgent) -> socket.socket:
         return self._feed.open_channel(agent)
-
-    def watch_http(self, agent: ClusterAgent, report: Callable[[HttpExchange], None]) -> None:
-        """Requests go straight to the agent."""
 
     async def connect(self, agent: ClusterAgent, port: int) -> trio.SocketStream:
         return await trio.open_tcp_stream(agent.host, port)

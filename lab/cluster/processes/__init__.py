@@ -24,6 +24,7 @@ from moot.lab.cluster.processes.fork_server import (
     SendSignal,
 )
 from moot.lab.model.backend import ProcessState, Scheduler, Signal
+from moot.lab.model.builds import Build
 from moot.lab.model.errors import ClusterError
 
 SIGNAL_TIMEOUT: Final = 30.0
@@ -37,6 +38,9 @@ class Launch(NamedTuple):
 
     body: Execute | Call
     sockets: Sequence[socket.socket] = ()
+    build: Build | None = None
+    paths: Sequence[str] = ()
+    """The files that it must see besides those of `HostNeeds`, such as its executable."""
 
 
 class Processes:

@@ -1,6 +1,6 @@
 """Starts a process in a PID namespace of its own, so that signals reach everything that it starts.
 
-The first process of a PID namespace ignores most signals, so the program is the second one. The first is a small
+The first process of a PID namespace ignores most signals, so the program is another one. The first is a small
 *init*, which passes signals on to all the others. When it exits, the kernel kills them. Both are children of the
 caller, which therefore sees the program's real process id, and its exits, pauses and resumes.
 """
@@ -9,6 +9,7 @@ import os
 import signal
 import socket
 import struct
+import threading
 import traceback
 from collections.abc import Callable
 from contextlib import suppress
@@ -25,6 +26,9 @@ ALL_PROCESSES: Final = -1
 """As the target of `kill` in an init: every other process of its namespace."""
 INIT_TIMEOUT: Final = 5.0
 """How long to wait for an init to pass on a signal, in seconds."""
+PID_STEP: Final = 100
+PID_STEPS: Final = 10
+"""The process ids of each start begin one step above those of the previous one, and wrap around after these steps."""
 PIDS: Final = struct.Struct("ii")
 
 
@@ -73,6 +77,7 @@ def _create(host: HostLocation, channel: socket.socket, run: Callable[[], NoRetu
         init = os.fork()
         if init == 0:
             _be_init(channel)
+        _skip_pids(host.earlier_starts % PID_STEPS * PID_STEP)
         program = os.fork()
         if program == 0:
             with suppress(OSError):  # containers forbid this, and only programs that read /proc/PID need it
@@ -87,6 +92,22 @@ def _create(host: HostLocation, channel: socket.socket, run: Callable[[], NoRetu
         traceback.print_exc()
     finally:
         os._exit(code)
+
+
+def _skip_pids(count: int) -> None:
+    """Use up process ids in the new namespace, so that the pid file of a crashed daemon names no running process."""
+    if not count:
+        return
+    child = os.fork()
+    if child == 0:
+        try:  # threads are cheap, and containers forbid writing to /proc/sys/kernel/ns_last_pid
+            for _ in range(count - 1):
+                thread = threading.Thread()
+                thread.start()
+                thread.join()
+        finally:
+            os._exit(0)
+    os.waitpid(child, 0)
 
 
 def _be_init(channel: socket.socket) -> NoReturn:

@@ -1,7 +1,7 @@
 """Starts the processes of agents, waits until they are ready, and says why if they are not."""
 
 import socket
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Final, Protocol, TypeAlias
 
 import trio
+from msgspec.structs import replace
 
 from moot.lab.cluster.fast_clock import FastClock
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.network import Network
+from moot.lab.cluster.model import ClusterAgent, HostLocation
+from moot.lab.cluster.network.namespaces.network import Namespaces
 from moot.lab.cluster.processes import Launch, Processes, logs
 from moot.lab.cluster.processes.diagnosis import describe_command, describe_exit, describe_listeners, log_excerpt
 from moot.lab.cluster.processes.fork_server import Execute, ProcessChange
@@ -76,7 +77,7 @@ class _Process:
 class Launcher:
     """Writes the logs to `directory`. `fork_server` is the control socket from `start_fork_server`.
 
-    With a `fast_clock`, the processes run on the scheduler's clock.
+    With `namespaces`, each process runs on its agent's host. With a `fast_clock`, it runs on the scheduler's clock.
 
     The methods that wait or check raise ClusterError, with the cause, if an agent has exited or cannot be observed.
     """
@@ -84,16 +85,18 @@ class Launcher:
     def __init__(
         self,
         directory: Path,
-        network: Network,
+        namespaces: Namespaces | None,
         fork_server: socket.socket,
         scheduler: TrioScheduler,
         listener: Listener,
         fast_clock: FastClock | None,
     ) -> None:
         self.processes = Processes(fork_server, scheduler, self._on_change)
+        self.starts: Counter[str] = Counter()
+        """How many processes each agent has had."""
         self._ready_timeout = READY_TIMEOUT
         self._directory = directory
-        self._network = network
+        self._namespaces = namespaces
         self._scheduler = scheduler
         self._listener = listener
         self._fast_clock = fast_clock
@@ -113,15 +116,25 @@ class Launcher:
                 raise ClusterError("the cluster is shutting down")
             log = self.log_path(agent)
             log_start = await trio.to_thread.run_sync(logs.end_of, log)
-            await self._network.admit(agent)
+            if self._namespaces is not None:
+                await self._namespaces.admit(agent)
             launch = await prepare()  # last, because the program expects the process from then on
             on_clock = await self._on_cluster_clock(agent, launch)
             executed = launch.body if isinstance(launch.body, Execute) else Execute([], "")
             command = describe_command(executed.command, Secrets(executed.command, executed.environment))
+            host = await self._host_for(agent, launch)
+            agent.build = launch.build
+            self.starts[agent.name] += 1
             self._listener.on_starting(agent, program.traits.role or "", command)
-            await self.processes.start(agent, on_clock, log, self._network.host_of(agent))
+            await self.processes.start(agent, on_clock, log, host)
             self._latest[agent.name] = _Process(agent, program, executed.command, executed.environment, log_start)
             self._scheduler.spawn(partial(self._observe, self._latest[agent.name]))
+
+    async def _host_for(self, agent: ClusterAgent, launch: Launch) -> HostLocation | None:
+        if self._namespaces is None:
+            return None
+        await self._namespaces.reveal(agent, launch.paths)
+        return replace(self._namespaces.host_of(agent), earlier_starts=self.starts[agent.name])
 
     async def _on_cluster_clock(self, agent: ClusterAgent, launch: Launch) -> Launch:
         if self._fast_clock is None:
@@ -136,6 +149,11 @@ class Launcher:
         self._is_stopping = True
         async with self._launching:
             return await self.processes.end_all(within)
+
+    def release(self, agent: ClusterAgent) -> None:
+        """Stop forwarding the ports of an agent whose process has exited, or could not be launched."""
+        if self._namespaces is not None:
+            self._namespaces.release(agent)
 
     def _on_change(self, change: ProcessChange) -> None:
         if change.state is ProcessState.ENDED and change.name in self._latest:
@@ -250,7 +268,7 @@ class Launcher:
         agent = process.agent
         secrets = Secrets(process.command, process.environment)
         lines = [problem]
-        if not agent.has_ended and self._network.host_of(agent) is not None:
+        if not agent.has_ended and self._namespaces is not None:
             lines += await trio.to_thread.run_sync(describe_listeners, agent.pid)
         if process.command:
             lines.append(f"command: {describe_command(process.command, secrets)}")

@@ -1,7 +1,7 @@
 """The supervisor runs the agents of a local cluster as processes. It is the interpreter's backend for real runs.
 
-It knows its programs and its network only through the interfaces `Program` and `Network`. `Launcher` starts the
-processes, and `Support` knows which operations can take effect.
+It knows its programs and its network through the interfaces `Program` and `Network`, and uses what `Namespaces` adds
+to the latter. `Launcher` starts the processes, and `Support` knows which operations can take effect.
 """
 
 import os
@@ -28,7 +28,8 @@ from moot.lab.cluster.model import (
     RunSummary,
     SavedCluster,
 )
-from moot.lab.cluster.network import Network, NetworkRecord
+from moot.lab.cluster.network import Network
+from moot.lab.cluster.network.namespaces.network import Namespaces, NetworkRecord
 from moot.lab.cluster.processes.fork_server import ProcessChange
 from moot.lab.cluster.processes.host import working_directory
 from moot.lab.cluster.processes.orphans import resume_helpers
@@ -92,6 +93,7 @@ class Supervisor:
         self._folder = folder
         self._programs = programs
         self._network = network
+        self._namespaces = network if isinstance(network, Namespaces) else None
         self._scheduler = scheduler
         self._clock = scheduler.clock
         self._token = token
@@ -107,7 +109,9 @@ class Supervisor:
         """The last signal that a recipe's operation has sent to each process."""
         self.support = Support(spec, programs, network)
         self.support.check_groups()
-        self.launcher = Launcher(folder.path, network, fork_server, scheduler, self, fast_clock)
+        self.launcher = Launcher(folder.path, self._namespaces, fork_server, scheduler, self, fast_clock)
+        if request.saved is not None:
+            self.launcher.starts.update(request.saved.starts)
         self.interpreter = Interpreter(spec, self, scheduler, self._record)
         self._processes = self.launcher.processes
         self._stalls = StallWatch(self.on_record)
@@ -127,7 +131,8 @@ class Supervisor:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._stalls.run)
             nursery.start_soon(run_part, self.store.run)
-            nursery.start_soon(run_part, partial(self._network.run, self._on_network_record))
+            if self._namespaces is not None:
+                nursery.start_soon(run_part, partial(self._namespaces.run, self._on_network_record))
             nursery.start_soon(run_part, self._processes.follow)
 
     async def breakdown(self) -> str | None:
@@ -144,7 +149,8 @@ class Supervisor:
         """End all processes, and start no more. Returns the agents that did not exit within `within` seconds."""
         resume_helpers()
         killed = await self.launcher.stop(within)
-        await self._network.stop()
+        if self._namespaces is not None:
+            await self._namespaces.stop()
         return killed
 
     # for clients and the live page
@@ -156,7 +162,11 @@ class Supervisor:
     def status(self) -> ClusterStatus:
         interpreter = self.interpreter
         views = {name: dict(view) for name, view in interpreter.views().items()}
-        problems = (self.store.problem, self._network.capture_problem, self._network.drop_problem)
+        problems = [self.store.problem]
+        notes = []
+        if self._namespaces is not None:
+            problems += [self._namespaces.capture_problem, self._namespaces.drop_problem]
+            notes = self._namespaces.notes
         return replace(
             self._outline(),
             views=views,
@@ -168,7 +178,7 @@ class Supervisor:
             age=self._scheduler.now,
             busy=interpreter.is_busy,
             warnings=[problem for problem in problems if problem],
-            notes=self._network.notes,
+            notes=notes,
         )
 
     def _outline(self) -> ClusterStatus:
@@ -196,6 +206,8 @@ class Supervisor:
             exited=[agent.name for agent in agents if agent.has_ended and has_members_left],
             token=self._token,
             working_directory=self._working_directory,
+            search_path=os.get_exec_path(),
+            starts=dict(self.launcher.starts),
         )
         return Checkpoint(cluster, RunSummary(self._outline()))
 
@@ -207,14 +219,15 @@ class Supervisor:
         with suppress(ClusterError):  # `run` reports a broken network
             await self._take_network_records()
         await self.store.save()
-        if self._network.drop_problem and self._folder.purpose is Purpose.EXPERIMENT:
-            raise ClusterError(self._network.drop_problem)
+        if self._namespaces and self._namespaces.drop_problem and self._folder.purpose is Purpose.EXPERIMENT:
+            raise ClusterError(self._namespaces.drop_problem)
         return HistoryLocation(self.store.history.size, self.interpreter.roster.members, self._clock)
 
     async def _take_network_records(self) -> None:
         self._stalls.check()
-        for record in await self._network.take_records():
-            self._on_network_record(record)
+        if self._namespaces is not None:
+            for record in await self._namespaces.take_records():
+                self._on_network_record(record)
 
     def token_for(self, address: str, *, is_inside: bool = False) -> str:
         """The access token of the agent that listens at an HTTP or RPC address, written as `ip:port`.
@@ -231,12 +244,11 @@ class Supervisor:
         """Raises ClusterError if there is no such agent, or if it has no network of its own."""
         if name not in self.agents:
             raise ClusterError(f"there is no agent {name}")
-        host = self._network.host_of(self.agents[name])
-        if host is None:
+        if self._namespaces is None:
             raise ClusterError(
                 f"on the loopback network, the faults of {name} cannot apply to a command; {USE_NAMESPACES}"
             )
-        return host
+        return self._namespaces.host_of(self.agents[name])
 
     def supports(self, operation: Operation) -> bool:
         """Whether the programs and the network can carry out a resolved operation."""
@@ -251,8 +263,9 @@ class Supervisor:
         support = Support(scenario.cluster, self._programs, self._network)
         support.check_needs(scenario.needs, self.members)
         support.check_steps(scenario)
-        if any(isinstance(visit.part, op.Drop) and not visit.is_optional for visit in walk(scenario)):
-            await self._network.check_gossip()
+        has_drop = any(isinstance(visit.part, op.Drop) and not visit.is_optional for visit in walk(scenario))
+        if has_drop and self._namespaces is not None:
+            await self._namespaces.check_gossip()
 
     async def start_cluster(self, within: float) -> None:
         """Start all agents, and wait up to `within` seconds until they are listening. Raises GossipError."""
@@ -269,8 +282,8 @@ class Supervisor:
 
     async def do(self, operation: Operation, *, lenient: bool = False, background: bool = False) -> OperationResult:
         """Run an operation as `Interpreter.run` does, and wait until it is on the disk. Raises GossipError."""
-        if isinstance(operation, op.Drop):
-            await self._network.check_gossip()
+        if isinstance(operation, op.Drop) and self._namespaces is not None:
+            await self._namespaces.check_gossip()
         try:
             result = await self.interpreter.run(operation, lenient=lenient, background=background)
             return replace(result, warnings=self._warnings(operation))
@@ -356,7 +369,7 @@ class Supervisor:
     # for the launcher
 
     def on_starting(self, agent: ClusterAgent, role: str, command: str) -> None:
-        self.interpreter.on_starting(agent.name, agent.gossip, role=role, command=command)
+        self.interpreter.on_starting(agent.name, agent.gossip, role=role, command=command, build=agent.build)
 
     def on_record(self, record: Record) -> None:
         """Take a record whose time is on the machine's monotonic clock."""
@@ -379,7 +392,7 @@ class Supervisor:
     def on_change(self, change: ProcessChange) -> None:
         sent = None
         if change.state is ProcessState.ENDED:
-            self._network.release(self.agents[change.name])
+            self.launcher.release(self.agents[change.name])
             sent = self._sent_signals.pop(change.name, None)
         # After handling a signal, many programs raise it again, or exit with 1 or with 128 plus its number.
         orderly_codes = (None, 0) if sent is None else (None, 0, 1, -sent, 128 + sent)
@@ -430,10 +443,7 @@ class Supervisor:
 
     async def attach(self, agent: AgentSpec) -> None:
         program = self._programs(agent.group)
-        needs = program.host_needs
-        if agent.group.config:
-            needs = needs._replace(paths=(*needs.paths, agent.group.config))
-        endpoint = await self._network.attach(agent.name, program.ports, needs)
+        endpoint = await self._network.attach(agent.name, program.ports, program.host_needs)
         is_first_address = agent.name not in self.agents
         self.agents[agent.name] = self.support.describe(agent, endpoint)
         if is_first_address and agent.name in self._not_started:
@@ -465,7 +475,7 @@ class Supervisor:
             for startup in startups:
                 if not self.launcher.is_observed(startup.name) and self.state(startup.name) is ProcessState.NEW:
                     self.agents[startup.name].state = ProcessState.ENDED  # it was never launched
-                    self._network.release(self.agents[startup.name])
+                    self.launcher.release(self.agents[startup.name])
 
     async def signal(self, names: Sequence[str], signal: Signal) -> None:
         await self._processes.signal(self._attached(names), signal)
@@ -504,8 +514,8 @@ class Supervisor:
                 agent = self.agents[startup.name]
                 program = self._program_of(agent.name)
                 spec = self.interpreter.roster.agents[agent.name]
-                if startup.wipe:
-                    await self._network.wipe(agent)
+                if startup.wipe and self._namespaces is not None:
+                    await self._namespaces.wipe(agent)
                 prepare = partial(program.launch, agent, spec, startup, self._attached(startup.peers))
                 await self.launcher.launch(agent, program, prepare)
                 launched.append(agent)

@@ -1,5 +1,6 @@
 """Checks whether a cluster's programs and its network support an operation. No agent needs to be running."""
 
+import os
 from collections.abc import Callable, Sequence
 from itertools import product
 from typing import Final
@@ -60,7 +61,7 @@ class Support:
         """The coverage of the agent's program, and what the network adds to it."""
         is_open = self._spec.network_kind == "loopback"
         coverage = replace(self._programs(agent.group).coverage, admits_outsiders=is_open)
-        if self._network.counts_traffic and Observable.TRAFFIC not in coverage.observables:
+        if not is_open and Observable.TRAFFIC not in coverage.observables:
             return replace(coverage, observables=(*coverage.observables, Observable.TRAFFIC))
         return coverage
 
@@ -104,6 +105,8 @@ class Support:
             self._network.check(operation, self._members(roster))
         if isinstance(operation, op.StartOperation):
             self._check_via(operation, roster)
+        if isinstance(operation, op.Restart) and operation.changes_members:
+            self._check_change(operation, roster)
         if isinstance(operation, op.Add):
             self._check_add(operation, roster, active)
         elif isinstance(operation, op.MemberOperation):
@@ -123,6 +126,15 @@ class Support:
         for name, peer in product(start.members, start.via):
             if not self.can_join(roster.agents[name], roster.agents[peer]):
                 raise Unsupported(f"{name} cannot join {peer}, which runs an unrelated program")
+
+    def _check_change(self, restart: op.Restart, roster: Roster) -> None:
+        """A mistyped path must not cost the members their processes."""
+        if restart.config is not None and not os.access(restart.config, os.R_OK):
+            raise ConfigError(f"{restart.config} does not exist, or cannot be read")
+        for agent in roster.restarted(restart):
+            if not agent.is_member:
+                raise Unsupported(f"{agent.name} is a client-only agent, which reads no configuration file")
+            self._programs(agent.group).check_group(agent.group)
 
     def _check_flood(self, flood: op.Flood, roster: Roster) -> None:
         for name in flood.members:

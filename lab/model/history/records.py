@@ -12,6 +12,7 @@ from msgspec import Meta, Struct
 
 from moot.gossip.record import Transport
 from moot.gossip.text import count
+from moot.lab.model.builds import Build
 from moot.lab.model.coverage import MOOT, Coverage
 from moot.lab.model.crashes import LastOutput
 from moot.lab.model.goals import Goal
@@ -105,7 +106,7 @@ class Life(_Record, frozen=True, tag="life"):
     `is_client` marks an agent that is not a member, and so has no view. `coverage` says what can be observed.
     `peers` are the members whose pool it was started to join, and `pool_name` is its name there. `location` is its
     group's region and datacenter. `role` is empty if its program does not tell servers from clients. `command` is
-    its command line without secrets, or empty for moot's own agents.
+    its command line without secrets, or empty for moot's own agents, which have no `build` either.
     """
 
     agent: str
@@ -121,6 +122,7 @@ class Life(_Record, frozen=True, tag="life"):
     role: str = ""
     command: str = ""
     exit_code: int | None = None
+    build: Build | None = None
     output: LastOutput | None = None
 
     @property

@@ -221,7 +221,15 @@ class StartOperation(MemberOperation, frozen=True):
 class Start(StartOperation, frozen=True, tag="start"): ...
 
 
-class Restart(StartOperation, frozen=True, tag="restart"): ...
+class Restart(StartOperation, frozen=True, tag="restart"):
+    """`binary` and `config` are paths. They replace those of the members from now on; see `Group`."""
+
+    binary: str | None = None
+    config: str | None = None
+
+    @property
+    def changes_members(self) -> bool:
+        return self.binary is not None or self.config is not None
 
 
 class Move(StartOperation, frozen=True, tag="move"):

@@ -29,6 +29,8 @@ MESSAGE_KINDS: Final = tuple(MessageKind)
 _LINKS: Final = "[WAY] [udp|tcp] [port NAME]"
 _NEEDED_LINKS: Final = "WAY [udp|tcp] [port NAME]"
 _ADD_WORDS: Final = ("clients", "region", "dc", "config", "tag", "alone")
+PATH_WORDS: Final = ("binary", "config")
+"""A path follows these words. It is written as `escaped` returns it."""
 _ARROW: Final = re.compile("(<>|>|↔|→)")
 
 
@@ -165,6 +167,13 @@ def _read_start(kind: type[S], args: _Arguments) -> S:
     return kind(members, via, fresh=args.flag("fresh"))
 
 
+def _read_restart(args: _Arguments) -> op.Restart:
+    operation = _read_start(op.Restart, args)
+    while word := args.one_of(PATH_WORDS):
+        operation = replace(operation, **{word: unquote(args.word())})
+    return operation
+
+
 def _read_add(args: _Arguments) -> op.Add:
     count = int(args.word()) if args.rest and re.fullmatch("[1-9][0-9]{0,2}", args.rest[0]) else 1
     has_program = args.rest and args.rest[0] not in _ADD_WORDS and not args.rest[0].isdecimal()
@@ -234,9 +243,9 @@ VERBS: Final[dict[str, Verb]] = {
         lambda args: _read_start(op.Start, args),
     ),
     "restart": Verb(
-        "MEMBERS [via MEMBERS] [fresh]",
-        "Restart agents. They do not leave the pool first.",
-        lambda args: _read_start(op.Restart, args),
+        "MEMBERS [via MEMBERS] [fresh] [binary FILE] [config FILE]",
+        "Restart agents without a leave. From then on, they run another `binary` or `config`, if you name one.",
+        _read_restart,
     ),
     "move": Verb(
         "MEMBERS [via MEMBERS] [fresh]",
@@ -392,8 +401,11 @@ def _arguments_of(operation: Operation) -> list[str]:
             return []
         case op.Kill(members) | op.Pause(members) | op.Resume(members) | op.Leave(members):
             return [format_selector(members)]
-        case op.StartOperation(members, via, fresh):
-            return [format_selector(members), f"via {format_selector(via)}" if via else "", "fresh" if fresh else ""]
+        case op.Restart(binary=binary, config=config):
+            paths = [f"{word} {escaped(path)}" for word, path in (("binary", binary), ("config", config)) if path]
+            return [*_start_arguments(operation), *paths]
+        case op.StartOperation():
+            return _start_arguments(operation)
         case op.Add():
             return _add_arguments(operation)
         case op.Join(members, targets):
@@ -410,6 +422,11 @@ def _arguments_of(operation: Operation) -> list[str]:
             assert_never(operation)
 
 
+def _start_arguments(operation: op.StartOperation) -> list[str]:
+    via = f"via {format_selector(operation.via)}" if operation.via else ""
+    return [format_selector(operation.members), via, "fresh" if operation.fresh else ""]
+
+
 def _add_arguments(operation: op.Add) -> list[str]:
     words = [str(operation.count), operation.program or "", "clients" if operation.clients else ""]
     if operation.region is not None:
@@ -417,13 +434,13 @@ def _add_arguments(operation: op.Add) -> list[str]:
     if operation.datacenter is not None:
         words += ["dc", operation.datacenter]
     if operation.config is not None:
-        words += ["config", _escaped(operation.config)]
+        words += ["config", escaped(operation.config)]
     for key, value in operation.tags:
-        words += ["tag", f"{_escaped(key)}={_escaped(value)}"]
+        words += ["tag", f"{escaped(key)}={escaped(value)}"]
     return [*words, "alone" if operation.alone else ""]
 
 
-def _escaped(text: str) -> str:
+def escaped(text: str) -> str:
     """Make a single word of a path or a tag. As in a URL, a space becomes `%20`."""
     return re.sub(r"[\s%]", lambda found: quote(found[0]), text)
 

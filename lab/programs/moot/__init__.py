@@ -99,7 +99,9 @@ class MootProgram:
         self._waiting.append(connection)
         self._is_launching = True
         body = Call(f"{run_agent.__module__}:{run_agent.__name__}", encode_line(arguments).decode())
-        return Launch(body, [self._network.open_channel(agent), theirs])
+        return Launch(
+            body, [self._network.open_channel(agent), theirs], paths=[spec.group.config] if spec.group.config else []
+        )
 
     async def ready(self, agent: ClusterAgent) -> None:
         """Wait until the agent is listening. Once all that are starting are listening, let them join.

@@ -6,7 +6,7 @@ from typing import Final
 from urllib.parse import parse_qs, unquote
 
 from moot.gossip.credentials import redacted
-from moot.lab.cluster.network import HttpExchange
+from moot.lab.cluster.network.namespaces.http_tap import HttpExchange
 from moot.lab.model import operations as op
 from moot.lab.model.history.records import Command
 from moot.lab.programs.recipe.model import Recipe

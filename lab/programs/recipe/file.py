@@ -12,8 +12,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
+from moot.lab.model.abilities import WITHOUT_RECIPE
 from moot.lab.model.errors import InvalidField
-from moot.lab.model.spec import SERF_PROGRAMS, is_recipe_file
+from moot.lab.model.spec import is_recipe_file
 from moot.lab.model.tables import Mistake, TomlValue, read_file, suggestion
 from moot.lab.model.values import ID
 from moot.lab.programs.problems import KnownProblem
@@ -83,7 +84,7 @@ def recipe_path(name_or_path: str) -> Path:
     if is_recipe_file(name_or_path):
         return Path(name_or_path).absolute()
     if name_or_path not in built_in_recipes():
-        known = ", ".join([*SERF_PROGRAMS, *built_in_recipes()])
+        known = ", ".join([*WITHOUT_RECIPE, *built_in_recipes()])
         raise ConfigError(f"there is no program {name_or_path!r}; choose from {known}, or give a recipe's .toml file")
     return BUILT_IN / f"{name_or_path}.toml"
 

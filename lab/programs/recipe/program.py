@@ -1,5 +1,6 @@
 """Runs the agents of a recipe in a cluster."""
 
+import enum
 import itertools
 import re
 import shutil
@@ -17,7 +18,9 @@ import trio
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.directory import SHARED_HOST
 from moot.lab.cluster.model import ClusterAgent, HostNeeds
-from moot.lab.cluster.network import HttpExchange, Network
+from moot.lab.cluster.network import Network
+from moot.lab.cluster.network.namespaces.http_tap import HttpExchange
+from moot.lab.cluster.network.namespaces.network import Namespaces
 from moot.lab.cluster.processes import Launch
 from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.cluster.program import Report, Traits
@@ -29,6 +32,7 @@ from moot.lab.model.selectors import original_of, select_one, with_agent_names
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group, Role
 from moot.lab.model.values import ID
 from moot.lab.model.views import Status
+from moot.lab.programs.builds import build_of
 from moot.lab.programs.recipe.actions import ActionFailed, Caller, environment_of
 from moot.lab.programs.recipe.direct_requests import command_of
 from moot.lab.programs.recipe.file import joins_peers, variables_in
@@ -100,19 +104,27 @@ class Supervision(Protocol):
         """Note why an agent is not ready yet, for the message after a timeout."""
 
 
+class _Reason(enum.Enum):
+    """Why an agent starts."""
+
+    CLUSTER_STARTS = enum.auto()
+    RETURNS = enum.auto()
+    """An operation starts it with the files that it had in its pool."""
+    ENTERS = enum.auto()
+    """An operation starts it without files, and the recipe's `added` applies."""
+    FOUNDS = enum.auto()
+    """It is one of a pool's first members, and the pool is gone. Once all of them are back, `setup` runs again."""
+
+
 @dataclass
 class _Process:
     """The latest process of an agent."""
 
     variables: Variables
     interval: float
-    is_new: bool
-    """Whether the agent has yet to enter its pool."""
-    is_later: bool
+    reason: _Reason
     sponsors: Sequence[ClusterAgent]
     """The peers that add a new agent to a pool that is running."""
-    is_founder: bool = False
-    """Whether the agent is one of a pool's first members, and waits for the others to start without files too."""
     started_at: float | None = None
     """When the process was known to exist, on trio's clock."""
     unready_at: float = -inf
@@ -159,6 +171,8 @@ class RecipeProgram:
         self._supervisor = supervisor
         self._known = KnownAgents(lambda: [agent for _, agent in supervisor().described_members().values()])
         self._processes: dict[str, _Process] = {}
+        self._founders: dict[str, bool] = {}
+        """The agents that wait for their pool's `setup` to run again, and whether each one is ready."""
         self._interval = poll_interval(recipe, len(spec.names))
         self.ports: Mapping[str, int] = recipe.ports
         self.host_needs = HostNeeds(recipe.root, paths_of(recipe))
@@ -184,6 +198,9 @@ class RecipeProgram:
             failover=recipe.heartbeats.failover if recipe.heartbeats else 0.0,
             needs_majority=members.needs_majority,
             disturbing=tuple(name for name, action in recipe.operations.items() if action.disturbs),
+            commands=tuple(
+                name for name, action in recipe.operations.items() if action.run and name not in STANDARD_OPERATIONS
+            ),
         )
 
     def member_name(self, agent: AgentSpec) -> str:
@@ -235,44 +252,65 @@ class RecipeProgram:
         folder = self._folder_of(agent.name)
         pool = initial_pool(self._spec, spec)
         to_join = [peer.name for peer in peers] or startup.fallback_peers
-        variables = variables_of(
-            recipe, spec, folder=folder, pool=pool, peers=to_join, members=members, speed=self._speed
-        )
+        variables = self._variables_of(spec, to_join)
         config = await trio.to_thread.run_sync(user_config, recipe, spec.group) if spec.group.config else None
         if config is not None:
             variables = {**variables, "config": [str(config.path_in(folder))]}
         command = fill_words(recipe.command, variables)
-        command[0] = executable_of(recipe) or command[0]
+        executable = executable_of(recipe, spec.group.binary)
+        command[0] = executable or command[0]
+        build = await trio.to_thread.run_sync(build_of, executable, recipe.version_argument) if executable else None
         if any(other.name == original_of(agent.name) for other in pool[: recipe.first.count]):
             command += fill_words(recipe.first.arguments, variables)
         await trio.to_thread.run_sync(_prepare_folder, folder, recipe, variables, config, startup.wipe)
         self._known.refresh()
-        is_new = not await trio.Path(folder / MEMBER_MARK).exists()
-        is_entering = is_new and startup.is_later
+        has_files = await self._is_marked(agent)
         up = self._peers_that_are_up(to_join)
-        has_pool = any(not self._processes[peer.name].is_founder for peer in up)
-        is_founder = is_entering and not has_pool and agent.name in self._spec.names
-        sponsors = up if is_entering and not is_founder and recipe.added != Added() else []
+        reason = self._reason_for(startup, up, has_files=has_files)
+        self._founders.pop(agent.name, None)
+        if reason is _Reason.FOUNDS:
+            self._founders[agent.name] = False
+        sponsors = up if reason is _Reason.ENTERS and recipe.added != Added() else []
         if sponsors:
             output = "" if recipe.added.before is None else await self._admit(agent, recipe.added.before, sponsors)
             command += fill_words(recipe.added.arguments, {**variables, "output": output})
         self._interval = poll_interval(recipe, len(members))
-        earlier_id = self._processes[agent.name].id if agent.name in self._processes and not is_new else None
-        self._processes[agent.name] = _Process(
-            variables, self._interval, is_new, startup.is_later, sponsors, is_founder, earlier_id=earlier_id
+        earlier_id = self._processes[agent.name].id if agent.name in self._processes and has_files else None
+        self._processes[agent.name] = _Process(variables, self._interval, reason, sponsors, earlier_id=earlier_id)
+        paths = [path for path in (executable, spec.group.config) if path]
+        return Launch(Execute(command, str(folder), dict(environment_of(recipe, variables))), (), build, paths)
+
+    def _variables_of(self, spec: AgentSpec, peers: Sequence[str]) -> Variables:
+        return variables_of(
+            self._recipe,
+            spec,
+            folder=self._folder_of(spec.name),
+            pool=initial_pool(self._spec, spec),
+            peers=peers,
+            members=self._supervisor().described_members(),
+            speed=self._speed,
         )
-        return Launch(Execute(command, str(folder), dict(environment_of(recipe, variables))))
+
+    def _reason_for(self, startup: Startup, peers: Sequence[ClusterAgent], *, has_files: bool) -> _Reason:
+        """`peers` are those that are up."""
+        if not startup.is_later:
+            return _Reason.CLUSTER_STARTS
+        if has_files:
+            return _Reason.RETURNS
+        has_pool = any(peer.name not in self._founders for peer in peers)
+        return _Reason.FOUNDS if startup.name in self._spec.names and not has_pool else _Reason.ENTERS
 
     async def ready(self, agent: ClusterAgent) -> None:
         """Raises ClusterError if the pool does not take a new member."""
         process = self._processes[agent.name]
         await self._listening(agent)
-        if not process.is_later:
+        if process.reason is _Reason.CLUSTER_STARTS:
             return
         if process.sponsors:
             await self._finish_adding(agent, process.sponsors)
         await self._mark_as_member(agent)
-        if process.is_founder:
+        if process.reason is _Reason.FOUNDS:
+            self._founders[agent.name] = True
             await self._set_up_again(agent)
         if original_of(agent.name) == agent.name:  # a clone may exit, because its name is taken
             since = max(process.started_at or trio.current_time(), process.unready_at)
@@ -294,7 +332,7 @@ class RecipeProgram:
 
     async def serving(self, agent: ClusterAgent) -> None:
         """Also waits until the agent can be observed. Raises ClusterError if it lists unknown members."""
-        if self._processes[agent.name].is_new:
+        if not await self._is_marked(agent):
             await self._set_up(agent)
             await self._mark_as_member(agent)
         if self._recipe.serving is not None and self._spec.join:  # separate members may be unable to elect a leader
@@ -336,11 +374,9 @@ class RecipeProgram:
         """Run the setup if all first members of the agent's pool have started without files, and are ready."""
         members = self._supervisor().described_members()
         names = [other.name for other in initial_pool(self._spec, members[agent.name][0])]
-        processes = [self._processes[name] for name in names if name in self._processes]
-        founders = [process for process in processes if process.is_founder and not process.is_new]
-        if len(founders) == len(names):
-            for process in founders:
-                process.is_founder = False
+        if all(self._founders.get(name) for name in names):
+            for name in names:
+                del self._founders[name]
             await self._set_up(members[names[0]][1])
 
     def _peers_that_are_up(self, peers: Sequence[str]) -> list[ClusterAgent]:
@@ -373,7 +409,9 @@ class RecipeProgram:
 
     async def _mark_as_member(self, agent: ClusterAgent) -> None:
         await trio.Path(self._folder_of(agent.name) / MEMBER_MARK).touch()
-        self._processes[agent.name].is_new = False
+
+    async def _is_marked(self, agent: ClusterAgent) -> bool:
+        return await trio.Path(self._folder_of(agent.name) / MEMBER_MARK).exists()
 
     # observing and calling
 
@@ -393,7 +431,8 @@ class RecipeProgram:
             process.pollers.append(value_poller)
             if name == ID:
                 process.id_poller = value_poller
-        self._network.watch_http(agent, partial(self._report_request, agent, report))
+        if isinstance(self._network, Namespaces):  # otherwise requests go straight to the agent
+            self._network.watch_http(agent, partial(self._report_request, agent, report))
         errors: list[ClusterError] = []
 
         async def poll(poller: Poller) -> None:
@@ -462,7 +501,11 @@ class RecipeProgram:
         return variables
 
     def _caller(self, agent: ClusterAgent, action: Action, more: Variables | None = None) -> Caller:
-        variables = {**self._processes[agent.name].variables, **(more or {})}
+        if agent.name in self._processes:
+            own = self._processes[agent.name].variables
+        else:  # it has been down since the cluster was started again
+            own = self._variables_of(self._supervisor().described_members()[agent.name][0], ())
+        variables = {**own, **(more or {})}
         return Caller(self._recipe, action, agent, variables, self._network)
 
     async def _wait_until(

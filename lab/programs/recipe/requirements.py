@@ -11,6 +11,7 @@ import msgspec
 from moot.gossip.errors import ConfigError
 from moot.lab.model.errors import Unsupported, UnsupportedOption
 from moot.lab.model.spec import USE_NAMESPACES, ClusterSpec, Group, Role, program_name
+from moot.lab.programs.builds import checked_binary
 from moot.lab.programs.recipe.file import used_variables, variables_in
 from moot.lab.programs.recipe.model import Recipe, Words, word_groups
 from moot.lab.programs.recipe.variables import fill, names_in
@@ -26,8 +27,7 @@ def recipe_for(recipe: Recipe, role: Role) -> Recipe:
 
 
 def check_recipe(recipe: Recipe, spec: ClusterSpec) -> None:
-    """Raises ConfigError if a recipe's program is not installed, and UnsupportedOption if it ignores an option."""
-    executable_of(recipe)
+    """Raises ConfigError if one of a recipe's commands is missing, and UnsupportedOption if it ignores an option."""
     if recipe.root and spec.network_kind == "loopback":
         raise ConfigError(f"{recipe.file}: root: no member can be root on the loopback network; {USE_NAMESPACES}")
     for key, action in recipe.actions().items():
@@ -46,7 +46,8 @@ def check_recipe(recipe: Recipe, spec: ClusterSpec) -> None:
 
 
 def check_group(recipe: Recipe, group: Group) -> None:
-    """Raises ConfigError if a recipe would ignore a part of a group's description."""
+    """Raises ConfigError if a recipe would ignore a part of a group's description, or lacks its executable."""
+    executable_of(recipe, group.binary)
     if group.tags:
         raise ConfigError(f"{recipe.name} does not get the group's tags; set them in a copy of the recipe instead")
     used = used_variables(recipe)
@@ -82,15 +83,17 @@ def check_together(programs: Collection[str], recipes: Iterable[Recipe]) -> None
 
 
 def paths_of(recipe: Recipe) -> tuple[str, ...]:
-    """The recipe's file, its executables, and the files that it names as `$here/NAME`. Raises ConfigError."""
+    """The recipe's file, its actions' commands, and the files that it names as `$here/NAME`. Raises ConfigError."""
     commands = [find_executable(recipe, key, action.run) for key, action in recipe.actions().items() if action.run]
     names = re.findall(r"\$(?:here|\{here\})/([\w.+@-]+)", msgspec.json.encode(recipe, enc_hook=str).decode())
     files = [recipe.file, *(recipe.file.parent / name for name in names)]
-    return (*map(str, files), *filter(None, [executable_of(recipe), *commands]))
+    return (*map(str, files), *filter(None, commands))
 
 
-def executable_of(recipe: Recipe) -> str | None:
-    """The path of the program's executable; see `find_executable`."""
+def executable_of(recipe: Recipe, binary: str | None = None) -> str | None:
+    """The path of the program's executable, unless a group has its own `binary`; see `find_executable`."""
+    if binary is not None:
+        return checked_binary(binary)
     return find_executable(recipe, "command", recipe.command, recipe.executables)
 
 

@@ -24,6 +24,7 @@ from moot.lab.model.errors import Unsupported
 from moot.lab.model.history.records import Record
 from moot.lab.model.selectors import original_of
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group
+from moot.lab.programs.builds import build_of, checked_binary
 from moot.lab.programs.files import ClusterFiles
 from moot.lab.programs.problems import KnownProblem
 from moot.lab.programs.serf.rpc import POLL_INTERVAL, observe_events, observe_members, send_request
@@ -58,6 +59,7 @@ class SerfProgram:
     speaks_memberlist = True
     speaks_serf = True
     traits = Traits()
+    host_needs = HostNeeds()
 
     def __init__(
         self,
@@ -80,29 +82,26 @@ class SerfProgram:
         """The join with which each agent has last started."""
         self._have_all_joined = False
 
-    @property
-    def host_needs(self) -> HostNeeds:
-        return HostNeeds(paths=(serf_path(),))
-
     def member_name(self, agent: AgentSpec) -> str:
         return self._spec.member_name(agent)
 
     def check_group(self, group: Group) -> None:
         if group.region or group.datacenter:
             raise ConfigError("serf has no regions or datacenters; use a tag instead")
+        serf_path(group.binary)
 
     def check(self, operation: op.Operation) -> None:
         if isinstance(operation, op.SetClock):
             raise Unsupported(f"{operation.members[0]} is a real serf agent, which `{operation.verb}` cannot affect")
         op.check_not_custom(operation, "serf")
         if isinstance(operation, op.Add):
-            serf_path()
             replace(self._spec, groups=(Group(name="serf", program="serf"),)).check_for_processes()
 
     async def launch(
         self, agent: ClusterAgent, spec: AgentSpec, startup: Startup, peers: Sequence[ClusterAgent]
     ) -> Launch:
-        command = self._command(agent, peers)
+        executable = serf_path(spec.group.binary)
+        command = [executable, *self._arguments(agent, peers)]
         if peers:
             self._joins[agent.name] = agent, op.Join((agent.name,), tuple(peer.gossip for peer in peers))
         command += [f"-tag={name}={value}" for name, value in {**self._spec.tags, **spec.group.tags}.items()]
@@ -112,7 +111,9 @@ class SerfProgram:
         if self._token:  # in a private file, because `ps` would show an option
             content = json.dumps({"rpc_auth": self._token}).encode()
             await trio.to_thread.run_sync(replace_file, self._config_file, content)
-        return Launch(Execute(command, str(self._files.directory)))
+        build = await trio.to_thread.run_sync(build_of, executable, "version")
+        paths = [path for path in (executable, spec.group.config) if path]
+        return Launch(Execute(command, str(self._files.directory)), build=build, paths=paths)
 
     async def ready(self, agent: ClusterAgent) -> None:
         while True:
@@ -159,9 +160,8 @@ class SerfProgram:
     async def call(self, agent: ClusterAgent, request: op.Request) -> op.Reply:
         return await in_thread(partial(send_request, agent, request, self._token))
 
-    def _command(self, agent: ClusterAgent, peers: Sequence[ClusterAgent]) -> list[str]:
+    def _arguments(self, agent: ClusterAgent, peers: Sequence[ClusterAgent]) -> list[str]:
         command = [
-            serf_path(),
             "agent",
             f"-node={original_of(agent.name)}",
             f"-bind={agent.gossip}",
@@ -176,8 +176,10 @@ class SerfProgram:
         return command
 
 
-def serf_path() -> str:
-    """The path of the real `serf`. Raises ConfigError if it is not installed."""
+def serf_path(binary: str | None = None) -> str:
+    """The path of the real `serf`, unless a group has its own `binary`. Raises ConfigError if it is missing."""
+    if binary is not None:
+        return checked_binary(binary)
     path = shutil.which("serf")
     if path is None:
         raise ConfigError("`serf` is not installed; on Debian, install the serf package")

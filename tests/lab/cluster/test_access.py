@@ -22,7 +22,8 @@ HARMLESS = [
     b"GET / HTTP/1.0\n\n",
     b"\r\nLIST /v1/secret HTTP/1.1\r\nHost: localhost\r\n\r\n",
     b"POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (len(EVIL), EVIL),
-    b"PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n%x;a=b\r\n%s\r\n0\r\nA: b\r\n\r\n" % (len(EVIL), EVIL),
+    b"PUT / HTTP/1.1\r\nHost: moot-2\r\nTransfer-Encoding: chunked\r\n\r\n%x;a=b\r\n%s\r\n0\r\nA: b\r\n\r\n"
+    % (len(EVIL), EVIL),
     b"GET / HTTP/1.1\r\nHost: moot-2\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n",
 ]
 
@@ -60,15 +61,22 @@ def test_host_and_origin(host: str, origin: str | None, is_allowed: bool) -> Non
 
 
 @given(st.lists(st.sampled_from(HARMLESS), max_size=4), st.integers(1, 40))
-def test_no_byte_of_a_forbidden_request_passes_after_any_others(before: list[bytes], size: int) -> None:
+def test_at_most_the_method_of_a_forbidden_request_passes_after_any_others(before: list[bytes], size: int) -> None:
     connection = gate()
 
     def send(data: bytes) -> Iterator[bytes]:
         return (connection.admit(data[start : start + size]) for start in range(0, len(data), size))
 
     assert b"".join(send(b"".join(before))) == b"".join(before)
+    passed: list[bytes] = []
     with pytest.raises(Forbidden):
-        any(send(EVIL))
+        passed.extend(send(EVIL))
+    assert b"POST ".startswith(b"".join(passed))
+
+
+@pytest.mark.parametrize("data", [b"ruok", b"hello world", b"PING\r\n", b"*1\r\n$4\r\nPING\r\n"])
+def test_the_first_words_of_other_protocols_are_not_held_back(data: bytes) -> None:
+    assert gate().admit(data) == data
 
 
 @pytest.mark.parametrize("data", [b"\x16\x03\x01", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", HARMLESS[-1] + b"\x81\x80"])

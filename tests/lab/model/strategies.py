@@ -27,6 +27,7 @@ gossip_links = links.map(lambda each: Links(each.source, each.to, each.both_ways
 link_kinds = st.sampled_from(["loss", "delay", "duplicate", "reorder", "cut", "reject", "mtu", "drop"])
 offsets = seconds | seconds.map(lambda offset: -offset)
 drifts = st.integers(-9999, 10_000).map(lambda parts: parts / 10_000)
+paths = st.sampled_from([None, "/my files/100%20.hcl"])
 
 
 def starts(kind: type[op.Start | op.Restart | op.Move | op.Clone]) -> st.SearchStrategy[Operation]:
@@ -63,7 +64,7 @@ OPERATIONS: dict[str, st.SearchStrategy[Operation]] = FAULTS | {
     "pause": st.builds(op.Pause, selectors),
     "resume": st.builds(op.Resume, selectors),
     "start": starts(op.Start),
-    "restart": starts(op.Restart),
+    "restart": starts(op.Restart) | st.builds(op.Restart, selectors, binary=paths, config=paths),
     "move": starts(op.Move),
     "clone": starts(op.Clone),
     "add": st.builds(
@@ -73,7 +74,7 @@ OPERATIONS: dict[str, st.SearchStrategy[Operation]] = FAULTS | {
         st.booleans(),
         region=st.sampled_from([None, "eu"]),
         datacenter=st.sampled_from([None, "alone"]),
-        config=st.sampled_from([None, "/my files/100%20.hcl"]),
+        config=paths,
         tags=st.sampled_from([(), (("role", "a=b c"), ("empty", ""))]),
         clients=st.booleans(),
     ),

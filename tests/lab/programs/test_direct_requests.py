@@ -6,8 +6,7 @@ import pytest
 
 from moot.agent.client_requests import ForceLeaveFinished
 from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.network import HttpExchange
-from moot.lab.cluster.network.namespaces.http_tap import HttpTap
+from moot.lab.cluster.network.namespaces.http_tap import HttpExchange, HttpTap
 from moot.lab.model.history.records import Command
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.programs.moot.direct_requests import record_of

@@ -11,9 +11,10 @@ from moot.lab.model.history.records import Ended, Life, LifeEvent
 from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.page.report import write_report
+from moot.lab.programs.known_problems import known_problems
 from moot.lab.programs.recipe.file import built_in_recipes
 from moot.lab.runs import library
-from moot.lab.runs.headlines import headline_of, known_problems
+from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.results import IMPLICIT_CHECKS, Result, exit_code, result_of
 
 HOLDS = Expect(check="accuracy"), Verdict(Outcome.HOLDS, "fine")

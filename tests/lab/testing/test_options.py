@@ -22,7 +22,8 @@ class Started(Exception):
 @pytest.mark.parametrize(
     ("arguments", "size", "options"),
     [
-        ("", None, {}),
+        ("--pool serf", None, {}),
+        ("--pool nomad", None, {"pool": "nomad"}),
         ("5 --profile lan --pool serf", 5, {"profile": "lan", "pool": "serf"}),
         ("--program consul", None, {"program": "consul"}),
         (

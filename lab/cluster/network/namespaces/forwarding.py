@@ -13,10 +13,9 @@ from typing import Final
 import trio
 
 from moot.lab.cluster.model import ClusterAgent, Endpoint
-from moot.lab.cluster.network import HttpExchange
 from moot.lab.cluster.network.addresses import FALLBACK_OFFSET
 from moot.lab.cluster.network.namespaces.http_gate import Forbidden, HttpGate, MemberPorts
-from moot.lab.cluster.network.namespaces.http_tap import HttpTap
+from moot.lab.cluster.network.namespaces.http_tap import HttpExchange, HttpTap
 from moot.lab.cluster.network.namespaces.owner import OwnerCheck
 from moot.lab.model.backend import Scheduler
 
@@ -177,10 +176,10 @@ def _bind(host: str, port: int) -> socket.socket:
 
 
 async def _refuse(client: trio.SocketStream, reason: str) -> None:
-    body = f"moot: {reason}\n"
+    body = f"moot: {reason}\n".encode()
     head = f"HTTP/1.1 403 Forbidden\r\nContent-Type: text/plain\r\nContent-Length: {len(body)}\r\nConnection: close"
     with suppress(trio.BrokenResourceError), trio.move_on_after(REFUSAL_TIMEOUT):
-        await client.send_all(f"{head}\r\n\r\n{body}".encode())
+        await client.send_all(f"{head}\r\n\r\n".encode() + body)
         await client.send_eof()
         while await client.receive_some():  # unread data would turn the close into a reset, which drops the response
             continue

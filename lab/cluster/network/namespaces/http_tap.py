@@ -4,17 +4,27 @@ import time
 import zlib
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 import httptools
-
-from moot.lab.cluster.network import HttpExchange
 
 TEXT_MAX: Final = 4096
 """How many bytes of a request's target and of a response's body are kept."""
 PIPELINE_MAX: Final = 16
 _GZIP: Final = zlib.MAX_WBITS | 16
 _PARSER_ERRORS: Final = (httptools.HttpParserError, httptools.HttpParserUpgrade)
+
+
+@dataclass
+class HttpExchange:
+    """A request and the beginning of its response. `began` is on the machine's monotonic clock."""
+
+    method: str
+    target: str
+    began: float
+    status: int = 0
+    body: bytes = b""
 
 
 class HttpTap:

@@ -6,14 +6,13 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from subprocess import CompletedProcess
-from typing import Final
+from typing import Final, TypeAlias
 
 import trio
 from msgspec.structs import replace
 
 from moot.gossip.faults.model import Faults, LinkFault
 from moot.lab.cluster.model import ClusterAgent, Endpoint, HostLocation, HostNeeds
-from moot.lab.cluster.network import HttpExchange, NetworkRecord
 from moot.lab.cluster.network.addresses import AddressAllocator
 from moot.lab.cluster.network.commands import finish_command
 from moot.lab.cluster.network.feed import FaultFeed
@@ -21,6 +20,7 @@ from moot.lab.cluster.network.flood import check_flood, flood
 from moot.lab.cluster.network.namespaces.forwarding import ForwardedPorts, ReservedPorts
 from moot.lab.cluster.network.namespaces.hosts import Host, Hosts
 from moot.lab.cluster.network.namespaces.http_gate import MemberPorts
+from moot.lab.cluster.network.namespaces.http_tap import HttpExchange
 from moot.lab.cluster.network.namespaces.owner import OwnerCheck
 from moot.lab.cluster.network.namespaces.permission import enter_user_namespace
 from moot.lab.cluster.network.namespaces.switch import (
@@ -34,11 +34,14 @@ from moot.lab.cluster.network.namespaces.switch import (
 from moot.lab.cluster.network.namespaces.switch_process import SwitchProcess
 from moot.lab.cluster.network.namespaces.wire import LINK_MTU
 from moot.lab.cluster.processes.fork_server import Execute
+from moot.lab.cluster.processes.host import with_link_targets
 from moot.lab.model.backend import Scheduler
 from moot.lab.model.errors import ClusterError, Unsupported
-from moot.lab.model.history.records import SAMPLE_INTERVAL, Sample
+from moot.lab.model.history.records import SAMPLE_INTERVAL, Carried, Overload, Sample
 from moot.lab.model.operations import Fault
 from moot.lab.model.operations.faults import ActiveFaults, effects, flooded
+
+NetworkRecord: TypeAlias = Sample | Carried | Overload
 
 ATTACKER: Final = "the attacker"
 """The name of the host that floods come from. No agent can have it."""
@@ -69,13 +72,13 @@ class Namespaces:
     and packets to that address are dropped silently, like those to a pod that has been replaced.
     """
 
-    counts_traffic = True
-
     def __init__(
         self, access: NamespaceAccess, addresses: AddressAllocator, folder: Path, scheduler: Scheduler, speed: float
     ) -> None:
         self.capture_problem: str | None = None
+        """Why the capture has ended early, if there is one and it has."""
         self.drop_problem: str | None = None
+        """Why a `drop` has let messages pass, if one has."""
         self._switch = access.switch
         self._owner = access.owner
         self._scheduler = scheduler
@@ -92,6 +95,7 @@ class Namespaces:
 
     @property
     def notes(self) -> list[str]:
+        """How the network has adapted to the machine, as sentences for the user."""
         pairs = {ports for forwarded in self._forwarded.values() for ports in forwarded.ports.items()}
         notes = [
             f"port {port} is not available on this machine, so connect to {other} instead; members still use {port}"
@@ -101,6 +105,10 @@ class Namespaces:
         return [WITHOUT_MOUNTS, *notes] if self._hosts.lacks_mounts else notes
 
     async def run(self, report: Callable[[NetworkRecord], None]) -> None:
+        """Report every second what each agent has sent since `admit`, new kinds of packets, and its own failures.
+
+        Times are on the machine's monotonic clock. Raises ClusterError if the network breaks.
+        """
         with self._sampling:
             while True:
                 await trio.sleep(max(SAMPLE_INTERVAL / self._speed, SAMPLE_INTERVAL_MIN))
@@ -113,6 +121,7 @@ class Namespaces:
                     report(record)
 
     async def take_records(self) -> Sequence[NetworkRecord]:
+        """The records that `run` has not reported yet, and now never will, except samples. Raises ClusterError."""
         answer = await self._switch.ask(TakeRecords())
         self.capture_problem = answer.capture_problem
         if answer.unreadable is not None:
@@ -120,6 +129,7 @@ class Namespaces:
         return answer.records
 
     async def stop(self) -> None:
+        """Call this last, when all agents have exited. Afterwards the capture is complete."""
         self._sampling.cancel()
         await self._switch.stop()
         self._owner.close()
@@ -133,6 +143,7 @@ class Namespaces:
                 _check_port(link, members)
 
     async def check_gossip(self) -> None:
+        """Raise Unsupported if a `drop` could not decode the gossip that the members have sent lately."""
         answer = await self._switch.ask(CheckGossip())
         if answer.unreadable is not None:
             raise Unsupported(f"`drop` cannot take effect, because {answer.unreadable}")
@@ -150,9 +161,11 @@ class Namespaces:
         return endpoint
 
     async def wipe(self, agent: ClusterAgent) -> None:
+        """Discard the temporary files on an agent's host. Raises OSError."""
         await self._hosts.wipe(agent.name)
 
     async def admit(self, agent: ClusterAgent) -> None:
+        """Forward an agent's ports, and set its `moved_ports`, before its process starts. Raises OSError."""
         await self._switch.ask(ResetTraffic(agent.name))
         self.release(agent)
         forwarded = self._forwarded[agent.name] = ForwardedPorts(
@@ -178,8 +191,15 @@ class Namespaces:
         }
 
     def release(self, agent: ClusterAgent) -> None:
+        """Undo `admit`, because the agent's process has exited."""
         if agent.name in self._forwarded:
             self._forwarded.pop(agent.name).close()
+
+    async def reveal(self, agent: ClusterAgent, paths: Sequence[str]) -> None:
+        """Keep more of the machine's files visible on an agent's host, even if they are in /tmp."""
+        found = await trio.to_thread.run_sync(with_link_targets, paths)
+        if mounts := self._host_of[agent.name].mounts:
+            mounts.visible = sorted(found.union(mounts.visible))
 
     def host_of(self, agent: ClusterAgent) -> HostLocation:
         return self._host_of[agent.name].location
@@ -199,6 +219,7 @@ class Namespaces:
         return self._feed.open_channel(agent)
 
     def watch_http(self, agent: ClusterAgent, report: Callable[[HttpExchange], None]) -> None:
+        """Report the requests from the machine to a running agent's port `http`."""
         if agent.name in self._forwarded:  # otherwise the process has already exited
             self._forwarded[agent.name].http_watcher = report
 
