@@ -169,7 +169,7 @@ def cluster_agent(asked: str, name: str) -> "ClusterAgent | None":
     `asked` is that agent's address. Its own cluster is used, or else the selected one. Raises ConfigError for a
     number that is out of range.
     """
-    host_and_port = asked.removeprefix("http://")
+    host_and_port = asked.rpartition("://")[2]
     if not (_may_name_an_agent(name) and host_and_port.startswith(("127.", "localhost:"))):
         return None
     statuses = _local_clusters()

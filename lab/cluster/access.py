@@ -30,12 +30,15 @@ def reachable_clusters(*, with_experiments: bool = True) -> list[str]:
 
 def cluster_token(address: str) -> str:
     """The token of the local cluster that has an agent at a URL or `ip:port`, or else an empty string."""
+    return str(_ask_about(address, "GetToken") or "")
+
+
+def _ask_about(address: str, call: str) -> object:
+    """The answer of the first local cluster that has one for this address."""
     if not may_be_in_cluster(address):
-        return ""
-    for name in reachable_clusters():
-        if token := _ask(name, call="GetToken", address=ApiClient(address).url.removeprefix("http://")):
-            return str(token)
-    return ""
+        return None
+    host_and_port = ApiClient(address).url.partition("://")[2]
+    return next(filter(None, (_ask(name, call=call, address=host_and_port) for name in reachable_clusters())), None)
 
 
 def agent_urls(cluster: str) -> list[str]:
@@ -66,6 +69,9 @@ def _ask(cluster: str, **request: str) -> object:
 
 
 def connect(address: str, timeout: float) -> ApiClient:
-    """Like `identify`, but the agents of a local cluster get its token instead of the one in the environment."""
-    token = cluster_token(address)
-    return identify(address, timeout, os.environ | {"MOOT_TOKEN": token} if token else os.environ)
+    """Like `identify`, but a local cluster's token and certificates replace those in the environment."""
+    variables = _ask_about(address, "GetVariables")
+    if not isinstance(variables, dict):
+        return identify(address, timeout)
+    inherited = {name: value for name, value in os.environ.items() if name != "CONSUL_HTTP_TOKEN_FILE"}
+    return identify(address, timeout, inherited | variables)

@@ -63,6 +63,10 @@ class GetToken(_Request):
     address: str
 
 
+class GetVariables(_Request):
+    address: str
+
+
 class GetHost(_Request):
     agent: str
 
@@ -131,6 +135,7 @@ Request: TypeAlias = (
     | GetUrls
     | GetPrograms
     | GetToken
+    | GetVariables
     | GetHost
     | Do
     | Supports

@@ -75,7 +75,7 @@ class Phase(enum.Enum):
 
 def may_be_in_cluster(address: str) -> bool:
     """Whether a URL or `ip:port` could belong to an agent of a local cluster."""
-    return address.removeprefix("http://").startswith(f"{SHARED_HOST}:" if SHARED_HOST else IP_PREFIXES)
+    return address.rpartition("://")[2].startswith(f"{SHARED_HOST}:" if SHARED_HOST else IP_PREFIXES)
 
 
 def state_folder() -> Path:

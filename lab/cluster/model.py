@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
+from uuid import uuid4
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -61,6 +62,20 @@ class HostLocation(Struct):
     """How many processes of its agent the host has had."""
 
 
+class HttpsPort(Struct, frozen=True):
+    """Where a member serves HTTPS, and the environment variables with which its program's commands can connect."""
+
+    number: int
+    variables: dict[str, str]
+
+
+class AclTokens(Struct, frozen=True):
+    """A cluster's random tokens, for the recipe's variables `$token` and `$agent_token`."""
+
+    management: str = field(default_factory=lambda: str(uuid4()))
+    agent: str = field(default_factory=lambda: str(uuid4()))
+
+
 class ClusterAgent(Struct):
     """An agent, its addresses and its process. After a restart, a new object describes the new process.
 
@@ -70,7 +85,7 @@ class ClusterAgent(Struct):
     itself, as moot's agents do. `transports` are those on its peer port, once the supervisor has found any.
     `moved_ports` has the machine's numbers of those ports that are forwarded from another number, by name.
 
-    `role` and `address_variable` are as in `Traits`. `web_url` is the address of the program's web interface. It is
+    `role` and both variables are as in `Traits`. `web_url` is the address of the program's web interface. It is
     empty if the agent should have one but does not serve it, and None if the cluster has not looked for one.
     """
 
@@ -88,6 +103,8 @@ class ClusterAgent(Struct):
     moved_ports: dict[str, int] = {}
     role: Role | None = None
     address_variable: str = ""
+    token_variable: str = ""
+    https: HttpsPort | None = None
     web_url: str | None = None
     build: Build | None = None
     """The executable of the latest process. None for moot's own agents."""
@@ -152,7 +169,20 @@ class ClusterAgent(Struct):
     @property
     def url(self) -> str:
         """The base URL of the agent's HTTP API; empty if its program has none."""
-        return f"http://{self.http}" if "http" in self.ports else ""
+        scheme = "https" if self.https and self.https.number == self.http_port else "http"
+        return f"{scheme}://{self.http}" if "http" in self.ports else ""
+
+    @property
+    def preferred_url(self) -> str:
+        """The URL for the program's own commands. Unlike `url`, it may be that of a separate port for HTTPS."""
+        if self.https is None or self.https.number == self.http_port:
+            return self.url
+        return f"https://{self.host}:{self.moved_ports.get('https', self.https.number)}"
+
+    def access_variables(self, token: str) -> dict[str, str]:
+        """The environment variables that let clients in, given the agent's token, which may be empty."""
+        names = [self.token_variable] if self.token_variable else ["NOMAD_TOKEN", "MOOT_TOKEN", "SERF_RPC_AUTH"]
+        return dict.fromkeys(names if token else (), token) | (self.https.variables if self.https else {})
 
 
 class ClusterStatus(Struct, kw_only=True):
@@ -178,6 +208,8 @@ class ClusterStatus(Struct, kw_only=True):
     """The values of all members that are running and not paused."""
     unobservable: dict[str, str] = {}
     """The agents whose views may be out of date, with the reasons."""
+    unreadable: list[str] = []
+    """The running members whose lists cannot be read at the moment, for example because they deny access."""
     faults: list[str]
     """The active faults and pauses, written as operations."""
     clock: ClusterClock = field(default_factory=ClusterClock)
@@ -270,5 +302,6 @@ class SavedCluster(Struct, kw_only=True):
     """Configuration files may have relative paths."""
     search_path: list[str] = []
     """The folders of `PATH`, so that the members run the same executables again."""
+    acl_tokens: AclTokens = field(default_factory=AclTokens)
     starts: dict[str, int] = {}
     """How many processes each agent has had."""

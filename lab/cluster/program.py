@@ -24,6 +24,8 @@ class Traits(NamedTuple):
     """The environment variable from which the program's own commands take an agent's URL."""
     same: Sequence[Literal["region", "datacenter"]] = ()
     """The keys in which the program's members in a cluster with such an agent must not differ."""
+    token_variable: str = ""
+    """The environment variable from which the program's own commands take their token."""
 
 
 class Program(Protocol):

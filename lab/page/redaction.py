@@ -71,6 +71,7 @@ def _secrets_of(recipe: Recipe) -> Iterator[str]:
     words = [word for command in commands for group in word_groups(command) for word in group]
     words += [each.http for each in actions]
     words += [f"{name}: {value}" for each in actions for name, value in each.headers.items()]
+    words += [f"{name}: {value}" for name, value in recipe.headers.items()]
     for text in (recipe.files | recipe.initial_files).values():
         words += [re.sub(r"\s*=\s*", "=", line) for line in text.splitlines()]
     environment = {name: _with_gaps(text) for name, text in recipe.environment.items()}

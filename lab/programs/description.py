@@ -35,13 +35,21 @@ def config_warnings(spec: ClusterSpec, group: Group) -> list[str]:
 
 def _recipe_warnings(group: Group) -> list[str]:
     from moot.lab.programs.recipe.file import load_recipe  # slow to import
+    from moot.lab.programs.recipe.https import https_port, relative_path_hint
     from moot.lab.programs.recipe.requirements import recipe_for
     from moot.lab.programs.recipe.user_config import user_config
 
-    config = user_config(recipe_for(load_recipe(group.program), group.role), group)
-    if config is None or not config.ignored:
+    recipe = recipe_for(load_recipe(group.program), group.role)
+    config = user_config(recipe, group)
+    if config is None:
         return []
-    return [f"{group.config}: the cluster overrides these settings: {', '.join(sorted(config.ignored))}"]
+    warnings = []
+    if config.ignored:
+        warnings.append(f"{group.config}: the cluster overrides these settings: {', '.join(sorted(config.ignored))}")
+    if recipe.https is not None:
+        https_port(recipe.https, config, recipe.ports.get("http", 0))  # this raises if a certificate is missing
+        warnings += filter(None, [relative_path_hint(recipe.https, config)])
+    return warnings
 
 
 def network_warnings(spec: ClusterSpec, groups: Iterable[Group]) -> list[str]:

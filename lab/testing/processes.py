@@ -8,6 +8,7 @@ from typing import Final, Unpack
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.text import printable
 from moot.http.client.api import ApiClient
+from moot.http.client.environment import client_of
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.directory import HISTORY, Purpose
 from moot.lab.cluster.model import ClusterAgent
@@ -67,10 +68,10 @@ class BlockingCluster(BaseCluster):
         agent = self.agent(member)
         if not agent.url:
             raise ConfigError(f"{agent.name} runs {agent.program}, which has no HTTP API")
-        return ApiClient(agent.url, token=self.token(member), timeout=timeout)
+        return client_of(agent.url, timeout, agent.access_variables(self.token(member)))
 
     def token(self, member: str | int = 1) -> str:
-        """The access token for a running agent's HTTP API or RPC. It is empty unless the cluster is encrypted."""
+        """The access token of a running agent. It is empty except for Nomad, Consul and encrypted clusters."""
         return self.cluster.token_for(self.agent(member).rpc)
 
     def log(self, member: str | int) -> str:

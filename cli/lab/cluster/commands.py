@@ -31,8 +31,9 @@ def env(name: str | None) -> None:
     It sets MOOT_CLUSTER, which all moot commands follow. For curl and other programs, NOMAD_ADDR and MOOT_ADDR point
     to the first running agent. For a recipe, its `address_variable` replaces NOMAD_ADDR, such as CONSUL_HTTP_ADDR.
 
-    For an encrypted cluster, the command also sets NOMAD_TOKEN, MOOT_TOKEN and SERF_RPC_AUTH. If you use a proxy,
-    it adds the cluster's addresses to no_proxy.
+    For Nomad and Consul, the command also sets the management token, and what their commands need for HTTPS. For an
+    encrypted cluster, it sets NOMAD_TOKEN, MOOT_TOKEN and SERF_RPC_AUTH. If you use a proxy, it adds the cluster's
+    addresses to no_proxy.
     """
     cluster = find(name)
     members = cluster.status().members
@@ -107,17 +108,15 @@ def proxy_exceptions(agents: Iterable[ClusterAgent]) -> dict[str, str]:
 
 
 def variables_of(cluster: Cluster, agent: ClusterAgent, *, is_inside: bool = False) -> dict[str, str]:
-    """The environment variables that point API clients to this agent, with the token of an encrypted cluster.
+    """The environment variables that point API clients to this agent, with its token and certificates.
 
     `is_inside` is true for clients on a member's host, which do not use the forwarded ports.
     """
-    url = agent.seen_from_host().url if is_inside else agent.url
+    seen = agent.seen_from_host() if is_inside else agent
     variables = {CLUSTER_VARIABLE: cluster.name}
-    if not url:
+    if not seen.url:
         return variables
     if agent.address_variable:
-        variables[agent.address_variable] = url
-    variables["MOOT_ADDR"] = url
-    if token := cluster.token_for(agent.http):
-        variables |= {"NOMAD_TOKEN": token, "MOOT_TOKEN": token, "SERF_RPC_AUTH": token}
-    return variables
+        variables[agent.address_variable] = seen.preferred_url
+    variables["MOOT_ADDR"] = seen.url
+    return variables | agent.access_variables(cluster.token_for(agent.http))

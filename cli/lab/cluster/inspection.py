@@ -88,6 +88,8 @@ def _print_problems(status: ClusterStatus) -> None:
     for name, reason in status.unobservable.items():
         for line in f"{name} can no longer be observed, so its view may be out of date: {reason}".splitlines():
             echo(line)
+    if unreadable := [name for name in status.unreadable if name not in status.unobservable]:
+        echo(f"the member list of {', '.join(unreadable)} cannot be read at the moment")
     if status.faults:
         echo(f"faults: {'; '.join(status.faults)}")
 

@@ -13,7 +13,7 @@ import trio
 
 from moot.gossip.system import signal_group
 from moot.lab.cluster.lines import decode_line, encode_line, read_lines
-from moot.lab.cluster.model import ClusterAgent, HostLocation
+from moot.lab.cluster.model import ClusterAgent, HostLocation, HttpsPort
 from moot.lab.cluster.processes.fork_server import (
     LENGTH_SIZE,
     Call,
@@ -41,6 +41,9 @@ class Launch(NamedTuple):
     build: Build | None = None
     paths: Sequence[str] = ()
     """The files that it must see besides those of `HostNeeds`, such as its executable."""
+    https: HttpsPort | None = None
+    token: str = ""
+    """The token that its API accepts, if its program has one of its own."""
 
 
 class Processes:

@@ -75,6 +75,8 @@ class ControlServer:
                 return sorted({agent.program for agent in supervisor.members})
             case control.GetToken(address):
                 return supervisor.token_for(address, is_inside=is_inside)
+            case control.GetVariables(address):
+                return supervisor.variables_for(address, is_inside=is_inside)
             case control.GetHost(agent):
                 return supervisor.host_of(agent)
             case control.Do(operation, lenient, background):

@@ -2,7 +2,7 @@
 
 import socket
 from collections import Counter, deque
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -55,7 +55,8 @@ class _Process:
     program: Program
     command: Sequence[str]
     """Empty for moot's own agents, which are forked."""
-    environment: Mapping[str, str]
+    secrets: Secrets
+    token: str
     log_start: int
     started_at: float = field(default_factory=trio.current_time)
     is_observed: bool = True
@@ -121,13 +122,15 @@ class Launcher:
             launch = await prepare()  # last, because the program expects the process from then on
             on_clock = await self._on_cluster_clock(agent, launch)
             executed = launch.body if isinstance(launch.body, Execute) else Execute([], "")
-            command = describe_command(executed.command, Secrets(executed.command, executed.environment))
+            secrets = Secrets(executed.command, executed.environment)
+            secrets.values.update(filter(None, [launch.token]))
+            command = describe_command(executed.command, secrets)
             host = await self._host_for(agent, launch)
-            agent.build = launch.build
+            agent.build, agent.https = launch.build, launch.https
             self.starts[agent.name] += 1
             self._listener.on_starting(agent, program.traits.role or "", command)
             await self.processes.start(agent, on_clock, log, host)
-            self._latest[agent.name] = _Process(agent, program, executed.command, executed.environment, log_start)
+            self._latest[agent.name] = _Process(agent, program, executed.command, secrets, launch.token, log_start)
             self._scheduler.spawn(partial(self._observe, self._latest[agent.name]))
 
     async def _host_for(self, agent: ClusterAgent, launch: Launch) -> HostLocation | None:
@@ -160,7 +163,7 @@ class Launcher:
             process = self._latest[change.name]
             process.exit_code = change.exit_code
             if output := change.output:
-                hide = Secrets(process.command, process.environment).hide
+                hide = process.secrets.hide
                 change.output = LastOutput(tuple(map(hide, output.lines)), hide(output.message))
         self._listener.on_change(change)
 
@@ -174,6 +177,10 @@ class Launcher:
         finally:
             process.is_observed = False
             self._scheduler.notify()
+
+    def token_of(self, agent: ClusterAgent) -> str:
+        """The token of an agent's latest process, as in `Launch`."""
+        return self._latest[agent.name].token if agent.name in self._latest else ""
 
     def is_observed(self, name: str) -> bool:
         """Whether an agent's latest process may still have records to report."""
@@ -266,7 +273,7 @@ class Launcher:
     async def _explained(self, problem: str, process: _Process) -> ClusterError:
         """Add all that helps to find the cause."""
         agent = process.agent
-        secrets = Secrets(process.command, process.environment)
+        secrets = process.secrets
         lines = [problem]
         if not agent.has_ended and self._namespaces is not None:
             lines += await trio.to_thread.run_sync(describe_listeners, agent.pid)

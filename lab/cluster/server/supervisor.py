@@ -20,6 +20,7 @@ from moot.lab.cluster.directory import Purpose
 from moot.lab.cluster.fast_clock import FastClock
 from moot.lab.cluster.folder import ClusterFolder
 from moot.lab.cluster.model import (
+    AclTokens,
     ClusterAgent,
     ClusterStatus,
     Endpoint,
@@ -97,6 +98,7 @@ class Supervisor:
         self._scheduler = scheduler
         self._clock = scheduler.clock
         self._token = token
+        self.acl_tokens = AclTokens() if request.saved is None else request.saved.acl_tokens
         self._keys = [key_of(word) for word in spec.keys]
         """The cluster's gossip keys, and all that an operation has installed."""
         self._saved = request.saved
@@ -133,6 +135,8 @@ class Supervisor:
             nursery.start_soon(run_part, self.store.run)
             if self._namespaces is not None:
                 nursery.start_soon(run_part, partial(self._namespaces.run, self._on_network_record))
+                if self._folder.purpose is not Purpose.EXPERIMENT:
+                    nursery.start_soon(self._namespaces.follow_ports)
             nursery.start_soon(run_part, self._processes.follow)
 
     async def breakdown(self) -> str | None:
@@ -161,7 +165,8 @@ class Supervisor:
 
     def status(self) -> ClusterStatus:
         interpreter = self.interpreter
-        views = {name: dict(view) for name, view in interpreter.views().items()}
+        unreadable = interpreter.world.unreadable()
+        views = {name: dict(view) for name, view in interpreter.views().items() if view or name not in unreadable}
         problems = [self.store.problem]
         notes = []
         if self._namespaces is not None:
@@ -175,6 +180,7 @@ class Supervisor:
             exits={name: cause for name, each in interpreter.world.latest.items() if (cause := each.cause_of_exit)},
             reporters=interpreter.reporters(),
             unobservable=self.launcher.unobservable(),
+            unreadable=[agent.name for agent in self.members if agent.is_running and agent.name in unreadable],
             age=self._scheduler.now,
             busy=interpreter.is_busy,
             warnings=[problem for problem in problems if problem],
@@ -207,6 +213,7 @@ class Supervisor:
             token=self._token,
             working_directory=self._working_directory,
             search_path=os.get_exec_path(),
+            acl_tokens=self.acl_tokens,
             starts=dict(self.launcher.starts),
         )
         return Checkpoint(cluster, RunSummary(self._outline()))
@@ -232,13 +239,21 @@ class Supervisor:
     def token_for(self, address: str, *, is_inside: bool = False) -> str:
         """The access token of the agent that listens at an HTTP or RPC address, written as `ip:port`.
 
-        It is empty without encryption, and after the agent's exit, when any user can take the port. `is_inside` is
-        true for clients on a member's host.
+        It is empty if the agent has none, and after its exit, when any user may be able to take the port. `is_inside`
+        is true for clients on a member's host.
         """
+        agent = self._listening_at(address, is_inside=is_inside)
+        return "" if agent is None else self.launcher.token_of(agent) or self._token
+
+    def variables_for(self, address: str, *, is_inside: bool = False) -> dict[str, str]:
+        """Like `token_for`, but the result is the agent's `access_variables`."""
+        agent = self._listening_at(address, is_inside=is_inside)
+        return {} if agent is None else agent.access_variables(self.token_for(address, is_inside=is_inside))
+
+    def _listening_at(self, address: str, *, is_inside: bool) -> ClusterAgent | None:
         states = (ProcessState.RUNNING, ProcessState.PAUSED)
         agents = [agent.seen_from_host() if is_inside else agent for agent in self.agents.values()]
-        listening = [agent for agent in agents if agent.state in states]
-        return self._token if any(address in (agent.http, agent.rpc) for agent in listening) else ""
+        return next((agent for agent in agents if agent.state in states and address in (agent.http, agent.rpc)), None)
 
     def host_of(self, name: str) -> HostLocation:
         """Raises ClusterError if there is no such agent, or if it has no network of its own."""

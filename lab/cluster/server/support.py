@@ -55,6 +55,7 @@ class Support:
             applies_faults=program.applies_faults,
             role=program.traits.role,
             address_variable=program.traits.address_variable,
+            token_variable=program.traits.token_variable,
         )
 
     def coverage(self, agent: AgentSpec) -> Coverage:

@@ -1,12 +1,14 @@
 """Carries out the HTTP requests and commands of a recipe for one agent."""
 
 import json
+import ssl
 from collections.abc import Mapping
 from typing import Final
 from urllib.parse import quote
 
 import httptools
 import trio
+from msgspec.structs import replace
 
 from moot.gossip.errors import GossipError
 from moot.lab.cluster.model import ClusterAgent
@@ -16,7 +18,7 @@ from moot.lab.cluster.processes.fork_server import Execute
 from moot.lab.cluster.processes.secrets import Secrets
 from moot.lab.programs.recipe.model import Action, Recipe
 from moot.lab.programs.recipe.output import excerpt
-from moot.lab.programs.recipe.variables import Variables, fill, fill_json, fill_words
+from moot.lab.programs.recipe.variables import TOKEN_VARIABLES, Variables, fill, fill_json, fill_words
 
 RECEIVE_SIZE: Final = 64 * 1024
 
@@ -30,21 +32,34 @@ class ActionFailed(GossipError):
 
 
 class Caller:
-    """One action with its variables filled in. It keeps its HTTP connection open until `close`."""
+    """One action with its variables filled in. It keeps its HTTP connection open until `close`.
+
+    `tls` is the context for the agent's port `http`, if that speaks HTTPS.
+    """
 
     def __init__(
-        self, recipe: Recipe, action: Action, agent: ClusterAgent, variables: Variables, network: Network
+        self,
+        recipe: Recipe,
+        action: Action,
+        agent: ClusterAgent,
+        variables: Variables,
+        network: Network,
+        tls: ssl.SSLContext | None = None,
     ) -> None:
         self._agent = agent
         self._network = network
         self._timeout = action.timeout
         self._port = agent.ports.get(recipe.port_of(action), 0)
-        self._stream: trio.SocketStream | None = None
+        self._tls = tls if recipe.port_of(action) == "http" else None
+        self._socket: trio.socket.SocketType | None = None
+        self._stream: trio.abc.Stream | None = None
         self._request = b""
         self._command: Execute | None = None
         environment = dict(environment_of(recipe, variables))
         if action.http:
-            self._request = _encode_request(action, f"{agent.host}:{self._port}", variables)
+            self._request = _encode_request(
+                replace(action, headers=recipe.headers | action.headers), f"{agent.host}:{self._port}", variables
+            )
             self._secrets = Secrets(self._request.decode(errors="replace").splitlines(), environment)
             description = f"{self._request.partition(b' HTTP/')[0].decode()} on port {self._port}"
         elif action.run:
@@ -57,6 +72,7 @@ class Caller:
         else:
             self._secrets = Secrets((), environment)
             description = f"a connection to port {self._port}"
+        self._secrets.values.update(str(variables[name]) for name in TOKEN_VARIABLES)
         self.description = self._secrets.hide(description)
 
     def excerpt(self, output: bytes) -> str:
@@ -83,9 +99,9 @@ class Caller:
         raise ActionFailed(f"{self.description} did not finish within {timeout:g} s")
 
     def close(self) -> None:
-        if self._stream is not None:
-            self._stream.socket.close()
-            self._stream = None
+        if self._socket is not None:
+            self._socket.close()
+        self._socket = self._stream = None
 
     async def _run(self, command: Execute) -> bytes:
         result = await self._network.run_command(self._agent, command)
@@ -97,10 +113,12 @@ class Caller:
         return result.stdout
 
     async def _send(self) -> bytes:
-        if self._stream is not None and self._stream.socket.is_readable():
+        if self._socket is not None and self._socket.is_readable():
             self.close()  # the program has closed the idle connection
         if self._stream is None:
-            self._stream = await self._network.connect(self._agent, self._port)
+            plain = await self._network.connect(self._agent, self._port)
+            self._socket = plain.socket
+            self._stream = plain if self._tls is None else trio.SSLStream(plain, self._tls, https_compatible=True)
         response = _Response()
         try:
             await self._stream.send_all(self._request)
@@ -131,7 +149,7 @@ class _Response:
         self._size = 0
         self._parser = httptools.HttpResponseParser(self)
 
-    def feed(self, data: bytes) -> None:
+    def feed(self, data: bytes | bytearray) -> None:
         """Empty data means that the connection has closed. Raises ValueError or the errors of httptools."""
         self._size += len(data)
         if self._size > OUTPUT_MAX:

@@ -27,6 +27,7 @@ from moot.lab.programs.recipe.model import (
     Condition,
     First,
     Heartbeats,
+    Https,
     MemberList,
     OperationAction,
     Recipe,
@@ -35,7 +36,13 @@ from moot.lab.programs.recipe.model import (
     Words,
     word_groups,
 )
-from moot.lab.programs.recipe.variables import AGENT_VARIABLES, NAME_VARIABLES, OWN_VARIABLES, names_in
+from moot.lab.programs.recipe.variables import (
+    AGENT_VARIABLES,
+    NAME_VARIABLES,
+    OWN_VARIABLES,
+    TOKEN_VARIABLES,
+    names_in,
+)
 
 BUILT_IN: Final = Path(__file__).parent / "builtin"
 UNPRIVILEGED_PORT_MIN: Final = 1024
@@ -44,6 +51,8 @@ TEMPLATE: Final = Path(__file__).parent / "template.toml"
 INTERVAL_MIN: Final = 0.01
 _TABLES: Final[dict[str, type[Struct]]] = {
     "first": First,
+    "https": Https,
+    "when_denied": Action,
     "ready": Condition,
     "added": Added,
     "serving": Condition,
@@ -63,6 +72,7 @@ _SERVER_KEYS: Final = (
     "first",
     "setup",
     "added",
+    "when_denied",
     "web",
     "pace",
     "never_with",
@@ -146,7 +156,7 @@ def _read_clients(servers: Recipe, table: TomlValue) -> Recipe:
         if "members" in changes or servers.members is None:
             raise Mistake((*table.place, "heartbeats"), "needs [members] for the servers, and none for the clients")
         changes["members"] = None
-    return replace(servers, first=First(), setup=[], added=Added(), web=None, **changes)
+    return replace(servers, first=First(), setup=[], added=Added(), when_denied=None, web=None, **changes)
 
 
 def _read_keys(document: TomlValue, *, without: Collection[str]) -> dict[str, Any]:
@@ -186,6 +196,7 @@ def _check(recipe: Recipe, place: tuple[str, ...]) -> None:
         _check_actions(recipe)
         _check_variables(recipe)
         _check_ids(recipe)
+        _check_tokens(recipe)
     except InvalidField as error:
         raise Mistake((*place, *error.key.split(".")), error.problem) from None
 
@@ -221,8 +232,12 @@ def _check_names(recipe: Recipe) -> None:
         raise InvalidField("command", "must not be empty")
     if "name" not in names_in(recipe.member):
         raise InvalidField("member", "must contain $name, so that each member has its own name")
-    if recipe.address_variable and not _VARIABLE_NAME.fullmatch(recipe.address_variable):
-        raise InvalidField("address_variable", "use only letters, digits and _")
+    exported = {"address_variable": recipe.address_variable, "token_variable": recipe.token_variable}
+    for key, name in (exported | {"https.variables": recipe.https.variables if recipe.https else ""}).items():
+        if name and not _VARIABLE_NAME.fullmatch(name):
+            raise InvalidField(key, "use only letters, digits and _")
+    if (recipe.https or recipe.config_token) and not recipe.config_ignores:
+        raise InvalidField("https" if recipe.https else "config_token", "needs `config_ignores`")
     if recipe.web is not None and not recipe.web.http:
         raise InvalidField("web", 'needs a request, such as: http = "GET /ui/"')
     if recipe.interval is not None and recipe.interval < INTERVAL_MIN:
@@ -260,6 +275,15 @@ def _check_ids(recipe: Recipe) -> None:
             raise InvalidField(key, f"$member_id is the member's value `{ID}`; add that to [values]")
         if action is recipe.added.before:
             raise InvalidField(key, "a member has no $member_id before it has started")
+
+
+def _check_tokens(recipe: Recipe) -> None:
+    commands = {"command": recipe.command, "first.arguments": recipe.first.arguments}
+    commands["added.arguments"] = recipe.added.arguments
+    commands |= {f"{key}.run": action.run for key, action in recipe.actions().items()}
+    for key, words in commands.items():
+        for name in (name for word in _words(key, words) for name in names_in(word) if name in TOKEN_VARIABLES):
+            raise InvalidField(key, f"every user can read a command line, so pass ${name} in `environment` or a file")
 
 
 def _check_request(recipe: Recipe, key: str, action: Action) -> None:
@@ -327,6 +351,7 @@ def _check_variables(recipe: Recipe) -> None:
     _check_texts("added.arguments", _words("added.arguments", recipe.added.arguments), [*output, *known])
     for name, text in recipe.environment.items():
         _check_texts(f"environment.{name}", [text], known, repeating)
+    _check_texts("headers", _strings(recipe.headers), known, repeating)
     for name, listing in recipe.lists.items():
         _check_texts(f"lists.{name}.each", [listing.each], [*AGENT_VARIABLES, *recipe.ports])
     for key, action in recipe.actions().items():

@@ -96,6 +96,8 @@ class MemberList(Action, frozen=True, kw_only=True):
     """The status of a member that is no longer listed."""
     needs_majority: bool = False
     """Whether the list changes only while its member belongs to a connected majority."""
+    never_empty: bool = False
+    """Whether an empty list means that access was denied, as in Consul."""
 
     @property
     def has_left(self) -> bool:
@@ -132,6 +134,18 @@ class First(Struct, frozen=True, kw_only=True):
     arguments: Words = ""
 
 
+class Https(Struct, frozen=True, kw_only=True):
+    """The dotted keys with which the user's configuration sets up HTTPS. In a list, the first that is set counts."""
+
+    enabled_by: str
+    """If its value is true, the port `http` speaks HTTPS. A number is a further port for HTTPS."""
+    ca: list[str]
+    certificate: list[str]
+    key: list[str]
+    variables: str
+    """How the names of the program's own variables begin, such as `NOMAD` for NOMAD_CACERT."""
+
+
 class Recipe(Struct, frozen=True, kw_only=True):
     """How to start a program, observe it, and give it commands. All fields but `file` are keys of the TOML file."""
 
@@ -151,6 +165,13 @@ class Recipe(Struct, frozen=True, kw_only=True):
     """Like `files`, but written only if they are missing, because the program changes them."""
     config_ignores: list[str] = []
     """Dotted keys that the cluster decides. `$config` is then a copy of the user's HCL or JSON files without them."""
+    config_token: list[str] = []
+    """Dotted keys with which the user's configuration can set the management token. That is then `$token`."""
+    https: Https | None = None
+    headers: dict[str, str] = {}
+    """Headers for all requests. Those of an action take precedence."""
+    when_denied: Action | None = None
+    """Repeated on a member for as long as it answers a poll with 401 or 403, for example to bootstrap its ACLs."""
     ports: dict[str, int] = {}
     member: str = "$name"
     """The name under which the pool lists an agent."""
@@ -181,6 +202,8 @@ class Recipe(Struct, frozen=True, kw_only=True):
     """The program's own promises, as in a scenario. `moot.lab.runs.scenario_file.expects_of` reads them."""
     address_variable: str = ""
     """The environment variable from which the program's own commands take an agent's URL."""
+    token_variable: str = ""
+    """The one from which they take `$token`."""
     web: Condition | None = None
     """A request for the web interface. If it fails, this build of the program has none."""
     same: list[Literal["region", "datacenter"]] = []
@@ -224,7 +247,13 @@ class Recipe(Struct, frozen=True, kw_only=True):
 
     def actions(self) -> dict[str, Action]:
         """All actions, by their keys in the file, such as `values.leader`."""
-        single = {"ready": self.ready, "serving": self.serving, "web": self.web, "members": self.members}
+        single = {
+            "when_denied": self.when_denied,
+            "ready": self.ready,
+            "serving": self.serving,
+            "web": self.web,
+            "members": self.members,
+        }
         single |= {"added.before": self.added.before, "added.after": self.added.after}
         single["clients.heartbeats"] = self.clients.heartbeats if self.clients else None
         actions: dict[str, Action] = {key: action for key, action in single.items() if action is not None}

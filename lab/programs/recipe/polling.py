@@ -23,8 +23,10 @@ MISMATCH_GRACE: Final = 3.0
 """For how many seconds the output may differ from the recipe, as it can while a program starts or stops."""
 STALE_VIEW_MAX: Final = 30.0
 """For how many seconds a running agent may fail to list its members, at the pace 1."""
-WRONG_REQUEST: Final = (301, 302, 308, 400, 401, 403, 404, 405)
+WRONG_REQUEST: Final = (301, 302, 308, 400, 404, 405)
 """The HTTP statuses that blame the recipe, and not the state of the program."""
+DENIED: Final = (401, 403)
+"""These may last, as on a server that has restarted without a quorum, and so cannot check a token."""
 HTTP_INTERVAL_MIN: Final = 0.2
 HTTP_AGENTS_PER_SECOND: Final = 75
 COMMAND_INTERVAL_MIN: Final = 0.5
@@ -107,6 +109,7 @@ class Poller:
         self.problem: str | None = "there was no response yet"
         """Why the latest poll had no result, or None if it had one."""
         self.is_mismatch = False
+        self.is_denied = False
         self.output: bytes | None = None
         """The output of the latest poll, if it matched the recipe."""
         self._agent = agent
@@ -132,7 +135,7 @@ class Poller:
                     matched_at = now
                 elif now - matched_at > MISMATCH_GRACE + interval:
                     raise ClusterError(f"{self.key}: {self.problem}")
-                if not self._is_stale():
+                if self.is_denied or not self._is_stale():
                     current_at = now
                 elif now - current_at > STALE_VIEW_MAX * pace + interval:
                     raise ClusterError(
@@ -164,6 +167,8 @@ class Poller:
             return
         try:
             self._on_output(time.monotonic(), output)
+        except ActionFailed as error:
+            self._on_error(error)
         except Mismatch as error:
             response = f"{self._agent.name} answered {self._caller.description} with: {self._caller.excerpt(output)}"
             self._fail(f"{error}\n  {response}", is_mismatch=True)
@@ -173,22 +178,25 @@ class Poller:
     def _succeed(self, output: bytes | None) -> None:
         self.output = output
         self.problem = None
-        self.is_mismatch = False
+        self.is_mismatch = self.is_denied = False
 
-    def _fail(self, problem: str, *, is_mismatch: bool = False, since: float | None = None) -> None:
+    def _fail(
+        self, problem: str, *, is_mismatch: bool = False, is_denied: bool = False, since: float | None = None
+    ) -> None:
         self.output = None
         self.problem = problem
         self.is_mismatch = is_mismatch
+        self.is_denied = is_denied
         self._on_unreadable(since or time.monotonic())
 
     def _on_error(self, error: ActionFailed) -> None:
         if error.status in WRONG_REQUEST:
             self._fail(f"correct the request, because on {self._agent.name}, {error}", is_mismatch=True)
         else:
-            self._fail(str(error))
+            self._fail(str(error), is_denied=error.status in DENIED)
 
     def _on_output(self, now: float, output: bytes) -> None:
-        """Report what has changed. Raises Mismatch."""
+        """Report what has changed. Raises Mismatch, or ActionFailed if the output is a refusal."""
         raise NotImplementedError
 
     def _on_unreadable(self, now: float) -> None:
@@ -252,7 +260,7 @@ class MemberPoller(Poller):
         return bool(self._view) and self.problem is not None and self._agent.is_running
 
     def _on_unreadable(self, now: float) -> None:
-        if self._is_stale():
+        if self.is_denied or self._is_stale():
             self._gaps.begin(now, self)
 
     def _on_stopped(self, now: float) -> None:
@@ -261,6 +269,8 @@ class MemberPoller(Poller):
 
     def _on_output(self, now: float, output: bytes) -> None:
         entries = parse_members(self._how, output)
+        if self._how.never_empty and not entries:
+            raise ActionFailed(f"{self._caller.description} listed no members, so its token was refused", 403)
         self._gaps.end(now, self)
         self._known.refresh()
         view: dict[str, tuple[ListedStatus, str]] = {}

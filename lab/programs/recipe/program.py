@@ -5,8 +5,9 @@ import itertools
 import re
 import shutil
 import signal
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing
+import ssl
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from math import inf
@@ -17,7 +18,7 @@ import trio
 
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.directory import SHARED_HOST
-from moot.lab.cluster.model import ClusterAgent, HostNeeds
+from moot.lab.cluster.model import AclTokens, ClusterAgent, HostNeeds, HttpsPort
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.network.namespaces.http_tap import HttpExchange
 from moot.lab.cluster.network.namespaces.network import Namespaces
@@ -36,6 +37,7 @@ from moot.lab.programs.builds import build_of
 from moot.lab.programs.recipe.actions import ActionFailed, Caller, environment_of
 from moot.lab.programs.recipe.direct_requests import command_of
 from moot.lab.programs.recipe.file import joins_peers, variables_in
+from moot.lab.programs.recipe.https import certificate_files, client_context, https_port
 from moot.lab.programs.recipe.model import (
     MEMBER_VARIABLES,
     STANDARD_OPERATIONS,
@@ -86,6 +88,7 @@ OPERATION_TIMEOUT: Final = 30.0
 ADMISSION_TIMEOUT: Final = 20.0
 """For how many seconds an action of `added` is repeated, at the pace 1."""
 ADMISSION_INTERVAL: Final = 0.5
+ACCESS_INTERVAL: Final = 0.5
 MEMBER_MARK: Final = ".moot-member"
 """A file in the folder of each agent that has entered its pool, so that it needs neither `setup` nor `added`."""
 EXIT_TIMEOUT: Final = 5.0
@@ -94,6 +97,9 @@ EXIT_TIMEOUT: Final = 5.0
 
 class Supervision(Protocol):
     """The part of the supervisor that recipes use."""
+
+    @property
+    def acl_tokens(self) -> AclTokens: ...
 
     def described_members(self) -> Mapping[str, tuple[AgentSpec, ClusterAgent]]:
         """All members that have an address, in order, by name."""
@@ -125,6 +131,8 @@ class _Process:
     reason: _Reason
     sponsors: Sequence[ClusterAgent]
     """The peers that add a new agent to a pool that is running."""
+    tls: ssl.SSLContext | None
+    """The context for its port `http`, if that speaks HTTPS."""
     started_at: float | None = None
     """When the process was known to exist, on trio's clock."""
     unready_at: float = -inf
@@ -160,7 +168,12 @@ class RecipeProgram:
         role: Role,
         speed: float,
     ) -> None:
-        self.traits = Traits(role if recipe.clients else None, recipe.address_variable, recipe_for(recipe, role).same)
+        self.traits = Traits(
+            role if recipe.clients else None,
+            recipe.address_variable,
+            recipe_for(recipe, role).same,
+            recipe.token_variable,
+        )
         recipe = recipe_for(recipe, role)
         self._recipe = recipe
         self._spec = spec
@@ -256,6 +269,10 @@ class RecipeProgram:
         config = await trio.to_thread.run_sync(user_config, recipe, spec.group) if spec.group.config else None
         if config is not None:
             variables = {**variables, "config": [str(config.path_in(folder))]}
+        groups = [spec.group, *(other.group for other, _ in members.values() if other.program == spec.program)]
+        if own_token := await trio.to_thread.run_sync(_configured_token, recipe, groups):
+            variables = {**variables, "token": own_token}
+        https, tls = await trio.to_thread.run_sync(_https_of, recipe, config, agent.http_port)
         command = fill_words(recipe.command, variables)
         executable = executable_of(recipe, spec.group.binary)
         command[0] = executable or command[0]
@@ -276,9 +293,15 @@ class RecipeProgram:
             command += fill_words(recipe.added.arguments, {**variables, "output": output})
         self._interval = poll_interval(recipe, len(members))
         earlier_id = self._processes[agent.name].id if agent.name in self._processes and has_files else None
-        self._processes[agent.name] = _Process(variables, self._interval, reason, sponsors, earlier_id=earlier_id)
+        self._processes[agent.name] = _Process(
+            variables, self._interval, reason, sponsors, tls, earlier_id=earlier_id
+        )
         paths = [path for path in (executable, spec.group.config) if path]
-        return Launch(Execute(command, str(folder), dict(environment_of(recipe, variables))), (), build, paths)
+        if config is not None and recipe.https is not None:
+            paths += certificate_files(recipe.https, config)
+        body = Execute(command, str(folder), dict(environment_of(recipe, variables)))
+        token = str(variables["token"]) if recipe.token_variable else ""
+        return Launch(body, build=build, paths=paths, https=https, token=token)
 
     def _variables_of(self, spec: AgentSpec, peers: Sequence[str]) -> Variables:
         return variables_of(
@@ -289,6 +312,7 @@ class RecipeProgram:
             peers=peers,
             members=self._supervisor().described_members(),
             speed=self._speed,
+            tokens=self._supervisor().acl_tokens,
         )
 
     def _reason_for(self, startup: Startup, peers: Sequence[ClusterAgent], *, has_files: bool) -> _Reason:
@@ -358,7 +382,7 @@ class RecipeProgram:
             return ""
         path = fill(web.request_line[1], self._processes[agent.name].variables)
         port = self._recipe.port_of(web)
-        return f"http://{agent.host}:{agent.moved_ports.get(port, agent.ports[port])}{path}"
+        return (agent.url if port == "http" else f"http://{agent.host}:{agent.port_on_machine(port)}") + path
 
     # entering a pool
 
@@ -445,12 +469,23 @@ class RecipeProgram:
         async with trio.open_nursery() as nursery:
             for poller in process.pollers:
                 nursery.start_soon(poll, poller)
+            if recipe.when_denied is not None:
+                nursery.start_soon(self._ask_for_access, agent, recipe.when_denied)
             await self._scheduler.until(lambda: agent.state is not ProcessState.NEW)
             process.started_at = trio.current_time()
             await self._scheduler.until(lambda: agent.has_ended)
             nursery.cancel_scope.cancel()
         if errors:
             raise errors[0]
+
+    async def _ask_for_access(self, agent: ClusterAgent, action: Action) -> None:
+        """Run the recipe's `when_denied` whenever that applies, until cancelled."""
+        process = self._processes[agent.name]
+        while True:
+            await trio.sleep(max(ACCESS_INTERVAL, process.interval))
+            if any(poller.is_denied for poller in process.pollers):
+                with closing(self._caller(agent, action)) as caller, suppress(ActionFailed):  # the polls will tell
+                    await caller.call(OPERATION_TIMEOUT)
 
     def _report_request(self, agent: ClusterAgent, report: Report, exchange: HttpExchange) -> None:
         if command := command_of(exchange, agent.name, self._recipe, self._known):
@@ -501,12 +536,11 @@ class RecipeProgram:
         return variables
 
     def _caller(self, agent: ClusterAgent, action: Action, more: Variables | None = None) -> Caller:
-        if agent.name in self._processes:
-            own = self._processes[agent.name].variables
+        if process := self._processes.get(agent.name):
+            own, tls = process.variables, process.tls
         else:  # it has been down since the cluster was started again
-            own = self._variables_of(self._supervisor().described_members()[agent.name][0], ())
-        variables = {**own, **(more or {})}
-        return Caller(self._recipe, action, agent, variables, self._network)
+            own, tls = self._variables_of(self._supervisor().described_members()[agent.name][0], ()), None
+        return Caller(self._recipe, action, agent, {**own, **(more or {})}, self._network, tls)
 
     async def _wait_until(
         self, agent: ClusterAgent, key: str, condition: Condition, each_within: float = POLL_TIMEOUT
@@ -595,6 +629,23 @@ class RecipeProgram:
         with trio.move_on_after(EXIT_TIMEOUT * self._recipe.pace):
             await self._scheduler.until(lambda: agent.has_ended)
         return agent.has_ended
+
+
+def _configured_token(recipe: Recipe, groups: Iterable[Group]) -> str:
+    """The first management token in the user's configurations, whose other tokens may rely on it. This blocks."""
+    by_path = {group.config: group for group in groups} if recipe.config_token else {}
+    configs = filter(None, (user_config(recipe, group) for group in by_path.values()))
+    return next(filter(None, (config.text(recipe.config_token) for config in configs)), "")
+
+
+def _https_of(
+    recipe: Recipe, config: UserConfig | None, http_port: int
+) -> tuple[HttpsPort | None, ssl.SSLContext | None]:
+    """Where a member serves HTTPS, and the context for the lab if that is its port `http`. This blocks."""
+    if recipe.https is None or config is None:
+        return None, None
+    https = https_port(recipe.https, config, http_port)
+    return https, client_context(recipe.https, https) if https and https.number == http_port else None
 
 
 def _prepare_folder(

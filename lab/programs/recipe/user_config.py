@@ -4,8 +4,9 @@ A later file could not override them all: programs such as Nomad and Consul add 
 including the addresses to join, and cannot turn a role off again. All functions block.
 """
 
+import json
 import shutil
-from collections.abc import Collection
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -26,9 +27,11 @@ class UserConfig:
     def __init__(self, path: Path, ignores: Collection[str]) -> None:
         from moot.agent.config import hcl  # loading the parser takes 0.1 s
 
+        self.path = path
         self.ignored: set[str] = set()
         """Those of `ignores` that the user has set."""
         self._contents: dict[str, bytes] = {}
+        self._documents: list[object] = []
         self._is_directory = path.is_dir()
         file = path
         try:
@@ -38,10 +41,23 @@ class UserConfig:
                 added_suffix = "" if file.suffix in SUFFIXES else ".json" if hcl.is_json(text) else ".hcl"
                 self._contents[file.name + added_suffix] = text.encode(errors="surrogateescape")
                 self.ignored |= found
+                self._documents.append(json.loads(text) if hcl.is_json(text) else hcl.parse(text))
         except OSError as error:
             raise ConfigError(f"{file}: {error.strerror or error}") from None
         except ValueError as error:
             raise ConfigError(f"{file}: {error}") from None
+
+    def value(self, keys: Sequence[str]) -> object:
+        """The value of the first of these dotted keys that is set, or None. Later files override earlier ones."""
+        for key in keys:
+            if found := list(_values_at(self._documents, key.casefold().split("."))):
+                return found[-1]
+        return None
+
+    def text(self, keys: Sequence[str]) -> str:
+        """Like `value`, but empty unless that is a string."""
+        value = self.value(keys)
+        return str(value) if isinstance(value, str) else ""
 
     def copy_to(self, agent_folder: Path) -> None:
         """Write the copy at `path_in(agent_folder)`, in place of any earlier one. Raises OSError."""
@@ -61,6 +77,19 @@ class UserConfig:
 def user_config(recipe: Recipe, group: Group) -> UserConfig | None:
     """None if the group has no configuration, or if the program gets it as it is. Raises ConfigError."""
     return UserConfig(Path(group.config), recipe.config_ignores) if group.config and recipe.config_ignores else None
+
+
+def _values_at(document: object, path: Sequence[str]) -> Iterator[object]:
+    """A block can be repeated, so each step may lead into a list."""
+    if not path:
+        yield document
+    elif isinstance(document, list):
+        for item in document:
+            yield from _values_at(item, path)
+    elif isinstance(document, dict):
+        for key, item in document.items():
+            if key.casefold() == path[0]:
+                yield from _values_at(item, path[1:])
 
 
 def _is_config_file(entry: Path) -> bool:

@@ -8,7 +8,7 @@ from pathlib import Path
 from string import Template
 from typing import Final, TypeAlias
 
-from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.model import AclTokens, ClusterAgent
 from moot.lab.model.selectors import original_of
 from moot.lab.model.spec import AgentSpec, ClusterSpec
 from moot.lab.programs.recipe.model import Recipe, Words, word_groups
@@ -19,8 +19,10 @@ NAME_VARIABLES: Final = ("name", "region", "datacenter")
 """The variables that are known before an agent has an address."""
 AGENT_VARIABLES: Final = (*NAME_VARIABLES, "number", "host")
 """Together with the ports, these describe any agent in a list."""
+TOKEN_VARIABLES: Final = ("token", "agent_token")
 OWN_VARIABLES: Final = (
     *AGENT_VARIABLES,
+    *TOKEN_VARIABLES,
     "size",
     "region_size",
     "founders",
@@ -98,6 +100,7 @@ def variables_of(
     peers: Sequence[str],
     members: Mapping[str, tuple[AgentSpec, ClusterAgent]],
     speed: float = 1.0,
+    tokens: AclTokens,
 ) -> Variables:
     """The variables of an agent. `pool` is its `initial_pool`, and `members` has all members in order, by name."""
     numbers = {name: number for number, name in enumerate(members, start=1)}
@@ -123,6 +126,8 @@ def variables_of(
         "here": str(recipe.file.parent),
         "python": sys.executable,
         "config": [agent.group.config] if agent.group.config else [],
+        "token": tokens.management,
+        "agent_token": tokens.agent,
         "speed": str(math.ceil(speed)),
     }
     selections = {

@@ -20,7 +20,9 @@ class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_GET(self) -> None:
-        if self.path in ("/members", "/clients"):
+        if (SHARED / "denial").exists():
+            self.respond(int((SHARED / "denial").read_text()), '{"members": []}')
+        elif self.path in ("/members", "/clients"):
             folder = SHARED if self.path == "/members" else SHARED / "clients"
             ages = {path.stem: time.time() - path.stat().st_mtime for path in sorted(folder.glob("*.beat"))}
             members = [{"id": name, "up": age < FAILED_AFTER} for name, age in ages.items()]

@@ -129,6 +129,22 @@ def test_the_history_says_how_a_leave_has_ended(tmp_path: Path, handler: str, le
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("status", [403, 200])
+def test_a_member_that_denies_access_has_no_view_until_it_relents(tmp_path: Path, status: int) -> None:
+    recipe = (
+        "pace = 0.1" + SERVICE.replace('status = "up"', 'status = "up"\nnever_empty = true').partition("[values]")[0]
+    )
+    with cluster_of(tmp_path, recipe) as cluster:
+        (tmp_path / "denial").write_text(str(status))
+        cluster.do("restart 1")
+        cluster.sleep(4)  # any other failure would have ended the polls by now
+        denied = cluster.cluster.status()
+        assert (denied.views, denied.unreadable, denied.unobservable) == ({}, ["moot-1"], {})
+        (tmp_path / "denial").unlink()
+        cluster.until("1 alive")
+
+
+@pytest.mark.slow
 def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
     recipe = write_service(tmp_path, WITH_CLIENTS)
     (tmp_path / "clients").mkdir()

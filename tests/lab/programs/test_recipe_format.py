@@ -8,7 +8,7 @@ import pytest
 
 from moot.cli import main
 from moot.gossip.errors import ConfigError
-from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.model import AclTokens, ClusterAgent
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.spec import Group, build_spec
 from moot.lab.programs.recipe.file import built_in_recipes, load_recipe
@@ -115,7 +115,9 @@ def test_only_the_initial_servers_found_a_cluster(tmp_path: Path) -> None:
     counts = []
     for agent in (agents[0], agents[-1]):
         pool = initial_pool(spec, agent)
-        variables = variables_of(recipe, agent, folder=tmp_path, pool=pool, peers=[], members=members)
+        variables = variables_of(
+            recipe, agent, folder=tmp_path, pool=pool, peers=[], members=members, tokens=AclTokens()
+        )
         counts.append(fill_words("$size $founders", variables))
     assert counts == [["1", "1"], ["1", "0"]]
 
@@ -129,7 +131,9 @@ def test_variables_describe_the_agent_its_peers_and_the_initial_members(tmp_path
     }
     second = spec.agents()[1]
     pool = initial_pool(spec, second)
-    variables = variables_of(recipe, second, folder=tmp_path, pool=pool, peers=["moot-1", "moot-3"], members=members)
+    variables = variables_of(
+        recipe, second, folder=tmp_path, pool=pool, peers=["moot-1", "moot-3"], members=members, tokens=AclTokens()
+    )
     assert fill_words(["x", ["-j", "$peer"], "-c=$config", "$others", "$$${size}"], variables) == [
         *("x", "-j", "10.0.0.1:8080", "-j", "10.0.0.3:8080"),
         *("10.0.0.1:8080,10.0.0.3:8080", "$3"),

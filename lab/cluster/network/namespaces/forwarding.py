@@ -5,7 +5,7 @@ A program such as Nomad runs commands for anyone who connects, so only the clust
 
 import socket
 import struct
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable, Set
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -20,6 +20,8 @@ from moot.lab.cluster.network.namespaces.owner import OwnerCheck
 from moot.lab.model.backend import Scheduler
 
 PORT_MAX: Final = 65_535
+OPENED_MAX: Final = 100
+"""How many ports of a member are forwarded besides those of its program. Each takes two file descriptors."""
 ACCEPT_PAUSE: Final = 0.1
 """Seconds to wait after a connection could not be accepted."""
 LAST_DATA_TIMEOUT: Final = 1.0
@@ -60,9 +62,9 @@ class ReservedPorts:
 
 
 class ForwardedPorts:
-    """Listens on the reserved ports of an agent until `close`. Raises OSError.
+    """Listens on the reserved ports of an agent, and on those that it opens, until `close`. Raises OSError.
 
-    `connect` opens a connection to a port on the agent's host. `ports` maps its ports to those of the machine.
+    `connect` opens a connection to a port on the agent's host. `others` returns the ports of all running agents.
     """
 
     def __init__(
@@ -71,46 +73,102 @@ class ForwardedPorts:
         reserved: ReservedPorts,
         connect: Callable[[int], Awaitable[trio.SocketStream]],
         owner: OwnerCheck,
-        members: Callable[[], MemberPorts],
+        others: Callable[[], Iterable["ForwardedPorts"]],
         scheduler: Scheduler,
     ) -> None:
         self.agent = agent
-        self.ports = reserved.ports
+        self.ports = dict(reserved.ports)
+        """The machine's port for each forwarded port of the agent."""
         self.http_watcher: Callable[[HttpExchange], None] | None = None
         """The function that learns of the requests to the port `http`."""
+        self.omitted = 0
+        """How many of the ports that the agent has opened are not forwarded."""
+        self._reserved = reserved
         self._owner = owner
-        self._members = members
+        self._others = others
         self._connect = connect
-        self._serving: list[trio.CancelScope] = []
+        self._scheduler = scheduler
+        self._serving: set[trio.CancelScope] = set()
         self._listeners: dict[int, trio.SocketListener] = {}
+        self._opened: dict[int, ReservedPorts] = {}
+        self._is_closed = False
         try:
-            for port in self.ports:
-                self._listeners[port] = reserved.listen(port)
+            for port in reserved.ports:
+                self._listen(reserved, port)
         except OSError:
             self.close()
             raise
-        for port in self._listeners:
-            scope = trio.CancelScope()
-            self._serving.append(scope)
-            scheduler.spawn(partial(self._serve, port, scope))
+        self._note_moves()
+
+    def follow(self, listening: Set[int]) -> None:
+        """Forward the further ports on which the agent listens now. Connections outlast their port's listener."""
+        if self._is_closed:
+            return
+        wanted = listening - set(self.agent.ports.values())
+        for port in self._opened.keys() - wanted:
+            self._listeners.pop(port).socket.close()
+            self._opened.pop(port).close()
+            del self.ports[port]
+        for port in sorted(wanted - self._opened.keys())[: OPENED_MAX - len(self._opened)]:
+            with suppress(OSError):  # too many files are open, so the next call tries again
+                self._open(port)
+        self.omitted = len(wanted) - len(self._opened)
+        self._note_moves()
 
     def close(self) -> None:
         """Stop listening at once, and end the open connections soon."""
+        self._is_closed = True
         for listener in self._listeners.values():
             listener.socket.close()
+        for reserved in self._opened.values():
+            reserved.close()
         for scope in self._serving:
             scope.deadline = trio.current_time() + LAST_DATA_TIMEOUT
 
-    async def _serve(self, port: int, scope: trio.CancelScope) -> None:
+    def _open(self, port: int) -> None:
+        reserved = ReservedPorts(Endpoint(self.agent.host, {"opened": port}))
+        try:
+            self._listen(reserved, port)
+        except OSError:
+            reserved.close()
+            raise
+        self._opened[port] = reserved
+        self.ports |= reserved.ports
+
+    def _note_moves(self) -> None:
+        named = self.agent.ports | ({"https": self.agent.https.number} if self.agent.https else {})
+        moved = {name: self.ports[port] for name, port in named.items() if self.ports.get(port, port) != port}
+        self.agent.moved_ports = moved
+
+    def _listen(self, reserved: ReservedPorts, port: int) -> None:
+        listener = self._listeners[port] = reserved.listen(port)
+        scope = trio.CancelScope()
+        self._serving.add(scope)
+        self._scheduler.spawn(partial(self._serve, listener, port, scope))
+
+    async def _serve(self, listener: trio.SocketListener, port: int, scope: trio.CancelScope) -> None:
         with scope:
             async with trio.open_nursery() as connections:
                 while True:
                     try:
-                        connections.start_soon(self._forward, await self._listeners[port].accept(), port)
+                        connections.start_soon(self._forward, await listener.accept(), port)
                     except trio.ClosedResourceError:
                         break
                     except OSError:  # too many files are open
                         await trio.sleep(ACCEPT_PAUSE)
+        self._serving.remove(scope)
+
+    def _trusted_pages(self, port: int) -> MemberPorts:
+        """The ports whose pages may call `port`. A job's page may call other jobs, but not the program that runs it.
+
+        Names in the pool are left out, because anyone can buy a domain such as `moot-1.global`.
+        """
+        is_programs = port in self._reserved.ports
+        return {
+            name.lower(): (other._reserved.ports if is_programs else other.ports).values()
+            for other in self._others()
+            for name in (other.agent.name, other.agent.host)
+        }
 
     async def _forward(self, client: trio.SocketStream, port: int) -> None:
         with client.socket:
@@ -124,18 +182,18 @@ class ForwardedPorts:
             refusal = None
             with server.socket:
                 try:
-                    await self._exchange(client, server, is_http=port == self.agent.http_port)
+                    await self._exchange(client, server, port)
                 except* Forbidden as errors:
                     refusal = str(errors.exceptions[0])
             if refusal is not None:
                 await _refuse(client, refusal)
 
-    async def _exchange(self, client: trio.SocketStream, server: trio.SocketStream, *, is_http: bool) -> None:
-        gate = HttpGate(self._members) if is_http else None
-        tap = HttpTap(self.http_watcher) if is_http and self.http_watcher is not None else None
+    async def _exchange(self, client: trio.SocketStream, server: trio.SocketStream, port: int) -> None:
+        gate = HttpGate(partial(self._trusted_pages, port))
+        tap = HttpTap(self.http_watcher) if port == self.agent.http_port and self.http_watcher is not None else None
 
         def from_client(data: bytes) -> bytes:
-            admitted = data if gate is None else gate.admit(data)
+            admitted = gate.admit(data)
             if tap is not None:
                 tap.from_client(admitted)
             return admitted

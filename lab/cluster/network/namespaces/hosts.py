@@ -109,10 +109,12 @@ class Hosts:
         """The kernel frees the namespaces once their last process and socket are gone."""
         await self._call(host.close)  # after the calls that are still waiting to use it
 
-    async def open_socket(self, host: Host, kind: socket.SocketKind) -> trio.socket.SocketType:
+    async def open_socket(
+        self, host: Host, kind: socket.SocketKind, family: int = socket.AF_INET, protocol: int = 0
+    ) -> trio.socket.SocketType:
         def open_on_host() -> socket.socket:
             linux.enter(host.network)
-            return socket.socket(socket.AF_INET, kind)
+            return socket.socket(family, kind, protocol)
 
         return trio.socket.from_stdlib_socket(await self._call(open_on_host))
 

@@ -3,6 +3,7 @@
 import socket
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from subprocess import CompletedProcess
@@ -19,9 +20,9 @@ from moot.lab.cluster.network.feed import FaultFeed
 from moot.lab.cluster.network.flood import check_flood, flood
 from moot.lab.cluster.network.namespaces.forwarding import ForwardedPorts, ReservedPorts
 from moot.lab.cluster.network.namespaces.hosts import Host, Hosts
-from moot.lab.cluster.network.namespaces.http_gate import MemberPorts
 from moot.lab.cluster.network.namespaces.http_tap import HttpExchange
-from moot.lab.cluster.network.namespaces.owner import OwnerCheck
+from moot.lab.cluster.network.namespaces.listeners import AF_NETLINK, listening_ports
+from moot.lab.cluster.network.namespaces.owner import NETLINK_SOCK_DIAG, OwnerCheck
 from moot.lab.cluster.network.namespaces.permission import enter_user_namespace
 from moot.lab.cluster.network.namespaces.switch import (
     CheckGossip,
@@ -47,6 +48,9 @@ ATTACKER: Final = "the attacker"
 """The name of the host that floods come from. No agent can have it."""
 SAMPLE_INTERVAL_MIN: Final = 0.2
 """Limits the cost of samples on a faster clock, in the machine's seconds."""
+PORTS_INTERVAL_MIN: Final = 0.25
+HOSTS_PER_SECOND: Final = 40
+"""These limit the search for the ports that members have opened."""
 WITHOUT_MOUNTS: Final = (
     "this machine forbids mounts, so the members' names do not resolve, and all members share /tmp, /run and "
     "/dev/shm; in Docker, add --security-opt apparmor=unconfined"
@@ -101,6 +105,11 @@ class Namespaces:
             f"port {port} is not available on this machine, so connect to {other} instead; members still use {port}"
             for port, other in sorted(pairs)
             if other != port
+        ]
+        notes += [
+            f"{name} listens on too many ports, so {forwarded.omitted} of them are not forwarded"
+            for name, forwarded in self._forwarded.items()
+            if forwarded.omitted
         ]
         return [WITHOUT_MOUNTS, *notes] if self._hosts.lacks_mounts else notes
 
@@ -168,27 +177,25 @@ class Namespaces:
         """Forward an agent's ports, and set its `moved_ports`, before its process starts. Raises OSError."""
         await self._switch.ask(ResetTraffic(agent.name))
         self.release(agent)
-        forwarded = self._forwarded[agent.name] = ForwardedPorts(
+        self._forwarded[agent.name] = ForwardedPorts(
             agent,
             self._reserved[agent.name],
             partial(self.connect, agent),
             self._owner,
-            self._forwarded_ports,
+            self._forwarded.values,
             self._scheduler,
         )
-        agent.moved_ports = {
-            name: forwarded.ports[port]
-            for name, port in agent.ports.items()
-            if forwarded.ports.get(port, port) != port
-        }
 
-    def _forwarded_ports(self) -> MemberPorts:
-        """Names in the pool are left out, because anyone can buy a domain such as `moot-1.global`."""
-        return {
-            name.lower(): forwarded.ports.values()
-            for forwarded in self._forwarded.values()
-            for name in (forwarded.agent.name, forwarded.agent.host)
-        }
+    async def follow_ports(self) -> None:
+        """Also forward the ports that members open besides those of their programs, until cancelled."""
+        while True:
+            await trio.sleep(max(PORTS_INTERVAL_MIN, len(self._forwarded) / HOSTS_PER_SECOND))
+            for name, forwarded in list(self._forwarded.items()):
+                host = self._host_of[name]
+                with suppress(OSError):  # too many files are open, so the next round tries again
+                    kernel = await self._hosts.open_socket(host, socket.SOCK_RAW, AF_NETLINK, NETLINK_SOCK_DIAG)
+                    with kernel:
+                        forwarded.follow(await listening_ports(kernel, host.address))
 
     def release(self, agent: ClusterAgent) -> None:
         """Undo `admit`, because the agent's process has exited."""

@@ -1,0 +1,78 @@
+"""Nomad and Consul run with ACLs and mutual TLS, and their tokens stay secret."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from moot.gossip.errors import ConfigError
+from moot.lab.model.spec import Group, build_spec
+from moot.lab.programs.description import config_warnings
+from moot.lab.programs.recipe.file import load_recipe
+from tests.cli.commands import moot
+from tests.conftest import require_tool
+
+NOMAD = """
+acl { enabled = true }
+tls {
+  http = true
+  rpc = true
+  verify_https_client = true
+  ca_file = "HERE/nomad-agent-ca.pem"
+  cert_file = "HERE/global-server-nomad.pem"
+  key_file = "HERE/global-server-nomad-key.pem"
+}
+"""
+CONSUL = """{
+  "acl": {"enabled": true, "default_policy": "deny"},
+  "ports": {"http": -1, "https": 8501},
+  "verify_incoming": true,
+  "verify_outgoing": true,
+  "ca_file": "HERE/consul-agent-ca.pem",
+  "cert_file": "HERE/dc1-server-consul-0.pem",
+  "key_file": "HERE/dc1-server-consul-0-key.pem"
+}"""
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("own_state_folder", "user_namespaces")
+@pytest.mark.parametrize(
+    ("program", "config", "token"),
+    [("nomad", NOMAD, "NOMAD_TOKEN"), ("consul", CONSUL, "CONSUL_HTTP_TOKEN")],
+    ids=["nomad", "consul"],
+)
+def test_the_programs_own_commands_reach_a_secured_cluster(
+    program: str, config: str, token: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    require_tool(program, f"conda-forge's package {program}")
+    monkeypatch.chdir(tmp_path)
+    for arguments in (["ca", "create"], ["cert", "create", "-server"]):
+        subprocess.run([program, "tls", *arguments], check=True, capture_output=True)
+    Path("secured").write_text(config.replace("HERE", str(tmp_path)))
+    script = f"""set -ex
+        {program} acl token list > /dev/null
+        if {token}= {program} acl token list; then exit 1; fi
+        env -u {token} moot members
+        moot chaos call write hello
+        moot cluster save history.jsonl
+        ! grep -qF "${token}" history.jsonl
+    """
+    options = ["--program", program, "--config=secured", "--timeout=120"]
+    done = moot("cluster", "run", "1", *options, "--", "sh", "-c", script)
+    assert done.returncode == 0, done.stderr
+
+
+def test_a_relative_path_to_a_certificate_gets_a_hint(tmp_path: Path) -> None:
+    (tmp_path / "nomad-agent-ca.pem").touch()
+    (tmp_path / "a.hcl").write_text(NOMAD.replace("HERE/", ""))
+    group = Group(name="moot", program="nomad", config=str(tmp_path / "a.hcl"))
+    with pytest.raises(ConfigError, match=f"must be an absolute path, such as {tmp_path}/nomad-agent-ca.pem"):
+        config_warnings(build_spec(groups=(group,)), group)
+
+
+@pytest.mark.parametrize("text", ['command = "a --token=$token"', 'command = "a"\nready.run = "b $agent_token"'])
+def test_a_recipe_cannot_put_a_token_on_a_command_line(text: str, tmp_path: Path) -> None:
+    (tmp_path / "a.toml").write_text(text)
+    with pytest.raises(ConfigError, match="every user can read a command line"):
+        load_recipe(str(tmp_path / "a.toml"))
