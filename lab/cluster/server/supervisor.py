@@ -165,7 +165,7 @@ class Supervisor:
 
     def status(self) -> ClusterStatus:
         interpreter = self.interpreter
-        unreadable = interpreter.world.unreadable()
+        unreadable = {name for name, process in interpreter.world.latest.items() if not process.is_readable}
         views = {name: dict(view) for name, view in interpreter.views().items() if view or name not in unreadable}
         problems = [self.store.problem]
         notes = []
