@@ -27,7 +27,10 @@ def recipe_for(recipe: Recipe, role: Role) -> Recipe:
 
 
 def check_recipe(recipe: Recipe, spec: ClusterSpec) -> None:
-    """Raises ConfigError if one of a recipe's commands is missing, and UnsupportedOption if it ignores an option."""
+    """Raises ConfigError if a recipe's program is not installed, and UnsupportedOption if it ignores an option."""
+    own_groups = [group for group in spec.groups if program_name(group.program) == recipe.name]
+    for binary in [group.binary for group in own_groups] or [None]:
+        executable_of(recipe, binary)
     if recipe.root and spec.network_kind == "loopback":
         raise ConfigError(f"{recipe.file}: root: no member can be root on the loopback network; {USE_NAMESPACES}")
     for key, action in recipe.actions().items():

@@ -114,7 +114,7 @@ async def test_a_cancelled_block_undoes_its_fault(three: BlockingCluster) -> Non
 async def test_faults_cannot_select_an_external_member(own_state_folder: Path) -> None:
     async with (
         LocalCluster(1, timeout=60) as cluster,
-        moot.member("api-1", join=[cluster.blocking.agent(1).gossip], pool="nomad"),
+        moot.member("api-1", join=[cluster.blocking.agent(1).gossip]),
     ):
         await cluster.until("api-1 alive")
         with pytest.raises(ClusterError, match="api-1 was not started by this cluster"):
