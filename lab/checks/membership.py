@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator
-from itertools import pairwise
+from itertools import dropwhile, pairwise
 from math import inf
 
 from moot.gossip.text import count
@@ -32,18 +32,11 @@ class Resurrection(Checker):
         return [Observable.MEMBERS]
 
     def judge(self, review: Review) -> Verdict:
-        world = review.world
         evidence = []
         excused: Counter[str] = Counter()
         judged = 0
-        for gone in (process for process in world.processes if process.exit):
-            back_at = world.next_start(gone.member, gone.ended)
-            for observer in review.observers if back_at > gone.ended else ():
-                process = world.process_at(observer, gone.ended)
-                if process is None or not world.claims.changes(observer, gone.member):
-                    continue
-                down = Span(gone.ended, min(back_at, process.ended))
-                course = [seen for _, seen in world.claims.course(observer, gone.member, down)]
+        for gone in (process for process in review.world.processes if process.exit):
+            for course in _views_while_down(review, gone):
                 judged += any(seen.status in GONE for seen in course)
                 returns = [
                     seen
@@ -95,6 +88,20 @@ class Resurrection(Checker):
         if claims.at(back.observer, gone.member, gone.ended).status in GONE:
             return "news that was still on its way"
         return None
+
+
+def _views_while_down(review: Review, gone: Process) -> Iterator[list[Seen]]:
+    """Yield the entries that each process had for a member, from an exit until the member's next start."""
+    world = review.world
+    back_at = world.next_start(gone.member, gone.ended)
+    for observer in review.observers:
+        for process in world.by_agent[observer]:
+            down = Span(max(gone.ended, process.began), min(back_at, process.ended))
+            if down.seconds > 0 and world.claims.changes(observer, gone.member):
+                course = [seen for _, seen in world.claims.course(observer, gone.member, down)]
+                if process.began > gone.ended:  # it knows nothing yet, and may first hear that the member is running
+                    course = list(dropwhile(lambda seen: seen.status not in RUNNING, course))
+                yield course
 
 
 class NeverFalls(Checker):

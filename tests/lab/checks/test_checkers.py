@@ -340,6 +340,15 @@ def test_a_pruned_member_is_removed_and_does_not_return() -> None:
     assert outcome(restarted, "zombie") is outcome(restarted, "resurrection") is HOLDS
 
 
+def test_an_observer_that_starts_after_a_crash_may_believe_old_news_only_once() -> None:
+    restart = [crash(30, "b"), started(31, "b"), saw(31, "b", "c", "none")]
+    learning = [saw(32, "b", "c", "failed"), saw(33, "b", "c", "alive"), saw(40, "b", "c", "failed")]
+    assert outcome(history(FAILED, restart, learning), "resurrection") is HOLDS
+    assert symptoms(history(FAILED, restart, learning, saw(80, "b", "c", "alive")), "resurrection") == [
+        "b c dead-as-alive"
+    ]
+
+
 def test_a_failed_member_must_not_be_seen_alive() -> None:
     assert outcome(history(FAILED), "resurrection") is HOLDS
     found = verdict(history(FAILED, saw(50, "b", "c", "alive")), "resurrection")
