@@ -54,6 +54,8 @@ class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
     """For how many seconds after an election the servers may keep such a client without a heartbeat."""
     needs_majority: bool = False
     """Whether its list changes only while it belongs to a connected majority."""
+    voters: tuple[tuple[str, str], ...] = ()
+    """Names and values, such as `role` and `master`. A majority also needs most of the members that have them."""
     disturbing: tuple[str, ...] = ()
     """The names of its own operations after which members need time to agree again, such as `failover`."""
     commands: tuple[str, ...] = ()

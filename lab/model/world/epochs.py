@@ -20,6 +20,7 @@ from moot.gossip.faults.model import MessageKind
 from moot.lab.model import operations as op
 from moot.lab.model.connectivity import Connectivity, is_block
 from moot.lab.model.history.records import RESOLUTION, Command, LifeEvent
+from moot.lab.model.selectors import original_of
 from moot.lab.model.symptoms import Truth
 from moot.lab.model.world import World, sent_at
 from moot.lab.model.world.processes import Process, Span
@@ -254,8 +255,20 @@ class Epoch:
         staying = (each for each in counted if each.covers(self.began) and not each.is_leaving(self.began))
         voters = frozenset(process.agent for process in staying) & self.awake
         clique = self.intact_links.clique(voters)
-        majority = frozenset(clique if 2 * len(clique) > size else ())
-        return Electorate(size, voters, majority, frozenset(self.intact_links.quorum(voters, size)))
+        deciding = {process.agent for process in counted if self._decides(process)}
+        if 2 * len(clique) <= size or 2 * len(deciding & clique) <= len({*map(original_of, deciding)}):
+            return Electorate(size, voters, majority=frozenset(), quorum=frozenset())
+        return Electorate(size, voters, frozenset(clique), frozenset(self.intact_links.quorum(voters, size)))
+
+    def _decides(self, server: Process) -> bool:
+        """Whether the last values that a server has reported are those of its program's `voters`."""
+
+        def last_value(name: str) -> str | None:
+            values = (value for each in self._world.by_agent[server.agent] for value in each.values.get(name, ()))
+            known = [each.value for each in values if each.value is not None and each.at <= self.began]
+            return known[-1] if known else None
+
+        return all(last_value(name) == value for name, value in server.start.coverage.voters)
 
     def _is_retired(self, process: Process) -> bool:
         """Whether a server no longer counts, because it was removed while a majority was there to record that."""

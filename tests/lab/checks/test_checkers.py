@@ -145,6 +145,14 @@ def test_a_list_that_needs_a_majority_is_judged_only_with_one(records: list[Reco
     assert symptoms(run, "detection") == symptoms(run, "convergence") == expected
 
 
+@pytest.mark.parametrize(("masters", "is_judged"), [("abe", True), ("ade", False)])
+def test_a_majority_needs_most_of_the_voters(masters: str, is_judged: bool) -> None:
+    roles = [Value(1, name, "role", "master" if name in masters else "replica") for name in "abcde"]
+    coverage = replace(POLLED, needs_majority=True, voters=(("role", "master"),))
+    run = covered(history(roles, crash(10, "d"), crash(10, "e"), names="abcde"), coverage, "abcde")
+    assert bool(symptoms(run, "detection")) is is_judged
+
+
 def test_detection_measures_the_first_and_the_last_member() -> None:
     run = history(crash(10, "c"), saw(12, "a", "c", "failed"), saw(16, "b", "c", "failed"))
     assert verdict(run, "detection").figures == {"first": 2.0, "median": 4.0, "p99": 6.0, "last": 6.0}
@@ -341,7 +349,7 @@ def test_a_pruned_member_is_removed_and_does_not_return() -> None:
 
 
 def test_an_observer_that_starts_after_a_crash_may_believe_old_news_only_once() -> None:
-    restart = [crash(30, "b"), started(31, "b"), saw(31, "b", "c", "none")]
+    restart = [crash(30, "b"), life(31, "b", "started"), saw(31, "b", "c", "none")]
     learning = [saw(32, "b", "c", "failed"), saw(33, "b", "c", "alive"), saw(40, "b", "c", "failed")]
     assert outcome(history(FAILED, restart, learning), "resurrection") is HOLDS
     assert symptoms(history(FAILED, restart, learning, saw(80, "b", "c", "alive")), "resurrection") == [

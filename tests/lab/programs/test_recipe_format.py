@@ -51,6 +51,7 @@ def recipe_of(folder: Path, text: str) -> Recipe:
         (COMMAND + "scenario_servers = 3", "scenario_servers: needs the table [clients]"),
         (COMMAND + '[operations]\nleave = { signal = "INT" }', "operations.leave.signal: must be the name of"),
         (COMMAND + '[operations]\nprune = { http = "/$member_id" }', "$member_id is the member's value `id`"),
+        (COMMAND + '[members]\nhttp = "/"\nvoters.role = "master"', "there is no value `role`"),
         (COMMAND + '[added]\narguments = "$output"', "added.arguments: there is no variable $output"),
         (COMMAND + '[added]\nbefore = { run = "x $argument" }', "added.before.run: there is no variable $argument"),
         (COMMAND + 'setup = [{ run = "x" }, { run = "x $y" }]', "there is no variable $y"),
