@@ -19,7 +19,7 @@ from moot.lab.model.world.processes import Process, Span
 BRIEF_GAP: Final = 3.0
 """For how many seconds, plus the polling interval, a list or value may be unreadable. One slow poll takes less."""
 START_ALLOWANCE: Final = 30.0
-"""How many seconds a new process gets to report a value for the first time."""
+"""How many of the machine's seconds a new process gets to report a value for the first time."""
 
 
 class _Reading(NamedTuple):
@@ -116,6 +116,7 @@ def _value_readings(process: Process, name: str) -> list[_Reading]:
 def unreadable_value(review: Review, name: str, longer_than: float = BRIEF_GAP) -> Verdict | None:
     """An unknown verdict if a problem of `longer_than` seconds could hide in a gap of a value, and otherwise None."""
     end = review.world.end
+    allowance = START_ALLOWANCE * review.history.speed
     undecided = None
     for process in reporters(review, name):
         subject = f"`{name}` of {process.agent}"
@@ -123,10 +124,10 @@ def unreadable_value(review: Review, name: str, longer_than: float = BRIEF_GAP) 
             return _unknown(subject, gap)
         readings = _value_readings(process, name)
         for start in while_running(review, process, Span(process.began, readings[0].at if readings else inf)):
-            if start.seconds > max(START_ALLOWANCE, longer_than + review.polling):
+            if start.seconds > max(allowance, longer_than + review.polling):
                 return _unknown(subject, start)
             if not readings and start.ended == end:
-                undecided = too_early(f"{subject} has not been readable since its start", end + START_ALLOWANCE)
+                undecided = too_early(f"{subject} has not been readable since its start", end + allowance)
     return undecided
 
 

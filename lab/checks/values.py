@@ -193,7 +193,7 @@ class AtMost(Checker):
 
     `name` is a key of the recipe's `[values]`. Paused members do not count, but faults excuse nothing: two leaders on
     both sides of a partition are a violation. Members are counted together if they run the same program in the same
-    pool, region and datacenter.
+    pool, region and datacenter. A member and its clone count as one.
     """
 
     name: str = "role"
@@ -244,7 +244,7 @@ class AtMost(Checker):
         found: list[tuple[Span, list[Process]]] = []
         for began, ended in pairwise(sorted({at for _, span in held for at in span})):
             processes = [process for process, span in held if span.covers(began)]
-            if len(processes) <= self.most:
+            if len({process.member for process in processes}) <= self.most:
                 continue
             if found and found[-1][0].ended == began:
                 earlier, processes = found.pop()

@@ -256,7 +256,8 @@ class Epoch:
         voters = frozenset(process.agent for process in staying) & self.awake
         clique = self.intact_links.clique(voters)
         deciding = {process.agent for process in counted if self._decides(process)}
-        if 2 * len(clique) <= size or 2 * len(deciding & clique) <= len({*map(original_of, deciding)}):
+        has_clone = len({*map(original_of, voters)}) < len(voters)  # elections assume that names are unique
+        if has_clone or 2 * len(clique) <= size or 2 * len(deciding & clique) <= len({*map(original_of, deciding)}):
             return Electorate(size, voters, majority=frozenset(), quorum=frozenset())
         return Electorate(size, voters, frozenset(clique), frozenset(self.intact_links.quorum(voters, size)))
 

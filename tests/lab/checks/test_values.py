@@ -181,5 +181,18 @@ def test_at_most_one_member_leads(records: list[Record], expected: str) -> None:
         assert outcome(run, "at-most", grace=2.0, most=2) == "holds"
 
 
+def test_a_clone_is_no_second_leader_and_suspends_elections() -> None:
+    clone = [started(10, "a~2", member="a", address="clone:1"), role(11, "a~2", "leader"), crash(90, "a~2")]
+    leaders = [*leader(1, "a"), *leader(11, "", "bc"), Value(11, "a~2", "leader", "a"), *leader(92, "a")]
+    run = covered(history(ONE_LEADER, clone, leaders), POLLED, ["a", "b", "c", "a~2"])
+    assert outcome(run, "at-most") == outcome(run, "same-value") == "holds"
+
+
+@pytest.mark.parametrize(("speed", "expected"), [(1, "unknown"), (10, "holds")])
+def test_a_start_may_take_longer_on_a_faster_clock(speed: float, expected: str) -> None:
+    run = covered(history(ONE_LEADER, crash(10, "b"), started(11, "b"), role(60, "b", "follower")), POLLED)
+    assert outcome(replace(run, speed=speed), "at-most") == expected
+
+
 def test_a_value_that_no_member_ever_had_proves_nothing() -> None:
     assert outcome(covered(history(ONE_LEADER), POLLED), "at-most", equals="master") == "unknown"
