@@ -21,8 +21,10 @@ from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Value
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.values import named_by
+from moot.lab.model.world import World
 from moot.lab.model.world.epochs import Electorate, Epoch, System
 from moot.lab.model.world.processes import Process, Span
+from moot.lab.model.world.rumours import clones_among
 
 
 class SameValue(Checker):
@@ -193,7 +195,7 @@ class AtMost(Checker):
 
     `name` is a key of the recipe's `[values]`. Paused members do not count, but faults excuse nothing: two leaders on
     both sides of a partition are a violation. Members are counted together if they run the same program in the same
-    pool, region and datacenter. A member and its clone count as one.
+    pool, region and datacenter. Nothing is promised while a member has a clone, which can vote a second time.
     """
 
     name: str = "role"
@@ -214,6 +216,7 @@ class AtMost(Checker):
         for process, span in held:
             systems.setdefault(review.epochs.last.system_of(process.agent), []).append((process, span))
         excesses = [excess for system in systems.values() for excess in self._excesses(system)]
+        excesses = [(span, processes) for span, processes in excesses if _has_unique_names(review.world, span)]
         evidence = [
             self._evidence(review, span, processes)
             for span, processes in excesses
@@ -244,7 +247,7 @@ class AtMost(Checker):
         found: list[tuple[Span, list[Process]]] = []
         for began, ended in pairwise(sorted({at for _, span in held for at in span})):
             processes = [process for process, span in held if span.covers(began)]
-            if len({process.member for process in processes}) <= self.most:
+            if len(processes) <= self.most:
                 continue
             if found and found[-1][0].ended == began:
                 earlier, processes = found.pop()
@@ -264,3 +267,9 @@ class AtMost(Checker):
         symptom = Symptom((unsure or processes)[-1].agent, self.name, Truth.RUNNING, Claim.REPEATED)
         text = f"{agents} had the {self.name} {self.equals!r}, for {took(span.seconds)}"
         return Evidence(span.began, text, symptom=symptom)
+
+
+def _has_unique_names(world: World, span: Span) -> bool:
+    """The premise of `at-most`: a part of the interval lies outside the time of each clone, and its aftermath."""
+    clones = (clone.span for processes in world.by_member.values() for clone in clones_among(processes))
+    return not any(clone.began <= span.began and span.ended <= clone.ended + world.aftermath for clone in clones)

@@ -171,7 +171,7 @@ class Rumours:
                 yield from self._while(Doubt.LOST_REFUTATION, partial(self._unable_to_refute, process))
             if process.start.coverage.sends_heartbeats:
                 yield from self._lost_heartbeats(process)
-        for clone in _clones(processes):
+        for clone in clones_among(processes):
             yield self._throughout(Doubt.REMOVAL, clone)
         for command in world.commands:
             span = Span(command.began, command.at)
@@ -192,7 +192,7 @@ class Rumours:
             for pause in self._pauses(process):
                 yield self._throughout(Doubt.CONFUSION, pause, {process.agent})
         for processes in world.by_member.values():
-            for clone in _clones(processes):  # either process may get the messages that were meant for the other
+            for clone in clones_among(processes):  # either process may get the messages that were meant for the other
                 yield self._throughout(Doubt.HANDICAP, clone, {each.agent for each in processes})
         for command in world.commands:
             if isinstance(command.operation, op.Custom) and is_disturbing(world, command):
@@ -292,7 +292,7 @@ def _request(text: str, command: Command) -> Cause:
     return Cause(text, Span(command.began, command.at), command.operation)
 
 
-def _clones(processes: list[Process]) -> Iterator[Cause]:
+def clones_among(processes: list[Process]) -> Iterator[Cause]:
     """Yield the times in which two of a member's processes were up. `processes` are in the order of their starts."""
     if any(process.agent != process.member for process in processes):
         for earlier, later in combinations(processes, 2):

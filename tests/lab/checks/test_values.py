@@ -181,11 +181,13 @@ def test_at_most_one_member_leads(records: list[Record], expected: str) -> None:
         assert outcome(run, "at-most", grace=2.0, most=2) == "holds"
 
 
-def test_a_clone_is_no_second_leader_and_suspends_elections() -> None:
+def test_elections_are_not_judged_while_a_member_has_a_clone() -> None:
     clone = [started(10, "a~2", member="a", address="clone:1"), role(11, "a~2", "leader"), crash(90, "a~2")]
     leaders = [*leader(1, "a"), *leader(11, "", "bc"), Value(11, "a~2", "leader", "a"), *leader(92, "a")]
     run = covered(history(ONE_LEADER, clone, leaders), POLLED, ["a", "b", "c", "a~2"])
     assert outcome(run, "at-most") == outcome(run, "same-value") == "holds"
+    lasting_split = history(ONE_LEADER, clone[:2], crash(20, "a~2"), role(15, "b", "leader"))
+    assert outcome(covered(lasting_split, POLLED, ["a", "b", "c", "a~2"]), "at-most") == "violated"
 
 
 @pytest.mark.parametrize(("speed", "expected"), [(1, "unknown"), (10, "holds")])
