@@ -8,7 +8,7 @@ import random
 import time
 from typing import NamedTuple
 
-from service import Message, Service, planted
+from tests.lab.services.service import Message, Service, planted
 
 
 class Bug(enum.Enum):

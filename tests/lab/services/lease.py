@@ -8,7 +8,7 @@ import random
 import time
 from math import inf
 
-from service import Message, Service, planted
+from tests.lab.services.service import Message, Service, planted
 
 
 class Bug(enum.Enum):

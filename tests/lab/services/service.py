@@ -58,7 +58,9 @@ class Service:
         connections: list[socket.socket] = []
         due = time.monotonic()
         while True:
-            readable, _, _ = select.select([self._udp, listener, *connections], [], [], max(0, due - time.monotonic()))
+            readable, _, _ = select.select(
+                [self._udp, listener, *connections], [], [], max(0, due - time.monotonic())
+            )
             now = time.monotonic()
             if now >= due:
                 due = now + self.interval

@@ -7,7 +7,7 @@ import sys
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from service import Message, Service, planted
+from tests.lab.services.service import Message, Service, planted
 
 
 class Bug(enum.Enum):
@@ -151,7 +151,9 @@ class Swim(Service):
         if entry.name == self.name:
             self.refute(entry)
         elif old is None or entry.overrides(old):
-            self.members[entry.name] = entry._replace(host=old.host) if old and BUG is Bug.KEEPS_OLD_ADDRESS else entry
+            self.members[entry.name] = (
+                entry._replace(host=old.host) if old and BUG is Bug.KEEPS_OLD_ADDRESS else entry
+            )
             self.news[entry.name] = RETRANSMISSIONS
             if entry.state == "suspect":
                 self.suspected_at[entry.name] = now

@@ -1,0 +1,52 @@
+"""The standing promises pass a correct service of each design, and fail it once a bug is planted."""
+
+import platform
+import shutil
+from pathlib import Path
+
+import pytest
+
+from moot.lab.checks.verdicts import Outcome
+from moot.lab.model.history.records import Overload
+from moot.lab.runs.processes import RunOptions, run_on_agents
+from moot.lab.runs.results import Conclusion, Trial
+from moot.lab.runs.scenario_file import load
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.live,
+    pytest.mark.usefixtures("user_namespaces", "own_state_folder"),
+    pytest.mark.skipif(platform.machine() != "x86_64" or not shutil.which("cc"), reason="needs the faster clock"),
+]
+HERE = Path(__file__).parent
+SCENARIO = """
+name = "standing"
+cluster = {{ size = 3, program = "{recipe}" }}
+step = [{{ at = "13s", do = "{operation}" }}]
+settle = "20s"
+"""
+
+
+def trial(folder: Path, service: str, bug: str, operation: str) -> Trial:
+    recipe = folder / f"{service}-{bug or 'correct'}.toml"
+    text = (HERE / f"{service}.toml").read_text().replace("$here", str(HERE))
+    recipe.write_text(f'environment.PLANTED_BUG = "{bug}"\n{text}')
+    return Trial(load(SCENARIO.format(recipe=recipe, operation=operation)), 1)
+
+
+@pytest.mark.parametrize(
+    ("service", "bug", "operation", "check"),
+    [
+        ("swim", "echoes", "kill 3", "quiet"),
+        ("counters", "equal-is-fresh", "kill 3", "detection"),
+        ("lease", "never-steps-down", "partition leader", "at-most"),
+    ],
+)
+def test_only_the_planted_bug_fails(tmp_path: Path, service: str, bug: str, operation: str, check: str) -> None:
+    trials = [trial(tmp_path, service, "", operation), trial(tmp_path, service, bug, operation)]
+    correct, buggy = run_on_agents(trials, 2, print, RunOptions(speed=5))
+    assert correct.conclusion is not Conclusion.FAILED, correct.verdicts
+    if correct.history.of(Overload) or buggy.history.of(Overload):
+        pytest.skip("the machine stood still, which can leave either run undecided")
+    assert correct.conclusion is Conclusion.PASSED, correct.verdicts
+    assert {expect.check: verdict.outcome for expect, verdict in buggy.verdicts}[check] is Outcome.VIOLATED
