@@ -25,7 +25,7 @@ from moot.lab.model.scenario import Expect, Scenario, Step
 from moot.lab.model.selectors import LEADER
 from moot.lab.model.spec import ClusterSpec, build_spec, program_name
 from moot.lab.model.world.fates import Fate
-from moot.lab.programs.recipe.file import load_recipe
+from moot.lab.programs.recipe.file import has_fixed_peers, load_recipe
 from moot.lab.runs.applicability import possible_sizes
 from moot.lab.runs.nemesis import ATTEMPTS, KINDS, Cast, Nemesis
 from moot.lab.search.variations import renumber
@@ -126,6 +126,8 @@ def examine(program: str) -> Target:
         recipe = load_recipe(program)
         has_members = recipe.members is not None
         target = replace(target, pace=recipe.pace, has_members=has_members, has_leader=LEADER in recipe.values)
+        if has_fixed_peers(recipe):  # the others may keep sending to the old address
+            target = replace(target, kinds=tuple(kind for kind in target.kinds if kind != "move"))
     if not (target.has_members or target.has_leader):
         raise Unsupported(
             f"a search cannot tell whether {program_name(program)} is right; "
@@ -135,7 +137,7 @@ def examine(program: str) -> Target:
     if spec.size < 2:
         raise Unsupported(f"a search needs at least 2 members; add a size to the recipe of {program_name(program)}")
     with Cluster.start(spec, "lab", Purpose.EXPERIMENT, numbered=True) as cluster:
-        kinds = tuple(kind for kind in SEARCHED_KINDS if _supports(cluster, spec, kind))
+        kinds = tuple(kind for kind in target.kinds if _supports(cluster, spec, kind))
     if not target.has_members:  # after these, the leader would not be judged, and so nothing would
         kinds = tuple(kind for kind in kinds if kind not in REPLACING_KINDS)
     return replace(target, kinds=kinds)

@@ -123,6 +123,11 @@ def joins_peers(recipe: Recipe) -> bool:
     return any(name in used and items.of == "peers" for name, items in recipe.all_lists.items())
 
 
+def has_fixed_peers(recipe: Recipe) -> bool:
+    """Whether an agent starts with a list of the other members instead of joining one, and may know no other."""
+    return not (joins_peers(recipe) or used_variables(recipe).isdisjoint(recipe.all_lists))
+
+
 def variables_in(action: Action) -> set[str]:
     """The variables that an action uses."""
     texts = _strings([action.http, action.headers, action.body, action.json, action.run])

@@ -11,6 +11,7 @@ from moot.lab.model.history.records import Overload
 from moot.lab.runs.processes import RunOptions, run_on_agents
 from moot.lab.runs.results import Conclusion, Trial
 from moot.lab.runs.scenario_file import load
+from moot.lab.search.cases import examine
 
 pytestmark = [
     pytest.mark.slow,
@@ -50,3 +51,8 @@ def test_only_the_planted_bug_fails(tmp_path: Path, service: str, bug: str, oper
         pytest.skip("the machine stood still, which can leave either run undecided")
     assert correct.conclusion is Conclusion.PASSED, correct.verdicts
     assert {expect.check: verdict.outcome for expect, verdict in buggy.verdicts}[check] is Outcome.VIOLATED
+
+
+def test_a_search_moves_no_member_of_a_fixed_list() -> None:
+    assert "move" in examine(str(HERE / "swim.toml")).kinds
+    assert "move" not in examine(str(HERE / "lease.toml")).kinds
