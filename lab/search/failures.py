@@ -76,8 +76,12 @@ def _by_symptom(review: Review, expect: Expect, verdict: Verdict) -> Iterator[Fa
         yield Failure(f"{expect.name}-holds", summary, expect=expect)
         return
     by_name: dict[str, list[Evidence]] = {}
-    for piece in verdict.evidence or [Evidence(review.world.end, verdict.summary)]:
-        by_name.setdefault(_name_of(review, piece) or expect.name, []).append(piece)
+    pieces = verdict.evidence or [Evidence(review.world.end, verdict.summary)]
+    names = [_name_of(review, piece) or expect.name for piece in pieces]
+    for piece, name in zip(pieces, names, strict=True):
+        # if even a member to which nothing has happened has the symptom, the fates of the others are not its cause
+        general = piece.symptom.name if piece.symptom and not isinstance(piece.record, Life) else name
+        by_name.setdefault(general if general in names else name, []).append(piece)
     for name, evidence in by_name.items():
         yield _failure(review, name, verdict.summary, evidence, expect)
 

@@ -9,6 +9,7 @@ from itertools import pairwise
 from math import inf
 from typing import Final, NamedTuple
 
+from moot.gossip.faults.model import MessageKind
 from moot.lab.model.world import Removal, World
 from moot.lab.model.world.epochs import Epoch, Epochs
 from moot.lab.model.world.processes import Process, Span
@@ -110,4 +111,11 @@ def _removals(world: World, epochs: Epochs, member: str) -> Iterator[_Event]:
 
 def _may_be_missed(world: World, epochs: Epochs, prune: Removal) -> bool:
     spreading = epochs.during(Span(prune.at, prune.at + SPREAD_TIME * world.pace))
-    return any(epoch.faults or epoch.awake != epoch.up.keys() for epoch in spreading)
+    return not all(map(_carries_prunes, spreading))
+
+
+def _carries_prunes(epoch: Epoch) -> bool:
+    """Whether gossip reliably gets to every process. No push/pull carries a prune."""
+    links = epoch.links_for(MessageKind.LEAVE_INTENT)
+    is_cut = any(not links.cuts(agent).either_way.isdisjoint(epoch.up) for agent in epoch.up)
+    return not is_cut and epoch.noise is None and epoch.awake == epoch.up.keys()

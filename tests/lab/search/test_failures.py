@@ -61,6 +61,10 @@ def test_a_name_says_what_happened_to_the_member_before_the_entry_went_wrong(bef
     assert found == {f"running-as-leaving-after-{fate}"}
 
 
+def test_a_symptom_that_also_hits_an_untouched_member_is_one_failure() -> None:
+    assert names(pause(10, 20, "c"), saw(90, "a", "b", "none"), saw(90, "a", "c", "none")) == {"running-as-unlisted"}
+
+
 @pytest.mark.parametrize(("faults", "fate"), [([], "prune"), (fault(25, 40, "partition b"), "missed-prune")])
 def test_a_prune_during_a_fault_differs_from_one_on_a_healthy_network(faults: list[Record], fate: str) -> None:
     found = names(crash(10, "c"), seen_by_both(15, "failed"), faults, prune(30, "c"), saw(31, "a", "c", "none"))
