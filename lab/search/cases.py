@@ -7,7 +7,8 @@ The program's standing promises judge a case. It adds expectations only for memb
 for the leader. These fail if something is still wrong after `PATIENCE` intervals of repair.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import partial
 from random import Random
 from typing import Final
 
@@ -68,8 +69,9 @@ FAULT_WEIGHTS: Final = {
 SEARCHED_KINDS: Final = (*MEMBER_WEIGHTS[None], *FAULT_WEIGHTS)
 REPLACING_KINDS: Final = ("move", "fresh", "clone", "prune")
 """After these, a consensus protocol may no longer have the voters that it began with."""
+REMOVING_KINDS: Final = ("force-leave", "prune")
 SIZE_MIN: Final = 3
-OPERATIONS: Final = (3, 7)
+OPERATIONS: Final = (3, 6)
 FAULT_KINDS: Final = (0, 1, 1, 2)
 """A case has one of these numbers of kinds of faults."""
 FAULT_SHARE: Final = 0.35
@@ -77,6 +79,8 @@ HEAL_SHARE: Final = 0.2
 """The chances that an operation begins a fault, and that it ends one, if the case has any."""
 ABSENT_SHARE: Final = 0.6
 """The chance that the operator turns to a member that is down or paused, if there is one."""
+CLEANUP_SHARE: Final = 0.6
+"""The chance that a member that is still down at the end is removed. Only such a removal is judged for long."""
 
 # All times are seconds at the pace 1, which is that of memberlist's profile `lan`.
 REPAIR_INTERVAL: Final = 30.0
@@ -186,16 +190,26 @@ class _Operator:
         self._nemesis = Nemesis(rng, self._faults, self.outlook, members)
 
     def operations(self) -> Iterator[Operation]:
-        for _ in range(self._rng.randint(*OPERATIONS)):
-            if (operation := self._draw()) is not None:
+        for operation in self._plan():
+            if operation is not None:
                 self.outlook.apply(operation)
                 yield operation
-        ending = self.outlook.ending()
-        if not self._target.has_members:  # the leader is judged only if all members run
-            ending += [self._return_of(name) for name in self.outlook.members if self.outlook.absence(name)]
-        for operation in ending:
-            self.outlook.apply(operation)
-            yield operation
+
+    def _plan(self) -> Iterator[Operation | None]:
+        """An incident, its end, and the cleanup. Each operation is applied before the next one is drawn."""
+        for _ in range(self._rng.randint(*OPERATIONS)):
+            yield self._draw()
+        yield from self.outlook.ending()
+        for member in self.outlook.members:
+            absence = self.outlook.absence(member)
+            if absence and not self._target.has_members:  # the leader is judged only if all members run
+                yield self._return_of(member)
+            elif absence in (Fate.CRASH, Fate.LEAVE, Fate.FORCE_LEAVE) and self._rng.random() < CLEANUP_SHARE:
+                yield self._attempt(partial(self._draw_for, member, REMOVING_KINDS))
+
+    def _attempt(self, draw: Callable[[], Operation | None]) -> Operation | None:
+        drawn = (draw() for _ in range(ATTEMPTS))
+        return next((each for each in drawn if each is not None and self.outlook.allows(each)), None)
 
     def _draw(self) -> Operation | None:
         heals = self.outlook.heals()
@@ -203,17 +217,18 @@ class _Operator:
             return self._rng.choice(heals)
         if self._has_only_faults or (self._faults and self._rng.random() < FAULT_SHARE):
             return self._nemesis.draw()
-        drawn = (self._draw_for(self._member()) for _ in range(ATTEMPTS))
-        return next((each for each in drawn if each is not None and self.outlook.allows(each)), None)
+        return self._attempt(lambda: self._draw_for(self._member(), (RETURN, *SEARCHED_KINDS)))
 
     def _member(self) -> str:
         absent = [name for name in self.outlook.members if self.outlook.absence(name)]
         return self._rng.choice(absent) if absent and self._rng.random() < ABSENT_SHARE else self._nemesis.target()
 
-    def _draw_for(self, member: str) -> Operation | None:
-        """The program's support is checked last, so that a rare kind stays rare if the others are unsupported."""
+    def _draw_for(self, member: str, kinds: Collection[str]) -> Operation | None:
+        """An operation that suits a member's state, or None if the one drawn is unwanted or unsupported."""
         weights = MEMBER_WEIGHTS[self.outlook.absence(member)]
         (kind,) = self._rng.choices(list(weights), list(weights.values()))
+        if kind not in kinds:
+            return None
         if kind == RETURN:
             return self._return_of(member)
         return KINDS[kind](self._nemesis.cast(member)) if kind in self._target.kinds else None
