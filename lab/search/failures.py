@@ -52,6 +52,11 @@ class Failure(Struct, frozen=True):
         """That of the first evidence."""
         return self.evidence[0].symptom if self.evidence else None
 
+    @property
+    def family(self) -> str:
+        """The name without the member's fate."""
+        return self.symptom.name if self.symptom and self.name.startswith(self.symptom.name) else self.name
+
     def is_like(self, other: "Failure") -> bool:
         """Whether another run went wrong in the same way, and not just because more faults were active."""
         return (self.name, self.cause) == (other.name, other.cause) and other.faults <= self.faults

@@ -73,15 +73,19 @@ class Case:
 
 
 class Finding:
-    """All failures with the same name as the example's. With `shrinks`, `next_run` proposes further runs."""
+    """All failures with the same name as the example's. With `shrinks`, `next_run` proposes further runs.
 
-    def __init__(self, example: Example, *, shrinks: bool) -> None:
+    One bug can have several names. So a finding that `is_variant` of another one gets only a few real runs.
+    """
+
+    def __init__(self, example: Example, *, shrinks: bool, is_variant: bool) -> None:
         self.name = example.failure.name
         self.hits = 0
         """In how many runs the search has seen this finding. Runs for shrinking do not count."""
         self.runs = 0
         """How many runs it has asked for."""
-        self._shrinks = shrinks
+        self.shrinks = shrinks
+        self._is_variant = is_variant
         self.is_simulated = example.result.history.source == "simulator" or example.result.crash is not None
         self._cases: dict[str, Case] = {}
         self._plan: Iterator[Case | None] = iter(())
@@ -127,11 +131,11 @@ class Finding:
         case.example = case.example or example
 
     def _needs_other_case(self) -> bool:
-        return self._shrinks and not self.is_simulated and self._rate() is None
+        return self.shrinks and not self.is_simulated and self._rate() is None
 
     def next_run(self) -> tuple[Case, Trial] | None:
         """A run to make, whose result goes to `record`. None means that there is nothing to do for now."""
-        if self._shrinks and self._planned_for is not self.smallest:
+        if self.shrinks and self._planned_for is not self.smallest:
             self._planned_for = self.smallest
             self._plan = self._plan_for(self.smallest, self.example)
         case = next(self._plan, None)
@@ -164,6 +168,8 @@ class Finding:
         scenario = _focused(smallest.scenario, expect) if expect else smallest.scenario
         formed_at = World.of(example.result.history).ready_at
         yield from self._attempts(guesses(scenario, example.failure, formed_at), example.seed, 1)
+        if self._is_variant and not self.is_simulated:
+            return
         if not self.is_simulated and self._rate() is None:
             yield from self._measure(smallest)
         for attempt in range(1, self._attempts_needed() + 1):

@@ -110,7 +110,10 @@ class Search:
             if finding := next((finding for finding in self.findings if finding.name == name), None):
                 finding.add(Example(result, failure))
             else:
-                self.findings.append(Finding(Example(result, failure), shrinks=self._shrinks(name)))
+                is_variant = failure.family in [each.example.failure.family for each in self.findings if each.shrinks]
+                self.findings.append(
+                    Finding(Example(result, failure), shrinks=self._shrinks(name), is_variant=is_variant)
+                )
         category = Category.VIOLATED if failures else category_of(result)
         self.categories[category] += 1
         if category in (Category.UNDECIDED, Category.INVALID):
