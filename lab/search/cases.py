@@ -3,8 +3,9 @@
 As in Hypothesis's stateful tests, the next operation on a member depends on its state. As in TigerBeetle, each seed
 switches most kinds of faults off.
 
-The program's standing promises judge a case. It adds expectations only for members that have left or were pruned, and
-for the leader. These fail if something is still wrong after `PATIENCE` intervals of repair.
+The program's standing promises judge a case. It adds that counters never fall, if the program shows any, and
+expectations for members that have left or were pruned, and for the leader. These fail if something is still wrong
+after `PATIENCE` intervals of repair.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -254,6 +255,7 @@ def _expectations(target: Target, operations: Sequence[Operation], end: Outlook)
     # an attempt to reconnect goes to a random failed member, so those that are absent waste most attempts
     within = {"within": PATIENCE * max(1, len(absent)) * REPAIR_INTERVAL * target.pace}
     if target.has_members:
+        yield Expect(check="never-falls", lenient=True)
         if any(isinstance(operation, op.Leave | op.ForceLeave) for operation in operations):
             yield Expect(check="left-stays-left", bounds=within, lenient=True)
         if any(isinstance(operation, op.Prune) for operation in operations):
