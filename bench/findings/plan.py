@@ -48,9 +48,10 @@ class Program:
 
 
 _CONSUL: Final = Program("consul", "Consul", 0.016, ("consul version",))
+_SERF: Final = Program("serf", "Serf", 0.009, ("serf version",))
 PROGRAMS: Final = (
     Program("moot", "moot", 0.009, ("moot --version",)),
-    Program("serf", "Serf", 0.009, ("serf version",)),
+    _SERF,
     Program("nomad", "Nomad", 0.025, ("nomad version",)),
     _CONSUL,
     Program("alertmanager", "Alertmanager", 0.009, ("alertmanager --version", "prometheus-alertmanager --version")),
@@ -60,6 +61,7 @@ _NATS: Final = Program(
     str(ROOT / "examples/nats/nats.toml"), "NATS", 0.009, ("nats-server --version", "/usr/sbin/nats-server --version")
 )
 EXAMPLES: Final = {
+    "examples/serf/leaving-after-rejoin.toml": _SERF,
     "examples/consul/leaving-after-move.toml": _CONSUL,
     "examples/consul/leaving-after-pause.toml": _CONSUL,
     "examples/valkey/forgotten-node.toml": _VALKEY,

@@ -118,4 +118,4 @@ def _carries_prunes(epoch: Epoch) -> bool:
     """Whether gossip reliably gets to every process. No push/pull carries a prune."""
     links = epoch.links_for(MessageKind.LEAVE_INTENT)
     is_cut = any(not links.cuts(agent).either_way.isdisjoint(epoch.up) for agent in epoch.up)
-    return not is_cut and epoch.noise is None and epoch.awake == epoch.up.keys()
+    return not is_cut and not epoch.noise and epoch.awake == epoch.up.keys()

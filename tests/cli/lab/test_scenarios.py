@@ -346,8 +346,8 @@ def test_a_search_never_replaces_an_earlier_result(command: str, stem: str) -> N
 
 
 def test_generated_cases_find_a_planted_bug_which_is_then_known(monkeypatch: pytest.MonkeyPatch) -> None:
-    options = ["explore", "--seeds", "12", "--jobs", "1"]
-    assert lab_prints(0, *options) == "moot, simulated: 12 runs (12 held), 0 findings\n"
+    options = ["explore", "--faults", "partition", "--seeds", "2", "--jobs", "1"]
+    assert lab_prints(0, *options) == "moot, simulated: 2 runs (2 held), 0 findings\n"
     monkeypatch.setattr(Membership, "choose_failed", lambda self: None)  # no member reconnects to failed ones
     findings = {each["name"]: each for each in json.loads(lab_prints(1, *options, "--json"))["findings"]}
     finding = findings["running-as-failed-after-cut"]
