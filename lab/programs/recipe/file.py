@@ -201,11 +201,8 @@ def _check(recipe: Recipe, place: tuple[str, ...]) -> None:
         _check_actions(recipe)
         _check_variables(recipe)
         _check_ids(recipe)
-<<<<<<< HEAD
         _check_tokens(recipe)
-=======
         _check_voters(recipe)
->>>>>>> ff3c1857 (Let a recipe say which members vote, as only Valkey's masters do)
     except InvalidField as error:
         raise Mistake((*place, *error.key.split(".")), error.problem) from None
 
@@ -286,7 +283,6 @@ def _check_ids(recipe: Recipe) -> None:
             raise InvalidField(key, "a member has no $member_id before it has started")
 
 
-<<<<<<< HEAD
 def _check_tokens(recipe: Recipe) -> None:
     commands = {"command": recipe.command, "first.arguments": recipe.first.arguments}
     commands["added.arguments"] = recipe.added.arguments
@@ -294,12 +290,12 @@ def _check_tokens(recipe: Recipe) -> None:
     for key, words in commands.items():
         for name in (name for word in _words(key, words) for name in names_in(word) if name in TOKEN_VARIABLES):
             raise InvalidField(key, f"every user can read a command line, so pass ${name} in `environment` or a file")
-=======
+
+
 def _check_voters(recipe: Recipe) -> None:
     for name in recipe.members.voters if recipe.members else ():
         if name not in recipe.values:
             raise InvalidField("members.voters", f"there is no value `{name}`; add it to [values]")
->>>>>>> ff3c1857 (Let a recipe say which members vote, as only Valkey's masters do)
 
 
 def _check_request(recipe: Recipe, key: str, action: Action) -> None:

@@ -96,13 +96,10 @@ class MemberList(Action, frozen=True, kw_only=True):
     """The status of a member that is no longer listed."""
     needs_majority: bool = False
     """Whether the list changes only while its member belongs to a connected majority."""
-<<<<<<< HEAD
-    never_empty: bool = False
-    """Whether an empty list means that access was denied, as in Consul."""
-=======
     voters: dict[str, str] = {}
     """The values of the members that decide, if not all do."""
->>>>>>> ff3c1857 (Let a recipe say which members vote, as only Valkey's masters do)
+    never_empty: bool = False
+    """Whether an empty list means that access was denied, as in Consul."""
 
     @property
     def has_left(self) -> bool:
