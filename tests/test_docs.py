@@ -82,7 +82,8 @@ def headings(page: Path) -> set[str]:
 def check_invocations(snippet: str) -> None:
     """Assert that the command and flags of every `moot …` in a snippet exist."""
     for found in INVOKED.finditer(snippet):
-        arguments = found[1].replace("[", "").replace("]", "").split()
+        own, _, _ = found[1].partition(" -- ")  # the rest is another command
+        arguments = own.replace("[", "").replace("]", "").split()
         if not arguments or arguments[0].isupper():  # a placeholder, such as COMMAND
             continue
         command: click.Command = MOOT

@@ -60,6 +60,13 @@ def test_the_example_service_has_a_split_brain_and_the_corrected_one_has_none(
     subprocess.run([sys.executable, "-m", "pytest", "-q", "test_leader.py"], check=True)
 
 
+@pytest.mark.usefixtures("user_namespaces")
+@pytest.mark.parametrize("name", ["checkers", "recipes"])
+def test_the_examples_of_a_reference_work(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    shutil.copy(EXAMPLE_SERVICE / "service.py", tmp_path)
+    follow_page(name, tmp_path, monkeypatch)
+
+
 def follow_page(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     require_tool("curl", "Debian's package curl")
     monkeypatch.chdir(tmp_path)

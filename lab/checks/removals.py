@@ -73,7 +73,7 @@ class StaysOut(Zombie):
 class LeftStaysLeft(Checker):
     """A member that leaves, or is forced to while it is down, is left or unlisted everywhere `within` seconds later.
 
-    It must stay that way until it restarts, because agents keep trying to reconnect to members that they see as
+    It must stay that way until it restarts, because members keep trying to reconnect to those that they see as
     failed. But `failed` is accepted from a program that has no status `left`, and from an observer that was out of
     touch with the member when it left.
     """

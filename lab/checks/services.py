@@ -42,7 +42,7 @@ from moot.lab.model.world.processes import Process, Span
 
 
 class Delivery(Checker):
-    """Every agent that keeps running receives each user event exactly once, in at most `within` seconds.
+    """Every member that keeps running receives each user event exactly once, in at most `within` seconds.
 
     Events trigger handler scripts, so a lost or repeated event means a lost or repeated action. Only the sender's
     pool is judged.
@@ -161,9 +161,9 @@ def _repeats(
 
 
 class KeyCoverage(Checker):
-    """At the end of the run the agents of each pool have the same keys and the same primary key.
+    """At the end of the run the members of each pool have the same keys and the same primary key.
 
-    An agent cannot read messages that are encrypted with a key that it lacks.
+    A member cannot read messages that are encrypted with a key that it lacks.
     """
 
     def needs(self) -> list[Observable]:

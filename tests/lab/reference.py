@@ -50,13 +50,14 @@ def operations() -> str:
 
 
 def checkers() -> str:
-    rows = [(f"[`{name}`](#{name})", docstring(checker).partition("\n\n")[0]) for name, checker in CHECKERS.items()]
-    parts = [table(["check", "what must hold"], rows)]
+    rows, details = [], []
     for name, checker in CHECKERS.items():
-        parts += [f"### {name}", docstring(checker)]
-        if bounds := [f"`{bound.encode_name}` ({default(bound) or 'not set'})" for bound in fields(checker)]:
-            parts.append(f"Bounds and their defaults: {', '.join(bounds)}.")
-    return "\n\n".join(parts)
+        summary, _, detail = docstring(checker).partition("\n\n")
+        bounds = [f"`{bound.encode_name}` ({default(bound) or 'not set'})" for bound in fields(checker)]
+        rows.append((f"[`{name}`](#{name})" if detail else f"`{name}`", summary, ", ".join(bounds)))
+        if detail:
+            details += [f"### {name}", detail]
+    return "\n\n".join([table(["check", "what must hold", "bounds and their defaults"], rows), *details])
 
 
 def docstring(checker: type[Checker]) -> str:
