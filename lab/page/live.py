@@ -75,7 +75,7 @@ class LivePage:
 
     def _handlers(self) -> dict[tuple[str, str], Handler]:
         return {
-            **records_handlers(self._supervisor.recent, self._header),
+            **records_handlers(self._supervisor.recent, self._header, self._names),
             ("GET", "member"): self.member,
             ("GET", "log"): self.log,
             ("GET", "scenario"): self.scenario,
@@ -83,8 +83,10 @@ class LivePage:
         }
 
     def _header(self) -> dict[str, object]:
-        status = self._supervisor.status()
-        return {"scenario": status.name, "names": [agent.name for agent in status.members], "can": CAPABILITIES}
+        return {"scenario": self._supervisor.status().name, "can": CAPABILITIES}
+
+    def _names(self) -> list[str]:
+        return [agent.name for agent in self._supervisor.status().members]
 
     async def do(self, request: Request) -> Response:
         if request.headers.get("content-type") != "application/json":

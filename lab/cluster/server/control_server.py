@@ -14,7 +14,6 @@ from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.processes.sockets import is_from_other_network
 from moot.lab.cluster.server.shutdown import Shutdown
 from moot.lab.cluster.server.supervisor import Supervisor
-from moot.lab.model.world.causes import Causes
 
 
 class ControlServer:
@@ -90,7 +89,7 @@ class ControlServer:
             case control.GetObstacles(goal):
                 return supervisor.interpreter.goal_check().obstacles(goal)
             case control.GetFaultsAgainst(members, observer):
-                return Causes(supervisor.interpreter.world).faults_against(members, observer)
+                return supervisor.interpreter.present().faults_against(members, observer)
             case control.GetChanges():
                 return supervisor.interpreter.changes()
             case control.GetHistory():

@@ -11,6 +11,7 @@ import trio
 from moot.lab.cluster.clock import ClusterClock
 from moot.lab.model.history import History, encode_record
 from moot.lab.model.history.records import (
+    Command,
     FaultBegan,
     FaultEnded,
     Introduced,
@@ -107,22 +108,17 @@ class RecentRecords:
 
 
 def _compact(records: Sequence[Record]) -> list[Record]:
-    """Keep only the records that the present of a `World` depends on. A test compares the two worlds."""
-    latest: dict[Hashable, Record] = {}
+    """Keep the facts, which are few, and the latest claims. The present of a `World` depends on nothing else."""
+    facts: list[Record] = []
+    claims: dict[Hashable, Record] = {}
     for record in records:
         match record:
+            case Life() | Command() | FaultBegan() | FaultEnded() | Introduced() | Sockets():
+                facts.append(record)
             case Seen():
-                latest[record.observer, record.subject] = record
-            case Introduced():
-                latest["introduced", *record.members] = record
-            case Life():
-                latest["life", record.agent, record.what] = record
-            case Listing() | Sockets():
-                latest[type(record), record.agent] = record
+                claims["seen", record.observer, record.subject] = record
+            case Listing():
+                claims["listing", record.agent] = record
             case Value():
-                latest["value", record.agent, record.name] = record
-            case FaultBegan():
-                latest[record.operation] = record
-            case FaultEnded():
-                latest.pop(record.operation, None)
-    return sorted(latest.values(), key=lambda record: record.at)
+                claims["value", record.agent, record.name] = record
+    return sorted([*facts, *claims.values()], key=lambda record: record.at)

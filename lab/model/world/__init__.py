@@ -13,8 +13,11 @@ Two more modules use only the facts:
   has its awake members, its working links, and its majorities.
 - `rumours` finds the agents that have a reason to doubt a member. This is the only kind of excuse for a wrong claim.
 
-Three compare the claims with them: `present` says whether the members agree now, `causes` names the trigger of each
-change in a view, and `moot.lab.checks.promises` says whether the claims were right in time.
+Three modules compare the claims with the facts:
+
+- `present` says whether the members agree now.
+- `causes` names the trigger of each change in a view.
+- `moot.lab.checks.promises` says whether the claims were right in time.
 """
 
 from collections.abc import Iterator, Sequence

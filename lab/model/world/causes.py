@@ -1,7 +1,7 @@
 """Names the operation, fault or exit that can have led to each claim.
 
-Being the latest operation is not enough. An accusation belongs to the cause of a rumour that explains it, so one
-without a trigger is one that the checker `accuracy` would not excuse. A return belongs to the end of such a cause.
+Being the latest operation is not enough. An accusation belongs to the cause of a rumour that explains it, and a
+return to the end of such a cause. A missing majority and an overloaded host can excuse a claim, but are no triggers.
 """
 
 from bisect import bisect_right
@@ -72,16 +72,9 @@ class Causes:
         return _latest(sent, -inf, event.at) or self._of_forgery(event.at)
 
     def of_value(self, at: float) -> Trigger | None:
-        """The lab knows nothing about a program's values or elections, so this is the latest trigger of any kind."""
-        earlier = bisect_right(self._triggers, at + RESOLUTION, key=_TIME)
-        return _latest(self._triggers[max(0, earlier - 1) : earlier], at - self._world.aftermath, at)
-
-    def faults_against(self, members: Iterable[str], observer: str) -> list[op.Fault]:
-        """The active faults that give an observer a reason to doubt any of these members, oldest first."""
-        now = self._world.end
-        ongoing = (rumour for member in members for rumour in self._rumours.about(member) if rumour.span.ended == inf)
-        causes = {rumour.cause.about for rumour in ongoing if self._rumours.has_heard(observer, rumour, now)}
-        return [fault for fault in self._world.faults_at(now) if fault in causes]
+        """The lab knows nothing about a program's values, so this is the latest trigger that can matter."""
+        earlier = bisect_right(self._disturbing, at + RESOLUTION, key=_TIME)
+        return _latest(self._disturbing[max(0, earlier - 1) : earlier], at - 2 * self._world.aftermath, at)
 
     def _of_forgery(self, at: float) -> Trigger | None:
         floods = (Trigger(span.began, fault) for span, fault in self._world.faults if isinstance(fault, op.Flood))
@@ -162,6 +155,11 @@ class Causes:
         return [trigger for trigger in self._triggers if isinstance(trigger.about, op.Join)]
 
     @cached_property
+    def _disturbing(self) -> list[Trigger]:
+        """The triggers that can change a value. An event or a duplicated message cannot."""
+        return [each for each in self._triggers if not isinstance(each.about, op.SendEvent | op.Duplicate)]
+
+    @cached_property
     def _triggers(self) -> list[Trigger]:
         """All triggers in order, without the requests that have failed."""
         world = self._world
@@ -179,13 +177,17 @@ def _is_accusation(seen: Seen) -> bool:
 
 
 def _likeliest(rumours: Iterable[Rumour], at: float, involved: set[str]) -> Cause | None:
-    """Prefer a cause that is still in effect, then the most direct kind, then a fault on the `involved` agents."""
+    """Prefer a cause that is still in effect, then the most direct kind, then a fault on the `involved` agents.
+
+    A cause stays in effect while its news spreads, but not for longer than it has lasted.
+    """
 
     def distance(rumour: Rumour) -> tuple[float, int, bool, float]:
         about = rumour.cause.about
         named = op.names_in(about) if isinstance(about, op.Fault) else []
         is_elsewhere = rumour.doubt is Doubt.NOISE and bool(named) and involved.isdisjoint(named)
-        return max(0.0, at - rumour.span.ended - SPREADING), rumour.doubt.value, is_elsewhere, -rumour.span.ended
+        over_at = rumour.span.ended + min(SPREADING, rumour.cause.span.seconds)
+        return max(0.0, at - over_at), rumour.doubt.value, is_elsewhere, -rumour.span.ended
 
     best = min((rumour for rumour in rumours if rumour.cause.about is not None), key=distance, default=None)
     return None if best is None else best.cause

@@ -7,7 +7,10 @@ entry is right or wrong here for the same reasons as in the checker `convergence
 from collections.abc import Collection, Iterator, Mapping, Set
 from functools import cached_property
 
+from moot.gossip.faults.model import MessageKind
 from moot.gossip.text import natural
+from moot.lab.model import operations as op
+from moot.lab.model.connectivity import Connectivity, is_block
 from moot.lab.model.coverage import Observable
 from moot.lab.model.selectors import original_of
 from moot.lab.model.symptoms import Claim
@@ -85,8 +88,8 @@ class Present:
         ignored = self._viewless.union(self._outdated.get(observer, ()))
         return alive - ignored if ignored else alive
 
-    def _alive_if_it_could_change(self, observer: str) -> frozenset[str]:
-        """A list that changes only with a majority may be out of date without one, so take the truth instead."""
+    def _alive_or_reached(self, observer: str) -> frozenset[str]:
+        """A list that needs a majority is out of date without one, so take the members that the observer reaches."""
         epoch = self.epoch
         if self.world.coverage[observer].needs_majority and not epoch.has_quorum(observer):
             reached = epoch.links.connected_to([observer], self.views.keys() & epoch.pool_of(observer))
@@ -98,19 +101,19 @@ class Present:
     @cached_property
     def groups(self) -> list[list[str]]:
         """The observers, grouped by the members that count as alive for them, with the largest group first."""
-        return group_by_alive({observer: self._alive_if_it_could_change(observer) for observer in self.views})
+        return group_by_alive({observer: self._alive_or_reached(observer) for observer in self.views})
 
     def dissent(self) -> Iterator[Dissent]:
         """Yield what keeps all observers from seeing exactly the running members as alive."""
         needs_majority = any(self.world.coverage[observer].needs_majority for observer in self.views)
         has_majority = needs_majority and any(map(self.epoch.has_quorum, self.views))
-        alive_for = self._alive_if_it_could_change if has_majority else self._alive_for
+        alive_for = self._alive_or_reached if has_majority else self._alive_for
         yield from self._dissent({observer: alive_for(observer) for observer in self.views})
         yield from self._dissent_about_clients()
 
     def dissent_in(self, group: Collection[str]) -> Iterator[Dissent]:
         """Yield what keeps the observers of a group from seeing exactly each other as alive."""
-        return self._dissent({observer: self._alive_if_it_could_change(observer) for observer in group})
+        return self._dissent({observer: self._alive_or_reached(observer) for observer in group})
 
     def _dissent(self, alive: Mapping[str, Set[str]]) -> Iterator[Dissent]:
         """The lab cannot tell whether an outsider is running, so it is enough if the observers agree about that."""
@@ -149,6 +152,28 @@ class Present:
     def is_agreed(self) -> bool:
         """Whether the lists can be read, and have exactly the running members as alive. There must be a list."""
         return bool(self.views) and not self.unreadable and next(self.dissent(), None) is None
+
+    # faults
+
+    def faults_against(self, members: Collection[str], observer: str) -> list[op.Fault]:
+        """The active faults that can make an observer doubt any of these members, oldest first.
+
+        Such a fault affects the messages between a member and the observer, or anyone who can tell the observer.
+        """
+        epoch = self.epoch
+        agents = {process.agent for member in members for process in epoch.processes_of(member)}
+        witnesses = epoch.links.connected_to([observer], epoch.awake)
+        drops = [*epoch.drops(MessageKind.SUSPECT), *epoch.drops(MessageKind.ALIVE)]
+
+        def is_between(fault: op.Fault) -> bool:
+            if isinstance(fault, op.MemberOperation):
+                return not {observer, *agents}.isdisjoint(fault.members)
+            as_cut = op.Cut(links=fault.links) if isinstance(fault, op.LinkOperation) else fault
+            links = Connectivity([as_cut], self.world.by_agent, self.world.transports, any_block=True)
+            return any(links.cuts(agent).either_way & witnesses for agent in agents)
+
+        harmful = (fault for fault in epoch.faults if is_block(fault) or fault in epoch.noise or fault in drops)
+        return list(filter(is_between, harmful))
 
     # values
 

@@ -24,7 +24,7 @@ from moot.lab.model.world.processes import Process, Span
 
 
 class Doubt(enum.Enum):
-    """The kinds of rumours."""
+    """The kinds of rumours, with the most direct first."""
 
     SILENCE = enum.auto()
     """The member cannot be heard: it is down, leaving, paused or cut off. No view can be corrected meanwhile."""
@@ -55,6 +55,10 @@ class Cause(NamedTuple):
     span: Span
     about: op.Operation | str | None = None
     """The fault or the request, or the agent whose process has changed."""
+
+
+_MISSING_MAJORITY: Final = Cause("a missing majority", Span(-inf, inf))
+"""This is one cause in all epochs, so that its rumour goes on when something else changes."""
 
 
 @dataclass(eq=False)
@@ -282,7 +286,7 @@ class Rumours:
     def _without_majority(self, epoch: Epoch) -> _Reasons:
         dependent = (agent for agent in epoch.awake if self._world.coverage[agent].needs_majority)
         agents = frozenset(agent for agent in dependent if not epoch.has_quorum(agent))
-        return {Cause("a missing majority", epoch.span): agents} if agents else {}
+        return {_MISSING_MAJORITY: agents} if agents else {}
 
     def _noise(self, epoch: Epoch) -> _Reasons:
         return {self._fault(fault, epoch): self._everyone for fault in epoch.noise}

@@ -8,10 +8,8 @@ import pytest
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, HttpProbe, Record, Value
 from moot.lab.model.operations.syntax import format_operation, parse_operation
-from moot.lab.model.world import World
-from moot.lab.model.world.causes import Causes
 from moot.lab.page.commentary import Commentary, notes_on
-from tests.support.runs import POLLED, covered, crash, fault, history, pause, saw, started
+from tests.support.runs import POLLED, at_the_end, covered, crash, fault, history, pause, saw, started
 
 
 def notes(run: History, kind: str) -> list[dict[str, Any]]:
@@ -103,9 +101,21 @@ def test_a_request_that_is_recorded_after_its_effects_still_explains_them() -> N
             (text, True)
             for text in ("cut a", "cut b>a", "cut b>c", "cut b udp", "loss 5%", "partition b,c", "slow b 1s")
         ),
-        *((text, False) for text in ("duplicate 9%", "delay 1ms", "cut a>c", "partition a,b")),
+        *(
+            (text, False)
+            for text in ("duplicate 9%", "delay 1ms", "cut a>c", "partition a,b", "loss 9% c>d", "slow c 1s")
+        ),
     ],
 )
 def test_a_fault_is_named_if_it_gives_a_reason_to_doubt_the_member(text: str, is_named: bool) -> None:
-    causes = Causes(World.of(history(fault(10, 999, text)[0])))
-    assert list(map(format_operation, causes.faults_against(["b"], "a"))) == [text] * is_named
+    assert faults_against_b(text) == [text] * is_named
+
+
+def faults_against_b(*texts: str) -> list[str]:
+    run = history([fault(10 + number, 999, text)[0] for number, text in enumerate(texts)], names=list("abcd"))
+    return list(map(format_operation, at_the_end(run).present.faults_against(["b"], "a")))
+
+
+@pytest.mark.parametrize("texts", [("cut a>b", "cut b>a"), ("cut b", "partition b"), ("cut b udp", "cut b tcp")])
+def test_every_fault_that_has_to_end_is_named(texts: tuple[str, ...]) -> None:
+    assert faults_against_b(*texts) == list(texts)
