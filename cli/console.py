@@ -32,6 +32,7 @@ CHANGE_TIMEOUT: Final = 40.0
 """How long a moot agent may take to respond, in seconds. A join can take the WAN profile's full TCP timeout."""
 READ_TIMEOUT: Final = 10.0
 """The same limit for the commands that only look at a pool."""
+NO_BREAK = "\N{NO-BREAK SPACE}"
 COLOURS: Final = {"alive": "green", "suspect": "yellow", "leaving": "yellow", "left": "bright_black", "failed": "red"}
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
@@ -209,7 +210,9 @@ def print_wrapped(prefix: str, text: str) -> None:
     lines = [text]
     if sys.stdout.isatty():
         width = max(12, get_terminal_size().columns - indent)
-        lines = wrap(re.sub(r",(?=\S)", ", ", text), width, break_on_hyphens=False)
+        spaced = re.sub(r",(?=[^\s\d])", ", ", text)  # a list of names, but not `1,024` or `partition 1,2`
+        glued = re.sub(r"(?<=\d) (?=(m?s|%)(?!\w))", NO_BREAK, spaced)  # a number keeps its unit
+        lines = [line.replace(NO_BREAK, " ") for line in wrap(glued, width, break_on_hyphens=False)]
     click.echo((prefix + f"\n{' ' * indent}".join(lines)).rstrip())
 
 

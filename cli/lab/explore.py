@@ -197,7 +197,7 @@ def explore(
             _conclude(search, subject, file_of, known_names, as_json=as_json)
     if any(is_new(finding.name) for finding in search.findings):
         return 1
-    doubtful = search.categories[Category.UNDECIDED] + search.categories[Category.INVALID]
+    doubtful = search.categories[Category.INCONCLUSIVE] + search.categories[Category.INVALID]
     # some generated cases leave a checker nothing to judge, and some real runs are disturbed
     is_strict = bool(scenarios) and not setting.programs
     return 2 if 2 * doubtful >= search.categories.total() or (is_strict and doubtful) else 0

@@ -18,6 +18,7 @@ from moot.cli.console import (
     outliving_readers,
     print_json,
     print_table,
+    print_wrapped,
     usage_errors,
 )
 from moot.cli.lab.explore import explore, shrink
@@ -74,6 +75,9 @@ def _outlive_readers(ctx: click.Context, _param: click.Parameter, folder: Path |
 
 
 sim_option = click.option("--sim", "simulated", is_flag=True, help="Simulate the agents, in virtual time.")
+verbose_option = click.option(
+    "--verbose", "-v", is_flag=True, help="Print each checker's verdict, its evidence, and what it has excused."
+)
 report_option = click.option(
     "--report",
     type=click.Path(file_okay=False, path_type=Path),
@@ -123,6 +127,7 @@ def lab() -> None:
     metavar="SECONDS",
     help="Abort a run on real agents after this time.  [default: 600, or as the scenario says]",
 )
+@verbose_option
 @json_option
 def run(
     names: tuple[str, ...],
@@ -142,6 +147,7 @@ def run(
     report: Path | None,
     keep: bool,
     timeout: float | None,
+    verbose: bool,
     as_json: bool,
 ) -> int:
     """Run scenarios, and judge what happened. Progress goes to stderr, verdicts to stdout.
@@ -174,7 +180,8 @@ def run(
                 check_speed(scenario, speed)
     trials = [Trial(scenario, seed) for scenario in adapted for seed in seeds]
     results = _simulate(trials, jobs or CORES, dask) if simulated else _run_real(trials, jobs, dask, options)
-    return _follow(results, trials, "simulator" if simulated else "processes", report, as_json=as_json)
+    source: Source = "simulator" if simulated else "processes"
+    return _follow(results, trials, source, report, verbose=verbose, as_json=as_json)
 
 
 def _simulate(trials: Sequence[Trial], jobs: int, dask: str | None) -> Generator[Result, None, None]:
@@ -199,6 +206,7 @@ def _follow(
     source: Source,
     folder: Path | None,
     *,
+    verbose: bool,
     as_json: bool,
 ) -> int:
     """Print results as they arrive, and conclude, even after an interruption. Returns the exit code."""
@@ -209,7 +217,7 @@ def _follow(
                 for result in results:
                     finished.append(result)
                     if not as_json:
-                        _print_result(result)
+                        _print_result(result, verbose=verbose)
             return _conclude(finished, folder, as_json=as_json)
         except KeyboardInterrupt:
             finished += [not_started(trial, source) for trial in trials[len(finished) :]]
@@ -239,14 +247,22 @@ def _adapt(
     return replace(scenario, cluster=replace(cluster, groups=groups, network=network or cluster.network))
 
 
-def _print_result(result: Result) -> None:
-    """Print a run's headline, and a line for each verdict."""
+def _print_result(result: Result, *, verbose: bool) -> None:
+    """Print what is wrong with a run, or which promises were kept."""
     headline = headline_of(result)
-    styled = click.style(text.printable(str(headline)), fg=CONCLUSION_COLOURS.get(headline.conclusion))
-    click.echo(f"{text.printable(str(result))}, {result.history.source}: {styled}")
+    conclusion = click.style(headline.conclusion, fg=CONCLUSION_COLOURS.get(headline.conclusion))
+    click.echo(f"{text.printable(str(result))}, {result.history.source}: {conclusion}")
+    print_wrapped("  ", text.printable(headline.reason))
     if headline.link:
-        _print_line("known", None, f"reported in {headline.link}")
-    if result.error and result.verdicts and headline.conclusion is Conclusion.FAILED:
+        echo(f"  a similar symptom is reported in {headline.link}")
+    if verbose:
+        _print_details(result)
+    elif (failures := sum(result.is_failure(*pair) for pair in result.verdicts)) > 1:
+        echo(f"  {failures} checkers have failed; --verbose shows them all")
+
+
+def _print_details(result: Result) -> None:
+    if result.error and result.verdicts and result.conclusion is Conclusion.FAILED:
         _print_line("ended", "yellow", result.error.splitlines()[0])
     for operation in result.omitted:
         _print_line("omitted", None, operation)
@@ -263,6 +279,8 @@ def _print_verdict(expect: Expect, verdict: Verdict) -> None:
     elif expect.verdict == "violated" and verdict.outcome is Outcome.HOLDS:
         label, colour = f"{label} (expected: violated)", "red"
     _print_line(label, colour, f"{expect.name}: {verdict.summary}")
+    for remark in verdict.remarks:
+        _print_line("", None, f"({remark})")
     if verdict.outcome is not Outcome.HOLDS:
         for evidence in verdict.evidence[:EVIDENCE_MAX]:
             echo(f"             at {evidence.at:.1f}s: {evidence.text}")
@@ -271,7 +289,7 @@ def _print_verdict(expect: Expect, verdict: Verdict) -> None:
 
 
 def _print_line(label: str, colour: str | None, detail: str) -> None:
-    click.echo(f"  {click.style(f'{label:>9}', fg=colour)}  {text.printable(detail)}")
+    print_wrapped(f"  {click.style(f'{label:>9}', fg=colour)}  ", text.printable(detail))
 
 
 def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool) -> int:
@@ -289,14 +307,12 @@ def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool)
 
 
 def _print_summary(finished: Sequence[Result]) -> None:
-    """Print a row for each run. Those that need attention come last, where a terminal still shows them."""
-    order = list(CONCLUSION_COLOURS)
-    rows = []
-    for result in sorted(finished, key=lambda result: order.index(result.conclusion)):
-        headline = headline_of(result)
-        rows.append([str(result), headline.conclusion.value, f"{headline.reason} {headline.link}".strip()])
+    """Name the runs that need attention, because their verdicts may have scrolled away."""
     click.echo()
-    print_table(["Run", "Result", "Reason"], rows)
+    for conclusion in (Conclusion.INCONCLUSIVE, Conclusion.FAILED):
+        if runs := [str(result) for result in finished if result.conclusion is conclusion]:
+            label = click.style(conclusion, fg=CONCLUSION_COLOURS[conclusion])
+            print_wrapped(f"{label}: ", text.printable(", ".join(runs)))
     click.echo(format_tally(finished))
 
 
@@ -325,6 +341,7 @@ def _run_json(result: Result) -> dict[str, Any]:
                 "expected": expect.verdict,
                 "outcome": verdict.outcome.value,
                 "summary": verdict.summary,
+                "remarks": verdict.remarks,
                 "figures": {key: value if isfinite(value) else None for key, value in verdict.figures.items()},
                 "evidence": list(map(_evidence_json, verdict.evidence)),
             }
@@ -343,8 +360,9 @@ def _evidence_json(evidence: Evidence) -> dict[str, Any]:
 @click.argument("files", nargs=-1, required=True, type=click.Path(path_type=Path), metavar="HISTORY...")
 @click.option("--scenario", metavar="NAME|FILE", help="The expectations to check.  [default: the history's scenario]")
 @report_option
+@verbose_option
 @json_option
-def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, as_json: bool) -> int:
+def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, verbose: bool, as_json: bool) -> int:
     """Judge saved histories, such as those in a report. Exit codes are the same as for `moot lab run`.
 
     Your own checkers are code, so they run only if you name the scenario with --scenario.
@@ -355,7 +373,7 @@ def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, as
         results = [library.judge_file(file, scenario) for file in files]
     if not as_json:
         for result in results:
-            _print_result(result)
+            _print_result(result, verbose=verbose)
     return _conclude(results, report, as_json=as_json)
 
 

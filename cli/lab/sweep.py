@@ -106,7 +106,7 @@ def sweep(
             _print_results(finished, seeds, wanted, as_json=as_json)
         raise
     _print_results(rows, seeds, wanted, as_json=as_json)
-    is_decided = any(category in (Category.HELD, Category.VIOLATED) for row in rows for category in row.categories)
+    is_decided = any(category in (Category.PASSED, Category.FAILED) for row in rows for category in row.categories)
     return 0 if is_decided else 2
 
 

@@ -15,7 +15,7 @@ from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import (
     Evidence,
     Verdict,
-    by_cause,
+    excused_by,
     holds,
     not_yet_due,
     nothing_to_judge,
@@ -144,7 +144,7 @@ class Accuracy(Checker):
         return failures + suspicions if exceeds(len(suspicions), self.suspicions) else failures
 
     def _remarks(self, review: Review, failures: _Accusations, suspicions: _Accusations) -> Iterator[str]:
-        yield from by_cause(failures.excused, "excused by")
+        yield from excused_by(failures.excused, "false failure")
         if self.suspicions is not None and suspicions.excused:
             yield f"{count(suspicions.excused.total(), 'suspicion')} excused"
         if forged := _forged(review.world):

@@ -18,7 +18,7 @@ from moot.lab.checks.gaps import (
     unreadable_list,
 )
 from moot.lab.checks.review import Review
-from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, nothing_to_judge, took
+from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, end_not_judged, took
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.world.rumours import Doubt
@@ -60,7 +60,9 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
             verdict = self._beyond_doubt(observed, verdict)
         if Observable.MEMBERS in self.needs():
             if verdict and Doubt.NOISE in review.excusing and review.epochs.last.noise:
-                verdict = nothing_to_judge("the network was still noisy when the run ended")
+                verdict = end_not_judged(
+                    "the end of the run could not be judged, because the network was still noisy"
+                )
             verdict = doubted(verdict, unreadable_list(observed)).noting(describe_brief_gaps(observed))
         unobserved = set(review.observers).difference(observed.observers)
         if ignored := sum(not review.world.coverage[agent].sends_heartbeats for agent in unobserved):

@@ -28,12 +28,14 @@ class _Reading(NamedTuple):
 
 
 def doubted(verdict: Verdict, doubt: Verdict | None) -> Verdict:
-    """Let a doubt replace a verdict that holds, and add it to the summary of any other."""
+    """Let a doubt replace a verdict that holds, and add it to any other."""
     if doubt is None:
         return verdict
     if verdict.outcome is Outcome.HOLDS:
-        return doubt.noting(f"apart from that, {verdict.summary}")
-    return replace(verdict, is_vacuous=False).noting(doubt.summary)
+        return doubt.noting(f"apart from that, {verdict.summary}", *verdict.remarks)
+    if verdict.outcome is Outcome.UNKNOWN:
+        return replace(verdict, summary=f"{verdict.summary}; {doubt.summary}", is_vacuous=False)
+    return verdict.noting(doubt.summary)
 
 
 def explained(violation: Verdict, cause: str, decided_at: float | None = None) -> Verdict:

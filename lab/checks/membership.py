@@ -8,7 +8,7 @@ from math import inf
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.review import Review
-from moot.lab.checks.verdicts import Evidence, Verdict, by_cause, holds, nothing_to_judge, violated, wrong_view
+from moot.lab.checks.verdicts import Evidence, Verdict, excused_by, holds, nothing_to_judge, violated, wrong_view
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Life, LifeEvent, Refuted, Sample, Seen
@@ -57,7 +57,7 @@ class Resurrection(Checker):
             verdict = holds(f"{count(judged, 'view')} never revived a dead member", views=judged)
         else:
             verdict = nothing_to_judge("no view showed a dead member as gone")
-        return verdict.noting(*by_cause(excused, "excused by"))
+        return verdict.noting(*excused_by(excused, "revival"))
 
     def _is_chaotic(self, review: Review, back: Seen) -> bool:
         """Whether messages may be held up so badly that they revive a member any number of times."""

@@ -30,6 +30,7 @@ from moot.lab.checks.verdicts import (
     CAUSES_MAX,
     Evidence,
     Verdict,
+    end_not_judged,
     not_yet_due,
     nothing_to_judge,
     took,
@@ -173,14 +174,14 @@ class Tally:
         else:
             verdict = success
         return verdict.noting(
-            f"partly not judged, because of {_some(list(self.hindrances))}" if self.hindrances else ""
+            f"some of the time was not judged, because of {_some(list(self.hindrances))}" if self.hindrances else ""
         )
 
     def agreement(self, success: Verdict, *, failure: str) -> Verdict:
         """Like `verdict`, for promises that concern the whole run. They do not hold unless its end was judged."""
         if not (self.late or self.reaches_end):
             reason = f"because of {self.last_hindrance}" if self.last_hindrance else "because no observer was running"
-            return nothing_to_judge(f"the end of the run could not be judged, {reason}")
+            return end_not_judged(f"the end of the run could not be judged, {reason}")
         return self.verdict(success, failure=failure, subject="disturbance")
 
     @property

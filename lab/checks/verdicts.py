@@ -10,6 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.gossip.durations import format_duration
+from moot.gossip.text import count
 from moot.lab.model.history.records import Record, Seen
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import Status
@@ -61,13 +62,22 @@ class Verdict(Struct, frozen=True):
     """Whether nothing has put the property to the test, as when no member has crashed. That alone passes no run."""
     description: str = ""
     """The first paragraph of the checker's docstring."""
+    remarks: tuple[str, ...] = ()
+    """What was excused or left out."""
+    misses_end: bool = False
+    """Whether the checker could not judge the end of the run. The summary then says why."""
 
     def __bool__(self) -> bool:
         return self.outcome is Outcome.HOLDS
 
     def noting(self, *remarks: str) -> "Verdict":
-        """A copy whose summary also has these remarks, such as what was not judged. Empty ones are skipped."""
-        return replace(self, summary="; ".join([self.summary, *filter(None, remarks)]))
+        """A copy that also has these remarks, such as what was not judged. Empty ones are skipped."""
+        return replace(self, remarks=(*self.remarks, *filter(None, remarks)))
+
+    @property
+    def in_full(self) -> str:
+        """The summary and the remarks, as one line."""
+        return "; ".join([self.summary, *self.remarks])
 
     def described_by(self, checker: object) -> "Verdict":
         """A copy whose description is the first paragraph of a checker's docstring."""
@@ -97,9 +107,14 @@ def nothing_to_judge(summary: str) -> Verdict:
     return Verdict(Outcome.UNKNOWN, summary, is_vacuous=True)
 
 
+def end_not_judged(summary: str) -> Verdict:
+    """Like `nothing_to_judge`, for a promise about the whole run whose premise did not hold at the end."""
+    return replace(nothing_to_judge(summary), misses_end=True)
+
+
 def not_yet_due(summary: str, decided_at: float, **figures: float) -> Verdict:
     """Like `too_early`, for a run that has ended before a deadline."""
-    return replace(too_early(summary, decided_at, **figures), is_vacuous=True)
+    return replace(too_early(summary, decided_at, **figures), is_vacuous=True, misses_end=True)
 
 
 def too_early(summary: str, decided_at: float | None, **figures: float) -> Verdict:
@@ -113,12 +128,12 @@ def violated(summary: str, evidence: Sequence[Evidence] = (), **figures: float) 
     return Verdict(Outcome.VIOLATED, summary, first, figures, len(evidence))
 
 
-def by_cause(counts: Counter[str], wording: str) -> list[str]:
-    """A remark for each of the most common causes, such as `12 excused by cut moot-3` for `excused by`."""
+def excused_by(counts: Counter[str], noun: str) -> list[str]:
+    """A remark for each of the most common causes, such as `12 false failures excused by cut moot-3`."""
     common = counts.most_common(CAUSES_MAX)
     if others := counts.total() - sum(number for _, number in common):
         common.append(("other causes", others))
-    return [f"{number} {wording} {cause}" for cause, number in common]
+    return [f"{count(number, noun)} excused by {cause}" for cause, number in common]
 
 
 def took(seconds: float) -> str:

@@ -146,7 +146,7 @@ def _is_marked(result: Result, expect: Expect, verdict: Verdict) -> bool:
 
 def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     bounds = ", ".join(f"{name} {value}" for name, value in expect.bounds.items())
-    words = _text(verdict.summary)
+    words = _text(verdict.in_full)
     note = " The scenario expects a violation." if expect.verdict == "violated" else ""
     mark = ' class="wrong"' if _is_marked(result, expect, verdict) else ""
     evidence = [
@@ -225,7 +225,7 @@ def _cases(result: Result, replay: str) -> Iterator[Xml.Element]:
         elif verdict.outcome is Outcome.VIOLATED:  # as pytest reports an expected failure
             yield _case(name, "skipped", f"violated as expected: {verdict.summary}", _evidence(verdict))
         else:
-            yield _case(name, "system-out", "", [verdict.summary, *_evidence(verdict)])
+            yield _case(name, "system-out", "", [verdict.in_full, *_evidence(verdict)])
     if result.outcome is Outcome.NOT_APPLICABLE and not result.skip_reason:
         yield _case("run", "error", headline_of(result).reason, [replay])
 

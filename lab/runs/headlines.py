@@ -2,13 +2,16 @@
 
 from collections import Counter
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.model.scenario import Expect
 from moot.lab.programs.known_problems import known_problems
 from moot.lab.programs.problems import KnownProblem
 from moot.lab.runs.results import INCONCLUSIVE, Conclusion, Result
+
+_ABOUT_STEPS: Final = ("reached", "commands")
+"""These checkers judge a scenario's steps, and not what its program promises."""
 
 
 class Headline(NamedTuple):
@@ -32,7 +35,7 @@ def headline_of(result: Result) -> Headline:
         case Conclusion.SKIPPED:
             return Headline(conclusion, result.skip_reason)
         case Conclusion.PASSED:
-            return Headline(conclusion, _left_out(result))
+            return Headline(conclusion, _kept(result))
         case Conclusion.INCONCLUSIVE:
             return Headline(conclusion, _doubt(result))
     if result.crash:
@@ -97,7 +100,12 @@ def _doubt(result: Result) -> str:
     )
 
 
-def _left_out(result: Result) -> str:
-    checks = [expect.name for expect, verdict in result.verdicts if verdict.outcome is Outcome.NOT_APPLICABLE]
-    parts = [f"{check} is not applicable" for check in dict.fromkeys(checks)]
-    return "; ".join([*parts, *(["an optional step was omitted"] if result.omitted else [])])
+def _kept(result: Result) -> str:
+    """Names the promises that a passed run has kept, and says so if its end was not judged."""
+    held = list(dict.fromkeys(expect.name for expect, verdict in result.verdicts if verdict))
+    names = [name for name in held if name not in _ABOUT_STEPS] or held
+    if len(names) == 1:
+        kept = f"the promise {names[0]} was kept"
+    else:
+        kept = f"the promises {', '.join(names[:-1])} and {names[-1]} were kept"
+    return f"{kept}, but {result.open_end}" if result.open_end else kept

@@ -11,7 +11,7 @@ from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import TIME_DIGITS, Scenario, Step, Wait
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.results import Result, final_verdicts, judge_so_far
+from moot.lab.runs.results import Result, concluded, judge_so_far
 from moot.lab.session.session import Session
 
 
@@ -49,9 +49,7 @@ class Player:
         history, verdicts = self._session.decide(
             lambda history: judge_so_far(self._scenario, self.labelled(history), trusted=trusted), within
         )
-        history = self.labelled(history)
-        said = final_verdicts(self._scenario, history, verdicts)
-        return Result(self._scenario, history, said, omitted=tuple(self.omitted))
+        return replace(concluded(self._scenario, self.labelled(history), verdicts), omitted=tuple(self.omitted))
 
     def labelled(self, history: History) -> History:
         """A copy of the session's history that names the scenario and the seed."""

@@ -68,6 +68,8 @@ class Result(Struct, frozen=True):
     """Set, along with `error`, if the engine raised an exception. This counts as a violation."""
     logs: Mapping[str, Path] = field(default_factory=dict)
     """The log file of each real agent."""
+    open_end: str = ""
+    """Why a standing promise could not judge the end of the run, if that is so. Such a promise has no verdict."""
 
     def __str__(self) -> str:
         return f"{self.scenario.name} ({self.conditions})"
@@ -154,8 +156,14 @@ def result_of(
     """Judge a history that may have ended early. `trusted` is as for `judge`."""
     end = next(iter(history.of(Ended)), Ended(0.0))
     # a checker could blame the program for the state in which a timeout or Ctrl-C has left it
-    verdicts = judge(scenario, history, trusted=trusted) if end.unobservable or not end.abort_reason else ()
-    return Result(scenario, history, verdicts, error=end.abort_reason, omitted=tuple(omitted), logs=logs)
+    judged = judge_so_far(scenario, history, trusted=trusted) if end.unobservable or not end.abort_reason else []
+    return replace(concluded(scenario, history, judged), error=end.abort_reason, omitted=tuple(omitted), logs=logs)
+
+
+def concluded(scenario: Scenario, history: History, judged: Sequence[tuple[Expect, Verdict]]) -> Result:
+    """The result of a run that has ended with these verdicts of `judge_so_far`."""
+    open_end = next((verdict.summary for _, verdict in judged if verdict.misses_end), "")
+    return Result(scenario, history, _final_verdicts(scenario, history, judged), open_end=open_end)
 
 
 def judge(scenario: Scenario, history: History, *, trusted: bool = True) -> tuple[tuple[Expect, Verdict], ...]:
@@ -166,7 +174,7 @@ def judge(scenario: Scenario, history: History, *, trusted: bool = True) -> tupl
 
     Pass `trusted=False` for a scenario that the user has not named. Its own checkers are then not imported.
     """
-    return final_verdicts(scenario, history, judge_so_far(scenario, history, trusted=trusted))
+    return _final_verdicts(scenario, history, judge_so_far(scenario, history, trusted=trusted))
 
 
 def judge_so_far(scenario: Scenario, history: History, *, trusted: bool = True) -> list[tuple[Expect, Verdict]]:
@@ -191,7 +199,7 @@ def judge_so_far(scenario: Scenario, history: History, *, trusted: bool = True) 
     return verdicts
 
 
-def final_verdicts(
+def _final_verdicts(
     scenario: Scenario, history: History, verdicts: Iterable[tuple[Expect, Verdict]]
 ) -> tuple[tuple[Expect, Verdict], ...]:
     """Leave out the standing promises that do not apply to the program, or that had nothing to judge.
@@ -203,7 +211,8 @@ def final_verdicts(
     for expect, verdict in verdicts:
         is_required = expect in scenario.expects and not expect.lenient
         if is_cut_short and verdict.is_vacuous and verdict.decided_at is not None:
-            said.append((expect, replace(verdict, is_vacuous=False).noting("increase the scenario's `timeout`")))
+            advice = f"{verdict.summary}; increase the scenario's `timeout`"
+            said.append((expect, replace(verdict, summary=advice, is_vacuous=False)))
         elif is_required or not (verdict.is_vacuous or verdict.outcome is Outcome.NOT_APPLICABLE):
             said.append((expect, verdict))
     return tuple(said)

@@ -10,22 +10,22 @@ from moot.lab.runs.results import Conclusion, Result
 
 
 class Category(enum.StrEnum):
-    HELD = "held"
+    PASSED = "passed"
     """The run met all expectations of its scenario."""
-    VIOLATED = "violated"
-    UNDECIDED = "undecided"
+    FAILED = "failed"
+    INCONCLUSIVE = "inconclusive"
     """A verdict is `unknown`, or the scenario expects nothing that applies."""
     INVALID = "invalid"
-    """The run did not finish, a checker raised an exception, or an overloaded lab left the run undecided."""
+    """The run did not finish, a checker raised an exception, or an overloaded lab made the run inconclusive."""
 
 
 def category_of(result: Result) -> Category:
     if result.as_expected:
-        return Category.HELD
+        return Category.PASSED
     if result.conclusion is Conclusion.FAILED:
-        return Category.VIOLATED
+        return Category.FAILED
     has_error = any(verdict.outcome is Outcome.ERROR for _, verdict in result.verdicts)
-    return Category.INVALID if result.error or has_error or was_overloaded(result) else Category.UNDECIDED
+    return Category.INVALID if result.error or has_error or was_overloaded(result) else Category.INCONCLUSIVE
 
 
 def was_overloaded(result: Result) -> bool:
@@ -40,5 +40,5 @@ def count_categories(categories: Iterable[Category]) -> dict[Category, int]:
 
 
 def format_categories(categories: Iterable[Category]) -> str:
-    """A text such as `28 held, 2 undecided`."""
+    """A text such as `28 passed, 2 inconclusive`."""
     return ", ".join(f"{runs} {category}" for category, runs in count_categories(categories).items() if runs)

@@ -34,7 +34,7 @@ class Search:
         self.categories: Counter[Category] = Counter()
         """The finished trials of the source. Runs for shrinking do not count."""
         self.doubts: dict[Category, str] = {}
-        """The reason of the first run that was undecided, and of the first that was invalid."""
+        """The reason of the first run that was inconclusive, and of the first that was invalid."""
         self.shrinking_runs = 0
         self.slots = runner.slots
         """How many runs are made at a time."""
@@ -114,7 +114,7 @@ class Search:
                 self.findings.append(
                     Finding(Example(result, failure), shrinks=self._shrinks(name), is_variant=is_variant)
                 )
-        category = Category.VIOLATED if failures else category_of(result)
+        category = Category.FAILED if failures else category_of(result)
         self.categories[category] += 1
-        if category in (Category.UNDECIDED, Category.INVALID):
+        if category in (Category.INCONCLUSIVE, Category.INVALID):
             self.doubts.setdefault(category, f"{result}: {headline_of(result).reason}")

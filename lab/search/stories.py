@@ -47,7 +47,7 @@ def title_of(example: Example) -> str:
         record = failure.evidence[0].record
         return "A member crashes" if isinstance(record, Life) and record.is_crash else "A member exits by itself"
     if symptom is None or symptom.claim is Claim.OLDER or not isinstance(failure.evidence[0].record, Seen):
-        return failure.summary.partition(";")[0]
+        return failure.summary
     subject = _SUBJECTS.get(symptom.truth, f"A {symptom.truth} member")
     verb = "stays" if _lasts(World.of(example.result.history), failure.evidence[0].record) else "is"
     views = count(len({piece.symptom.observer for piece in failure.evidence if piece.symptom}), "view")

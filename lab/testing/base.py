@@ -157,7 +157,7 @@ class BaseCluster(ABC):
         lines = [f"at {piece.at:.1f} s: {piece.text}" for piece in verdict.evidence]
         if verdict.evidence_count > len(lines):
             lines.append(f"and {verdict.evidence_count - len(lines)} more")
-        headline = f"{name}: {verdict.outcome}: {verdict.summary}"
+        headline = f"{name}: {verdict.outcome}: {verdict.in_full}"
         raise CheckFailed("\n  ".join([headline, *lines, *self._notes()]), verdict)
 
     def _report(self, headline: str, obstacles: Sequence[Obstacle]) -> str:

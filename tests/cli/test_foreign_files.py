@@ -41,7 +41,7 @@ def test_a_history_can_have_any_member_name(name: str) -> None:
     seen = {"t": "seen", "at": 1, "observer": "a", "subject": name, "status": "alive"}
     fault = {"t": "fault-began", "at": 2, "operation": {"verb": "partition", "groups": [["a"], [name]]}}
     Path("a.jsonl").write_text(history(HEADER | {"names": ["a", name]}, seen, fault))
-    assert "digest" in moot("lab", "judge", "a.jsonl", "--report", "report").stdout
+    assert "digest" in moot("lab", "judge", "a.jsonl", "--report", "report", "--verbose").stdout
 
 
 def test_a_report_is_written_despite_odd_logs() -> None:

@@ -101,7 +101,7 @@ def test_a_check_reports_mistakes_with_line_and_key() -> None:
 
 @pytest.mark.slow
 def test_expected_results_exit_with_0() -> None:
-    printed = lab_prints(0, "run", "sound.toml", "--sim", "--repeat", "2", "--seed", "3")
+    printed = lab_prints(0, "run", "sound.toml", "--sim", "--repeat", "2", "--seed", "3", "--verbose")
     for expected in (
         "sound (seed 3), simulator: passed",
         f"digest  {run(load(SOUND), 3).digest}",
@@ -116,14 +116,13 @@ def test_expected_results_exit_with_0() -> None:
 @pytest.mark.parametrize(
     ("name", "code", "expected"),
     [
-        ("violated", 1, "holds (expected: violated)  reached"),
-        ("unknown", 2, "unknown  detection: there was no crash to judge"),
-        ("idle", 2, "idle (seed 1), simulator: inconclusive: there was no crash to judge (detection)\n"),
+        ("violated", 1, "failed\n  reached holds, but the scenario expects a violation\n"),
+        ("unknown", 2, "inconclusive\n  there was no crash to judge (detection)\n"),
+        ("idle", 2, "inconclusive\n  there was no crash to judge (detection)\n"),
     ],
 )
 def test_unexpected_results_exit_with_1_and_missing_ones_with_2(name: str, code: int, expected: str) -> None:
-    printed = lab_prints(code, "run", f"{name}.toml", "--sim")
-    assert expected in printed
+    assert lab_prints(code, "run", f"{name}.toml", "--sim").endswith(f"(seed 1), simulator: {expected}")
 
 
 def test_json_has_the_symptom_of_each_piece_of_evidence(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -145,13 +144,13 @@ def test_an_exception_in_the_engine_is_a_violation(monkeypatch: pytest.MonkeyPat
         raise AssertionError("planted")
 
     monkeypatch.setattr(Swim, "on_packet", broken)
-    assert "failed: AssertionError in broken: planted" in lab_prints(1, "run", "dead-seed", "--sim")
+    assert "failed\n  AssertionError in broken: planted" in lab_prints(1, "run", "dead-seed", "--sim")
     assert "crash-AssertionError-in-broken.toml" in lab_prints(1, "explore", "dead-seed", "--seeds=1", "--jobs=1")
 
 
 def test_an_exception_in_a_checker_is_an_error_and_no_finding(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Reached, "judge", lambda *_: {"": 0}["planted"])
-    assert re.search("error  reached: .* KeyError: 'planted'", lab_prints(2, "run", "sound", "--sim"))
+    assert re.search(r"has a bug: .* KeyError: 'planted' \(reached\)", lab_prints(2, "run", "sound", "--sim"))
     assert "(1 invalid), 0 findings" in lab_prints(2, "explore", "sound", "--seeds=1", "--jobs=1")
 
 
@@ -186,7 +185,7 @@ def test_a_run_that_could_not_start_is_in_its_report(tmp_path: Path, monkeypatch
 
     monkeypatch.setattr(Cluster, "start", fails)
     printed = lab_prints(2, "run", "tcp-cut", "--report", str(tmp_path))
-    assert "tcp-cut (seed 1), processes: inconclusive: no free addresses" in printed
+    assert "tcp-cut (seed 1), processes: inconclusive\n  no free addresses" in printed
     for file, expected in (
         ("junit.xml", 'errors="1"'),
         ("junit.xml", "no free"),
@@ -317,10 +316,10 @@ def test_each_run_has_a_name_of_its_own() -> None:
 
 def test_a_violation_is_found_shrunk_and_reproduced() -> None:
     printed = lab_prints(1, "explore", "hasty.toml", "--from", "4", "--seeds", "3", "--jobs", "2")
-    assert printed.startswith("moot, simulated: 3 runs (3 violated), 1 finding")
+    assert printed.startswith("moot, simulated: 3 runs (3 failed), 1 finding")
     assert "3 of 3 runs; this case in 6 of 6 repeats" in printed
     (reproduce,) = (line.split()[2:] for line in printed.splitlines() if "moot lab" in line)
-    assert "violated  detection" in lab_prints(1, *reproduce)
+    assert "(detection)" in lab_prints(1, *reproduce)
     small = json.loads(lab_prints(0, "shrink", "hasty.toml", "--jobs", "1", "--json"))
     assert (small["size"]["members"], small["size"]["operations"]) == (2, 1)
     assert small["name"] == "dead-as-alive-after-crash"
@@ -347,7 +346,7 @@ def test_a_search_never_replaces_an_earlier_result(command: str, stem: str) -> N
 
 def test_generated_cases_find_a_planted_bug_which_is_then_known(monkeypatch: pytest.MonkeyPatch) -> None:
     options = ["explore", "--faults", "partition", "--seeds", "2", "--jobs", "1"]
-    assert lab_prints(0, *options) == "moot, simulated: 2 runs (2 held), 0 findings\n"
+    assert lab_prints(0, *options) == "moot, simulated: 2 runs (2 passed), 0 findings\n"
     monkeypatch.setattr(Membership, "choose_failed", lambda self: None)  # no member reconnects to failed ones
     findings = {each["name"]: each for each in json.loads(lab_prints(1, *options, "--json"))["findings"]}
     finding = findings["running-as-failed-after-cut"]
@@ -367,14 +366,14 @@ def test_a_search_that_stops_early_cancels_its_remaining_runs() -> None:
 @pytest.mark.slow
 def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
     printed = lab_prints(0, "explore", "dead-seed", "--seeds", "4", "--jobs", "1")
-    assert printed == "moot, simulated: 4 runs (4 held), 0 findings\n"
+    assert printed == "moot, simulated: 4 runs (4 passed), 0 findings\n"
     Path("expected.toml").write_text(HASTY + 'verdict = "violated"')
     lab_prints(0, "explore", "expected.toml", "--seeds", "2", "--jobs", "1")
 
 
-def test_an_exploration_with_undecided_runs_does_not_succeed() -> None:
+def test_an_exploration_with_inconclusive_runs_does_not_succeed() -> None:
     printed = lab_prints(2, "explore", "idle.toml", "--seeds", "2", "--jobs", "1")
-    assert "first undecided run: idle (seed 1): there was no crash to judge" in printed
+    assert "first inconclusive run: idle (seed 1): there was no crash to judge" in printed
 
 
 def cpu_ticks(pid: int) -> int:

@@ -52,7 +52,7 @@ def test_each_combination_is_a_row_even_if_it_is_invalid() -> None:
     assert done.returncode == 0
     assert lines[0].startswith("row 1 (size=2, probe_interval=100ms, query_buffer=8): invalid: cannot resize to 2")
     assert "invalid: probe_timeout (0.2) must not exceed probe_interval" in lines[4]
-    assert lines[7].startswith("row 8 (size=5, probe_interval=1s, query_buffer=9): 2 held; detection.last ")
+    assert lines[7].startswith("row 8 (size=5, probe_interval=1s, query_buffer=9): 2 passed; detection.last ")
     assert lines[9].split() == ["row", "size", "probe_interval", "query_buffer", "runs", "detection.last"]
     assert [line.split()[4] for line in lines[10:18]] == ["invalid"] * 6 + ["2"] * 2
     assert [line.split()[0] for line in lines if "made no difference" in line] == ["query_buffer"]
@@ -83,7 +83,7 @@ def test_an_idle_member_sends_a_ping_and_an_ack_per_probe_interval() -> None:
     Path("crash.toml").write_text('name = "idle"\nsettle = "100s"\ncluster = {size = 3, profile = "lan"}')
     (point,) = points("probe_interval=500ms")
     assert point["figures"]["traffic.messages"]["median"] == pytest.approx(4, abs=0.4)
-    assert (point["runs"]["held"], point["problems"]) == (2, {})
+    assert (point["runs"]["passed"], point["problems"]) == (2, {})
 
 
 def test_a_crash_that_was_not_judged_has_no_detection_time() -> None:
@@ -138,7 +138,7 @@ def test_ctrl_c_prints_the_rows_that_are_finished(monkeypatch: pytest.MonkeyPatc
 
     monkeypatch.setattr("moot.cli.lab.sweep.measure", interrupted_last)
     done = moot(*sweep("size=4,5"))
-    assert (done.returncode, done.stdout.count("2 held"), done.stdout.count("held")) == (130, 2, 2)
+    assert (done.returncode, done.stdout.count("2 passed"), done.stdout.count("passed")) == (130, 2, 2)
     assert "interrupted after 1 of 2 rows" in done.stderr
 
 

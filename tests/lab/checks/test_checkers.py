@@ -111,7 +111,7 @@ def test_an_observer_that_is_held_up_gets_more_time(hindrance: list[Record], exp
 
 def test_a_verdict_names_what_kept_an_observer_from_being_judged() -> None:
     run = history(crash(10, "c"), life(11, "b", "paused"), saw(15, "a", "c", "failed"), saw(15, "a", "b", "failed"))
-    assert verdict(run, "detection").summary.endswith("partly not judged, because of pause b")
+    assert verdict(run, "detection").in_full.endswith("some of the time was not judged, because of pause b")
 
 
 def test_a_restart_does_not_make_the_detection_of_another_crash_unknown() -> None:
@@ -182,7 +182,7 @@ def test_false_suspicions_are_reported_and_count_on_request() -> None:
     run = history(saw(40, "a", "c", "suspect", accuser="b"), saw(41, "a", "c", "alive", incarnation=2))
     found = verdict(run, "accuracy")
     assert (found.outcome, found.figures["false_suspicions"]) == (HOLDS, 1)
-    assert found.summary.endswith(", 1 false suspicion")
+    assert found.in_full.endswith(", 1 false suspicion")
     strict = verdict(run, "accuracy", suspicions=0)
     assert strict.evidence[0].text.startswith("a suspects c although it is running, accused by b")
     caused = history(crash(39, "c"), saw(40, "a", "c", "suspect", accuser="b"))
@@ -294,7 +294,7 @@ def test_faults_that_separate_members_excuse_disagreement(operations: list[str])
     run = history(faults, saw(15, "a", "c", "failed"), names="abcd")
     found = verdict(run, "convergence", within=30.0)
     assert found.outcome is not VIOLATED
-    assert operations[0] in found.summary
+    assert operations[0] in found.in_full
 
 
 @pytest.mark.parametrize("operation", ["delay 1ms", "loss 30%", "slow d 1s", "cut d udp", "cut all tcp", "flood d"])
@@ -466,7 +466,7 @@ def test_http_answers_commands_and_waits_end_in_time() -> None:
     assert outcome(history(Waited(10, Agreed(), 5.0, True)), "reached") is HOLDS
     obstacle = Obstacle("c has exited, but a sees it as alive", Symptom("a", "c", Truth.DEAD, Claim.ALIVE))
     missed = verdict(history(Waited(70, Agreed(), 60.0, False, obstacles=(obstacle,))), "reached")
-    assert (missed.outcome, missed.summary) == (VIOLATED, "1 goal not reached in time")
+    assert (missed.outcome, missed.in_full) == (VIOLATED, "1 goal not reached in time")
     assert [(piece.text, piece.symptom) for piece in missed.evidence] == [
         ("c has exited, but a sees it as alive, after 60s of waiting for `agreed`", obstacle.symptom)
     ]
@@ -503,7 +503,7 @@ def test_every_checker_has_a_verdict_on_any_history(found: list[Record], at: flo
     run = history(found, fault(at, at + 20, operation))
     for name in CHECKERS:
         result = verdict(run, name)
-        assert result.summary
+        assert result.in_full
         assert (result.outcome is VIOLATED) == bool(result.evidence)
         assert all(piece.record is not None and piece.symptom is not None for piece in result.evidence)
         assert len(result.evidence) <= EVIDENCE_MAX

@@ -28,7 +28,7 @@ def test_a_checker_is_not_applicable_to_a_program_that_reveals_nothing(checker: 
 def test_a_limit_on_suspicions_needs_a_program_that_reveals_them() -> None:
     run = covered(history(), POLLED)
     assert "false_suspicions" not in verdict(run, "accuracy").figures
-    assert verdict(run, "accuracy", suspicions=0).summary == "the lab cannot observe suspicions of polled"
+    assert verdict(run, "accuracy", suspicions=0).in_full == "the lab cannot observe suspicions of polled"
 
 
 @pytest.mark.parametrize(("checks", "exit_code"), [(["never-falls"], 2), (["never-falls", "accuracy"], 0)])
@@ -77,7 +77,7 @@ def test_failed_counts_as_left_unless_the_program_has_that_status() -> None:
         run = history(leave, saw(11, "a", "c", "failed"), saw(11, "b", "c", status))
         return verdict(covered(run, coverage), "left-stays-left")
 
-    assert judged(LIVE_ONLY, "failed").summary.endswith("`failed` counts as `left`, which polled never showed")
+    assert judged(LIVE_ONLY, "failed").in_full.endswith("`failed` counts as `left`, which polled never showed")
     assert judged(LIVE_ONLY, "failed").outcome is Outcome.HOLDS
     assert judged(LIVE_ONLY, "alive").outcome is Outcome.VIOLATED
     assert judged(LIVE_ONLY, "left").outcome is Outcome.VIOLATED
@@ -114,4 +114,4 @@ def test_traffic_may_grow_with_the_pool(added: str, expected: str) -> None:
 
 def test_busy_tcp_does_not_hide_a_storm_of_gossip() -> None:
     samples = [Sample(at, "a", messages=100 * at, datagrams=2 * at + 15 * max(0, at - 10)) for at in range(1, 100)]
-    assert "17.0 datagrams/s" in verdict(history(samples, prune(10, "c")), "quiet").summary
+    assert "17.0 datagrams/s" in verdict(history(samples, prune(10, "c")), "quiet").in_full

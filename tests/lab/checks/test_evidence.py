@@ -74,8 +74,8 @@ def test_an_outdated_view_is_no_evidence(records: list[Record], expected: str) -
 def test_a_value_that_was_never_found_is_no_evidence() -> None:
     defaults = [replace(role, is_default=True) for role in ROLES]
     run = covered(history(defaults, fault(5, 6, "cut a")), POLLED)
-    assert "never found" in no_leader(run).summary
-    assert "never found" in verdict(run, "same-value", name="role").summary
+    assert "never found" in no_leader(run).in_full
+    assert "never found" in verdict(run, "same-value", name="role").in_full
     assert no_leader(covered(history(defaults, back(5)), POLLED))
 
 

@@ -90,13 +90,15 @@ def lasting(began: float, operation: str) -> Record:
 def test_an_excuse_needs_a_cause_and_is_named(records: list[Record], cause: str | None) -> None:
     found = verdict(polled(*records, FALSE_FAILURE), "accuracy")
     assert (found.outcome, found.figures["excused"]) == (("violated", 0) if cause is None else ("holds", 1))
-    assert cause is None or found.summary.endswith(cause)
+    assert cause is None or found.in_full.endswith(cause)
 
 
 def test_a_third_member_is_an_excuse_only_if_it_can_be_the_accuser() -> None:
     deaf = lasting(20, "cut all>d")
     accused = [saw(40, "d", "c", "suspect", accuser="d"), saw(44, "a", "c", "failed", accuser="d")]
-    assert verdict(history(deaf, accused, names="abcd"), "accuracy").summary.endswith("1 excused by cut all>d")
+    assert verdict(history(deaf, accused, names="abcd"), "accuracy").in_full.endswith(
+        "1 false failure excused by cut all>d"
+    )
     assert outcome(history(deaf, accused, names="abcd"), "accuracy", direct_only=True) == "violated"
     assert outcome(history(deaf, saw(44, "a", "c", "failed", accuser="b"), names="abcd"), "accuracy") == "violated"
 
@@ -185,7 +187,7 @@ def test_a_member_that_never_existed_is_a_violation(check: str) -> None:
     assert outcome(listing("ghost-1", *fault(5, 30, "flood a")), check) == "holds"
     on_loopback = verdict(covered(listing("api-1"), replace(MOOT, admits_outsiders=True)), check)
     assert on_loopback.outcome == "holds"
-    assert on_loopback.summary.endswith("not judged: 1 member that the cluster did not start")
+    assert on_loopback.in_full.endswith("not judged: 1 member that the cluster did not start")
 
 
 # convergence
@@ -268,7 +270,7 @@ def test_members_that_were_told_to_join_are_one_pool() -> None:
 def test_true_news_of_a_start_may_arrive_after_the_next_crash() -> None:
     records: list[Record] = [crash(10, "c"), saw(12, "a", "c", "failed"), started(25, "c"), crash(25.5, "c")]
     late = [saw(25.6, "a", "c", "alive"), saw(28, "a", "c", "failed")]
-    assert verdict(history(records, late), "resurrection").summary.endswith("1 excused by the restart of c")
+    assert verdict(history(records, late), "resurrection").in_full.endswith("1 revival excused by the restart of c")
     assert outcome(history(records, late, saw(30, "a", "c", "alive")), "resurrection") == "violated"
     assert outcome(history(records, saw(80, "a", "c", "alive")), "resurrection") == "violated"
 
@@ -383,7 +385,7 @@ def test_a_violation_that_a_stall_explains_is_unknown(
     assert outcome(history(records), check, **bounds) == "violated"
     found = verdict(history(records, STALL), check, **bounds)
     assert found.outcome == "unknown"
-    assert found.summary.startswith("the machine stood still for 25.0s at 18.0s, which may explain this: ")
+    assert found.in_full.startswith("the machine stood still for 25.0s at 18.0s, which may explain this: ")
     assert outcome(history(records, replace(STALL, at=99, seconds=2)), check, **bounds) == "violated"
 
 
@@ -395,7 +397,7 @@ def test_a_stall_does_not_explain_a_crash_that_is_never_detected(check: str) -> 
 
 def test_dropped_packets_explain_a_false_failure_but_a_brief_stall_does_not() -> None:
     dropped = Overload(43, 1, "switch", dropped=900)
-    assert "dropped 900 packets" in verdict(history(dropped, FALSE_FAILURE), "accuracy").summary
+    assert "dropped 900 packets" in verdict(history(dropped, FALSE_FAILURE), "accuracy").in_full
     assert outcome(history(dropped, FALSE_FAILURE), "accuracy") == "unknown"
     assert outcome(history(Overload(43, 0.3, "machine"), FALSE_FAILURE), "accuracy") == "violated"
 
@@ -425,6 +427,6 @@ def test_a_list_that_hangs_is_named_and_its_old_content_is_not_judged(check: str
     records = [Listing(9, "a", is_readable=False), crash(10, "d"), saw(12, "b", "d", "failed")]
     found = verdict(polled(*records, saw(12, "c", "d", "failed")), check)
     assert found.outcome == "unknown"
-    assert found.summary.startswith("the member list of a could not be read")
+    assert found.in_full.startswith("the member list of a could not be read")
     assert symptoms(polled(*records), check) == ["c d dead-as-alive"]
     assert "a d dead-as-alive" in symptoms(polled(*records, Listing(20, "a", is_readable=True)), check)

@@ -105,7 +105,7 @@ def test_a_server_that_is_removed_and_then_stopped_no_longer_counts(stopped_afte
 def test_a_run_that_ends_without_a_majority_is_not_judged(removals: list[Record]) -> None:
     run = led_by_c(crash(10, "c"), *leader(12, "a", "ab"), crash(50, "b"), *leader(52, "", "a"), *removals)
     found = verdict(run, "same-value", within=5.0)
-    assert (found.outcome, "a missing majority" in found.summary) == ("unknown", True)
+    assert (found.outcome, "a missing majority" in found.in_full) == ("unknown", True)
 
 
 @pytest.mark.parametrize(("disturbing", "expected"), [(("failover",), "holds"), ((), "violated")])
@@ -137,9 +137,9 @@ def test_only_members_of_one_program_and_location_are_compared() -> None:
 
 def test_the_verdict_shows_the_value_and_can_require_one() -> None:
     run = covered(history(leader(1, "fail"), lasting("delay 1ms")), POLLED)
-    assert verdict(run, "same-value").summary.endswith("the last one was 'fail', which names no member")
+    assert verdict(run, "same-value").in_full.endswith("the last one was 'fail', which names no member")
     assert "a has the leader 'fail', not 'ok'" in verdict(run, "same-value", equals="ok").evidence[0].text
-    assert "the values are: leader" in verdict(run, "same-value", name="laeder").summary
+    assert "the values are: leader" in verdict(run, "same-value", name="laeder").in_full
 
 
 def test_a_value_can_name_a_member_by_its_id() -> None:

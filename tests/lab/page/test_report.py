@@ -161,7 +161,7 @@ def test_the_history_in_a_report_is_judged_the_same(tmp_path: Path) -> None:
         cli, ["lab", "judge", str(tmp_path / "by-hand-processes-1.jsonl")], standalone_mode=False
     )
     assert done.return_value == 1
-    assert "detection: " in done.output
+    assert "(detection)" in done.output
 
 
 def test_an_aborted_run_has_a_page_that_says_so(tmp_path: Path) -> None:

@@ -370,10 +370,10 @@ def test_scenarios_that_do_not_apply_are_skipped_and_optional_steps_are_omitted(
     (tmp_path / "b.toml").write_text(f'name = "b"\n{head}needs = ["udp"]')
     files = [str(tmp_path / name) for name in ("a.toml", "b.toml")]
     options = ["--jobs", "1", "--report", str(tmp_path), "--program", write_service(tmp_path)]
-    done = moot("lab", "run", *files, "key-rotation", *options)
+    done = moot("lab", "run", *files, "key-rotation", "--verbose", *options)
     assert done.returncode == 0, done
     assert "omitted  event deploy" in done.stdout
-    assert "b (seed 1), processes: skipped: the scenario needs UDP" in done.stdout
+    assert "b (seed 1), processes: skipped\n  the scenario needs UDP" in done.stdout
     assert done.stdout.endswith("1 passed, 0 failed, 2 skipped\n")
     sockets = history_of(tmp_path / "a-processes-1.jsonl").of(Sockets)
     assert [record.transports for record in sockets] == [("stream",), ("stream",)]

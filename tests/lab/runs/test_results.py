@@ -33,8 +33,8 @@ def result(*verdicts: tuple[Expect, Verdict], error: str = "") -> Result:
 @pytest.mark.parametrize(
     ("run", "code", "headline"),
     [
-        (result(HOLDS), 0, "passed"),
-        (result(HOLDS, NOT_APPLICABLE), 0, "passed: delivery is not applicable"),
+        (result(HOLDS), 0, "passed: the promise accuracy was kept"),
+        (result(HOLDS, NOT_APPLICABLE), 0, "passed: the promise accuracy was kept"),
         (result(NOT_APPLICABLE), 2, "inconclusive: no checker is applicable"),
         (
             result(),

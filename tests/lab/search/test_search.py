@@ -124,7 +124,7 @@ def test_an_overloaded_lab_gets_fewer_runs_at_a_time() -> None:
         return result
 
     search = searched(run, *[long_case()] * 5)
-    assert (search.slots, search.categories[Category.HELD]) == (3, 5)
+    assert (search.slots, search.categories[Category.PASSED]) == (3, 5)
 
 
 def test_a_search_ends_if_no_cluster_starts() -> None:

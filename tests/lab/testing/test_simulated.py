@@ -38,7 +38,7 @@ def test_the_seed_determines_the_history() -> None:
     def digest(seed: int) -> str:
         with SimulatedCluster(5, seed=seed) as cluster:
             cluster.do("kill 2")
-            cluster.until("moot-2.global failed")
+            cluster.until("moot-2 failed")
             return load(cluster.history().dump()).digest()
 
     assert digest(1) == digest(1) != digest(2)
