@@ -125,6 +125,12 @@ def test_unexpected_results_exit_with_1_and_missing_ones_with_2(name: str, code:
     assert lab_prints(code, "run", f"{name}.toml", "--sim").endswith(f"(seed 1), simulator: {expected}")
 
 
+def test_a_passed_run_says_so_if_its_end_was_not_judged() -> None:
+    steps = '[[step]]\ndo = "loss 20%"\n[[expect]]\ncheck = "accuracy"\n'
+    Path("noisy.toml").write_text(f'name = "noisy"\nsettle = "5s"\ncluster = {{ size = 3 }}\n{steps}')
+    assert "kept, but the end of the run could not be judged" in lab_prints(0, "run", "noisy.toml", "--sim")
+
+
 def test_json_has_the_symptom_of_each_piece_of_evidence(monkeypatch: pytest.MonkeyPatch) -> None:
     evidence = Evidence(1.0, "a sees b as leaving", symptom=Symptom("a", "b", Truth.RUNNING, Claim.LEAVING))
     monkeypatch.setattr(Reached, "judge", lambda *_: violated("wrong", [evidence]))
