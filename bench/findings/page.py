@@ -1,4 +1,4 @@
-"""Writes docs/findings.md. Every statement about a program is computed from the runs."""
+"""Writes docs/findings.md. Which program shows which symptom, and how often, is computed from the runs."""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -6,27 +6,21 @@ from typing import Final, NamedTuple
 
 from bench.findings.plan import Job
 from bench.findings.runner import summary_of
-from bench.findings.symptoms import SYMPTOMS, Symptom
-from moot.lab.checks.verdicts import Outcome, Verdict
+from bench.findings.symptoms import FINDINGS, SYMPTOMS, Finding, Symptom
+from moot.lab.checks.verdicts import Outcome
 from moot.lab.programs.known_problems import known_problems
 from moot.lab.runs import library
-from moot.lab.runs.results import Result
+from moot.lab.runs.results import Conclusion, Result
 
 INTRODUCTION: Final = """\
 # Findings in real programs
 
-This page shows what happened when [built-in scenarios](lab.md) ran on real programs. `make findings` writes it, so do
-not edit it. To repeat a run and get a page that replays it, install the program, and run, for example:
-
-```sh
-moot lab run servers-return --program consul --report report
-```"""
-VERDICTS: Final = """\
-Each cell counts runs. `violated` means that a program missed a bound that the scenario sets, which need not be a
-promise of that program. `moot lab show NAME` prints a scenario's steps and bounds."""
-PUBLISHED: Final = """\
-These runs show a symptom that a published report describes. The same symptom is not proof of the same cause, and
-other versions may behave differently."""
+moot has seen these problems in unchanged programs. Each comes with its smallest case, and a command that repeats
+it once the program is installed. Add `--report report` for a page that replays the run. Other versions may behave
+differently, and a published issue with a similar symptom need not have the same cause."""
+RESULTS: Final = """\
+A run fails if the program misses a bound that the scenario sets, which need not be a promise of its authors.
+`moot lab show NAME` prints a scenario's steps and bounds. It is skipped if the recipe lacks one of its operations."""
 METHOD: Final = """\
 ## How the runs were made
 
@@ -41,16 +35,15 @@ METHOD: Final = """\
 - Alertmanager picks a new name at each start, so `replaced-pod` causes no name conflict there.
 - Checkers that need something that a program does not reveal are left out.
 
-`make findings` needs all the programs on `PATH`, and stops after an hour. The folder `findings/` keeps each run's
-report. A second call performs only the runs that are missing, or whose scenario, recipe or version has changed."""
+`make findings` writes this page, so do not edit it. It needs all the programs on `PATH`, and stops after an hour.
+The folder `findings/` keeps each run's report, and a second call performs only missing or outdated runs."""
 
 
 class Cell(NamedTuple):
-    """The runs of one scenario on one program. If there are none, `refusal` says why the program cannot run it."""
+    """The runs of one scenario on one program. There are none if the scenario was skipped."""
 
     job: Job
     results: Sequence[Result]
-    refusal: str = ""
 
     def share(self, count: int) -> str:
         return f"{count} of {len(self.results)}"
@@ -60,25 +53,24 @@ class Cell(NamedTuple):
         return f"{self.job.program.title} {self.job.version}"
 
     @property
-    def title(self) -> str:
-        return f"{self.job.scenario.name} on {self.job.program.title}"
+    def scenario_link(self) -> str:
+        name = self.job.scenario.name
+        return f"[{name}](../{self.job.file or f'lab/runs/scenarios/{name}.toml'})"
 
-    @property
-    def anchor(self) -> str:
-        return "#" + self.title.lower().replace(" ", "-")
+    def conclusions(self) -> Counter[Conclusion]:
+        return Counter(result.conclusion for result in self.results)
 
-    def verdicts(self, outcome: Outcome) -> dict[str, list[Verdict]]:
-        """The verdicts with an outcome, by checker. Each run contributes at most one per checker."""
-        found: dict[str, list[Verdict]] = {}
-        for result in self.results:
-            matching = {expect.name: verdict for expect, verdict in result.verdicts if verdict.outcome is outcome}
-            for check, verdict in matching.items():
-                found.setdefault(check, []).append(verdict)
-        return found
-
-    def symptoms(self) -> dict[Symptom, int]:
+    def symptoms(self) -> Counter[Symptom]:
         """The symptoms that occurred, each with its number of runs."""
         return Counter(symptom for symptom in SYMPTOMS for result in self.results if symptom.is_shown_by(result))
+
+
+class Sighting(NamedTuple):
+    """A symptom that some runs of a cell show."""
+
+    symptom: Symptom
+    cell: Cell
+    runs: int
 
 
 def load_cell(jobs: Sequence[Job]) -> Cell:
@@ -86,22 +78,27 @@ def load_cell(jobs: Sequence[Job]) -> Cell:
     first = jobs[0]
     summary = summary_of(first)
     if summary is not None and summary.is_skipped:
-        return Cell(first, [], summary.reason)
+        return Cell(first, [])
     return Cell(first, [library.judge_file(next(job.folder.glob("*.jsonl"))) for job in jobs])
 
 
 def render(cells: Sequence[Cell]) -> str:
     """The page. `cells` has all programs for the first scenario, then for the second one, and so on."""
-    blocks = [INTRODUCTION, "## Verdicts", VERDICTS, _verdict_table([cell for cell in cells if not cell.job.file])]
-    if refusals := [f"- {cell.title}: {cell.refusal}." for cell in cells if cell.refusal]:
-        blocks += ["These combinations cannot run:", "\n".join(refusals)]
-    if examples := [_example_row(cell) for cell in cells if cell.job.file]:
+    sightings = [Sighting(symptom, cell, runs) for cell in cells for symptom, runs in cell.symptoms().items()]
+    found = {
+        finding: seen
+        for finding in FINDINGS
+        if (seen := [each for symptom in finding.symptoms for each in sightings if each.symptom == symptom])
+    }
+    blocks = [INTRODUCTION]
+    if found:
+        blocks.append(_table(["finding", "seen in"], [_overview_row(*each) for each in found.items()]))
+        blocks += [_section(*each) for each in found.items()]
+    if others := [line for cell in cells if not cell.symptoms() for line in _violations(cell)]:
+        blocks += ["## Other failures", "\n".join(others)]
+    blocks += ["## All results", RESULTS, _result_table([cell for cell in cells if not cell.job.file])]
+    if examples := [[cell.scenario_link, cell.program, _results(cell)] for cell in cells if cell.job.file]:
         blocks += ["These scenarios were written for one program:", _table(["scenario", "program", "runs"], examples)]
-    if published := [row for cell in cells for row in _published_rows(cell)]:
-        blocks += ["## Published bugs", PUBLISHED, _table(["symptom", "program", "runs", "report"], published)]
-    if violated := [cell for cell in cells if cell.verdicts(Outcome.VIOLATED)]:
-        blocks += ["## Violations", "The evidence is from the first run that violated each checker."]
-        blocks += [_violation(cell) for cell in violated]
     return "\n\n".join([*blocks, METHOD]) + "\n"
 
 
@@ -109,50 +106,64 @@ def _table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     return "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---" for _ in head], *rows))
 
 
-def _verdict_table(cells: Sequence[Cell]) -> str:
-    rows: dict[str, list[str]] = {}
-    for cell in cells:
-        name = cell.job.scenario.name
-        rows.setdefault(name, [f"[{name}](../lab/runs/scenarios/{name}.toml)"]).append(_outcomes(cell))
-    return _table(["scenario", *dict.fromkeys(cell.program for cell in cells)], rows.values())
+def _overview_row(finding: Finding, sightings: Sequence[Sighting]) -> list[str]:
+    anchor = finding.title.lower().replace(" ", "-")
+    return [f"[{finding.title}](#{anchor})", ", ".join(sorted({each.cell.program for each in sightings}))]
 
 
-def _example_row(cell: Cell) -> list[str]:
-    return [f"[{cell.job.scenario.name}](../{cell.job.file})", cell.program, _outcomes(cell)]
+def _section(finding: Finding, sightings: Sequence[Sighting]) -> str:
+    smallest = [each.cell.job for each in sightings if each.symptom == sightings[0].symptom]
+    quickest = min(smallest, key=lambda job: job.seconds)
+    rows = [
+        [symptom.text, cell.scenario_link, cell.program, cell.share(runs), _published(symptom, cell)]
+        for symptom, cell, runs in sightings
+    ]
+    return "\n\n".join(
+        [
+            f"## {finding.title}",
+            finding.case,
+            f"```sh\nmoot {' '.join(quickest.arguments)}\n```",
+            _table(["symptom", "scenario", "program", "runs", "similar symptom"], rows),
+        ]
+    )
 
 
-def _outcomes(cell: Cell) -> str:
-    if cell.refusal:
-        return "cannot run"
-    counts = Counter(result.outcome for result in cell.results)
-    parts = []
-    if violations := counts.pop(Outcome.VIOLATED, 0):
-        parts.append(f"[**violated**]({cell.anchor}) {cell.share(violations)}")
-    parts += [f"{outcome} {cell.share(count)}" for outcome, count in sorted(counts.items())]
-    return ", ".join(parts)
-
-
-def _published_rows(cell: Cell) -> list[list[str]]:
-    return [
-        [symptom.text, f"[{cell.program}]({cell.anchor})", cell.share(count), _report_link(problem.link)]
-        for symptom, count in cell.symptoms().items()
+def _published(symptom: Symptom, cell: Cell) -> str:
+    return ", ".join(
+        _issue_link(problem.link)
         for problem in known_problems(cell.job.program.name)
         if (problem.scenario, problem.check) == (symptom.scenario, symptom.check)
-    ]
+    )
 
 
-def _report_link(url: str) -> str:
+def _issue_link(url: str) -> str:
     owner, repository, _, number = url.split("/")[-4:]
     return f"[{owner}/{repository}#{number}]({url})"
 
 
-def _violation(cell: Cell) -> str:
-    blocks = [f"### {cell.title}"]
-    blocks += [f"{symptom.text}: {cell.share(count)} runs." for symptom, count in cell.symptoms().items()]
-    lines = []
-    for check, verdicts in cell.verdicts(Outcome.VIOLATED).items():
-        first = verdicts[0]
-        evidence = f" At {first.evidence[0].at:.0f} s: {first.evidence[0].text}." if first.evidence else ""
-        lines.append(f"- `{check}`, {cell.share(len(verdicts))} runs: {first.summary}.{evidence}")
-    blocks += ["\n".join(lines), f"```sh\nmoot {' '.join(cell.job.arguments)}\n```"]
-    return "\n\n".join(blocks)
+def _violations(cell: Cell) -> list[str]:
+    """A line for each checker that was violated."""
+    summaries = {
+        expect.name: verdict.summary
+        for result in cell.results
+        for expect, verdict in result.verdicts
+        if verdict.outcome is Outcome.VIOLATED
+    }
+    return [
+        f"- {cell.scenario_link} on {cell.program}: {summary} (`{check}`)." for check, summary in summaries.items()
+    ]
+
+
+def _result_table(cells: Sequence[Cell]) -> str:
+    rows: dict[str, list[str]] = {}
+    for cell in cells:
+        rows.setdefault(cell.job.scenario.name, [cell.scenario_link]).append(_results(cell))
+    return _table(["scenario", *dict.fromkeys(cell.program for cell in cells)], rows.values())
+
+
+def _results(cell: Cell) -> str:
+    parts = [
+        f"**{count} failed**" if conclusion is Conclusion.FAILED else f"{count} {conclusion}"
+        for conclusion, count in sorted(cell.conclusions().items())
+    ]
+    return ", ".join(parts) or Conclusion.SKIPPED

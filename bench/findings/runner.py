@@ -27,7 +27,6 @@ class Summary(Struct):
     """A run as `moot lab run --json` prints it. `error` is set if the run did not finish."""
 
     result: Conclusion
-    reason: str = ""
     error: str = ""
 
     @property

@@ -1,4 +1,4 @@
-"""Known symptoms. The page mentions a symptom only with the number of runs whose history shows it."""
+"""Known findings and their symptoms. The page mentions a symptom only with the number of runs that show it."""
 
 from collections.abc import Callable
 from itertools import permutations
@@ -28,6 +28,14 @@ class Symptom(NamedTuple):
     def is_shown_by(self, result: Result) -> bool:
         violated = {expect.name for expect, verdict in result.verdicts if verdict.outcome is Outcome.VIOLATED}
         return result.scenario.name == self.scenario and self.check in violated and self.matches(Run(result.history))
+
+
+class Finding(NamedTuple):
+    """What a program's users should know. `case` describes the smallest scenario, that of the first symptom."""
+
+    title: str
+    case: str
+    symptoms: tuple[Symptom, ...]
 
 
 def _ends_with_running_member_leaving(run: Run) -> bool:
@@ -84,89 +92,121 @@ def _ends_without_route(run: Run) -> bool:
     return alive_in(views["moot-1"]) == set(views) and "moot-3" not in alive_in(views["moot-2"])
 
 
-SYMPTOMS: Final = (
-    Symptom(
-        "servers-return",
-        "convergence",
-        "After a partition, a healthy member stays `leaving` in some views",
-        _ends_with_running_member_leaving,
+FINDINGS: Final = (
+    Finding(
+        "A healthy member can stay leaving",
+        "Split five members into two and three. Wait until each side lists the other as gone, and heal the network. "
+        "All five should be alive again, but some views list a running member as `leaving`.",
+        (
+            Symptom("servers-return", "convergence", "after a partition", _ends_with_running_member_leaving),
+            Symptom(
+                "leaving-after-pause",
+                "convergence",
+                "after a pause, in the view of a server that restarted meanwhile",
+                _ends_with_running_member_leaving,
+            ),
+            Symptom(
+                "leaving-after-move",
+                "convergence",
+                "after a change of address, in the view of a server that left and returned",
+                _ends_with_running_member_leaving,
+            ),
+            Symptom(
+                "leaving-after-rejoin",
+                "convergence",
+                "after it was pruned and forced to leave while it was down",
+                _ends_with_running_member_leaving,
+            ),
+        ),
     ),
-    Symptom(
-        "snapshot-in-outage",
-        "convergence",
-        "Members that restart during an outage stay alone afterwards",
-        _ends_with_all_alone,
+    Finding(
+        "Pruning a running member hides it",
+        "Run `force-leave -prune` on one of five members while it is still running. It keeps running, but other "
+        "members no longer list it. Make sure that a member is down before you prune it.",
+        (
+            Symptom(
+                "prune-live-ghost",
+                "convergence",
+                "the running member stays unlisted",
+                _ends_with_running_member_unlisted,
+            ),
+        ),
     ),
-    Symptom(
-        "replaced-pod",
-        "convergence",
-        "A member that is replaced at a new address is not accepted in time",
-        _ends_with_clone_rejected,
+    Finding(
+        "A member that misses a prune keeps the dead entry",
+        "Kill one of eight members. Cut off another one for a short time, and prune the dead one meanwhile. The dead "
+        "member should disappear from all views, but stays listed. After a prune, check every member's list.",
+        (
+            Symptom(
+                "zombie-after-prune",
+                "zombie",
+                "the member that was cut off lists it",
+                lambda run: CUT_OFF in _views_with_pruned_member(run),
+            ),
+            Symptom(
+                "zombie-after-prune",
+                "zombie",
+                "other members list it too",
+                lambda run: bool(_views_with_pruned_member(run) - {CUT_OFF}),
+            ),
+        ),
     ),
-    Symptom(
-        "replaced-pod",
-        "exits",
-        "The replacement exits by itself",
-        _has_clone_that_exits,
+    Finding(
+        "A quick replacement with the same name is not accepted",
+        "Let the host of one of five members go dark. A second later, start a member with the same name at a new "
+        "address, as Kubernetes does with a pod. The others should accept it, but do not list it as alive in time.",
+        (
+            Symptom("replaced-pod", "convergence", "the replacement stays outside", _ends_with_clone_rejected),
+            Symptom("replaced-pod", "exits", "the replacement exits by itself", _has_clone_that_exits),
+        ),
     ),
-    Symptom(
-        "reused-address",
-        "reached",
-        "Two clusters merge when one of them reuses an address of the other",
-        _ends_as_one_pool,
+    Finding(
+        "Members that restart during an outage stay alone",
+        "Cut all links between five members that have snapshots, but no addresses to join. When they list each other "
+        "as failed, restart them, and heal the network. They should find each other, but a snapshot has only the "
+        "members that were alive.",
+        (
+            Symptom(
+                "snapshot-in-outage", "convergence", "each member lists only itself as alive", _ends_with_all_alone
+            ),
+        ),
     ),
-    Symptom(
-        "leave-twice",
-        "quiet",
-        "Gossip does not die down after a leave and a force-leave of the same member",
-        lambda run: True,  # the checker tests exactly this
+    Finding(
+        "A force-leave after a leave keeps the gossip busy",
+        "Let one of four members leave, and then force it to leave as well. The gossip about that should die down, "
+        "but the members keep passing it on. This affects programs that contain a Serf older than 0.9.3.",
+        (
+            Symptom(
+                "leave-twice",
+                "quiet",
+                "traffic stays above three times the idle rate",
+                lambda run: True,  # the checker tests exactly this
+            ),
+        ),
     ),
-    Symptom(
-        "prune-live-ghost",
-        "convergence",
-        "A member that is pruned while it runs stays unlisted in some views",
-        _ends_with_running_member_unlisted,
+    Finding(
+        "A reused address merges two pools",
+        "Run two separate pools. Let a member of the first one leave, and give its address to a new member of the "
+        "second. The pools should stay apart.",
+        (Symptom("reused-address", "reached", "all members form one pool", _ends_as_one_pool),),
     ),
-    Symptom(
-        "zombie-after-prune",
-        "zombie",
-        "The member that was cut off during a prune keeps the pruned member",
-        lambda run: CUT_OFF in _views_with_pruned_member(run),
+    Finding(
+        "A forgotten replica returns",
+        "Make a Valkey Cluster of six forget a replica that is still running. It should stay out, but returns when "
+        "Valkey's ban of 60 s has ended.",
+        (Symptom("forgotten-node", "stays-out", "the replica is listed again", _lists_forgotten_member_again),),
     ),
-    Symptom(
-        "zombie-after-prune",
-        "zombie",
-        "Members that were not cut off keep the pruned member",
-        lambda run: bool(_views_with_pruned_member(run) - {CUT_OFF}),
+    Finding(
+        "Members that all change their addresses lose each other",
+        "Restart all three members of a Valkey Cluster with their old files, but at new addresses.",
+        (Symptom("all-move", "convergence", "no member reaches another one", _ends_with_all_out_of_touch),),
     ),
-    Symptom(
-        "leaving-after-move",
-        "convergence",
-        "A server that has moved stays `leaving` in the view of one that restarts (found by `moot lab explore`)",
-        _ends_with_running_member_leaving,
-    ),
-    Symptom(
-        "leaving-after-pause",
-        "convergence",
-        "A server that was paused stays `leaving` in the view of one that restarts (found by `moot lab explore`)",
-        _ends_with_running_member_leaving,
-    ),
-    Symptom(
-        "forgotten-node",
-        "stays-out",
-        "A node that is forgotten while it runs returns by itself",
-        _lists_forgotten_member_again,
-    ),
-    Symptom(
-        "all-move",
-        "convergence",
-        "Members that all restart at new addresses do not find each other",
-        _ends_with_all_out_of_touch,
-    ),
-    Symptom(
-        "lost-route",
-        "convergence",
-        "A route that was learned by gossip does not return after an outage (by design, it is retried only once)",
-        _ends_without_route,
+    Finding(
+        "A route does not return after an outage",
+        "Two NATS servers know of each other only through a third one. Cut their link for 12 s. By design, such a "
+        "route is retried only once, unless you set `connect_retries`.",
+        (Symptom("lost-route", "convergence", "the two servers stay disconnected", _ends_without_route),),
     ),
 )
+"""Those about Serf, Nomad and Consul come first."""
+SYMPTOMS: Final = tuple(symptom for finding in FINDINGS for symptom in finding.symptoms)

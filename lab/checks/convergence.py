@@ -28,7 +28,7 @@ from moot.lab.model.world.rumours import Doubt, Rumour
 class Convergence(Checker):
     """At most `within` seconds after a disturbance, views list exactly the running members of their pool as alive.
 
-    They must stay that way until the next disturbance. A member counts as alive only at its current address, and
+    Views must stay right until the next disturbance. A member counts as alive only at its current address, and
     until a view has suspected it for 30 s (times the program's pace). If `listed` is set, views must also agree
     about the status of members that are gone. With `excuse-splits`, parts of a pool are judged separately if
     operations have left them no way to find each other, as when they have forced each other out.

@@ -107,7 +107,7 @@ def _views_while_down(review: Review, gone: Process) -> Iterator[list[Seen]]:
 class NeverFalls(Checker):
     """A running member's incarnation and Lamport time never decrease in any view, nor does an agent's Lamport clock.
 
-    Members distinguish new messages from old ones by these numbers.
+    Members distinguish new messages from old ones by incarnations and Lamport times.
     """
 
     def needs(self) -> list[Observable]:

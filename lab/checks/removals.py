@@ -57,8 +57,8 @@ class Zombie(Checker):
 class StaysOut(Zombie):
     """A pruned member disappears from all other views in at most `within` seconds, even if it keeps running.
 
-    It must stay out until it is started again, or a `join` names it. This is for programs in which a removal is
-    final. In moot, a running member returns by design.
+    The member must stay out until it is started again, or a `join` names it. This is for programs in which a
+    removal is final. In moot, a running member returns by design.
     """
 
     def judge(self, review: Review) -> Verdict:
@@ -73,8 +73,8 @@ class StaysOut(Zombie):
 class LeftStaysLeft(Checker):
     """A member that leaves, or is forced to while it is down, is left or unlisted everywhere `within` seconds later.
 
-    It must stay that way until it restarts, because members keep trying to reconnect to those that they see as
-    failed. But `failed` is accepted from a program that has no status `left`, and from an observer that was out of
+    The member must stay left or unlisted until it restarts, because the others keep trying to reconnect to a failed
+    one. But `failed` is accepted from a program that has no status `left`, and from an observer that was out of
     touch with the member when it left.
     """
 

@@ -242,7 +242,7 @@ class Answered(Checker):
 class Commands(Checker):
     """Commands succeed in time. `failed` limits the number of failures, and `within` is the time limit in seconds.
 
-    `strict-only` ignores the failures of lenient steps, and of requests whose agent exited meanwhile, but not
+    `strict-only` ignores the failures of lenient steps, and of requests whose member exited meanwhile, but not
     their time. Refusals of lenient steps never count.
     """
 

@@ -96,34 +96,35 @@ def page_of(program: str, *statuses: Status) -> str:
     return render([Cell(jobs_of(program, Path())[0], [result_ending_with(status) for status in statuses])])
 
 
-def test_a_report_is_linked_with_the_number_of_runs_that_show_its_symptom() -> None:
+def test_a_finding_has_its_command_and_the_number_of_runs_that_show_its_symptom() -> None:
     page = page_of("consul", Status.LEAVING, Status.FAILED, Status.ALIVE)
-    assert "| [**violated**](#servers-return-on-consul) 2 of 3, holds 1 of 3 |" in page
-    assert "| [Consul 1.2.3](#servers-return-on-consul) | 1 of 3 | [hashicorp/consul#13379](" in page
-    assert "- `convergence`, 2 of 3 runs: views did not agree. At 8 s: b is leaving.\n" in page
+    assert "| [A healthy member can stay leaving](#a-healthy-member-can-stay-leaving) | Consul 1.2.3 |" in page
     assert "\nmoot lab run servers-return --program consul\n" in page
+    assert "| Consul 1.2.3 | 1 of 3 | [hashicorp/consul#13379](" in page
+    assert "| **2 failed**, 1 passed |" in page
 
 
-def test_a_report_is_not_linked_for_another_symptom_or_another_program() -> None:
-    assert "13379" not in page_of("consul", Status.FAILED)
-    page = page_of("nomad", Status.LEAVING)
-    assert "stays `leaving` in some views: 1 of 1 runs." in page
-    assert "13379" not in page
+def test_an_issue_is_not_linked_for_another_program() -> None:
+    assert "| Nomad 1.2.3 | 1 of 1 |  |" in page_of("nomad", Status.LEAVING)
 
 
-def test_an_unknown_run_neither_holds_nor_is_a_violation() -> None:
+def test_a_failure_with_another_symptom_is_listed_apart() -> None:
+    page = page_of("consul", Status.FAILED)
+    assert "on Consul 1.2.3: views did not agree (`convergence`)." in page
+    assert "leaving" not in page
+
+
+def test_an_inconclusive_run_is_no_finding() -> None:
     page = page_of("consul", Status.ALIVE, Status.NONE)
-    assert "| holds 1 of 2, unknown 1 of 2 |" in page
-    assert "## Violations" not in page
-    assert "## Published bugs" not in page
+    assert "| 1 inconclusive, 1 passed |" in page
+    assert "| finding |" not in page
+    assert "## Other failures" not in page
 
 
-def test_an_unsupported_scenario_is_shown_with_the_reason(tmp_path: Path) -> None:
+def test_an_unsupported_scenario_is_shown_as_skipped(tmp_path: Path) -> None:
     (job,) = jobs_of("alertmanager", tmp_path)
-    store(job, json.dumps({"runs": [{"result": "skipped", "reason": "its recipe lacks `prune`"}]}))
-    page = render([load_cell([job])])
-    assert "| cannot run |" in page
-    assert "- servers-return on Alertmanager: its recipe lacks `prune`.\n" in page
+    store(job, json.dumps({"runs": [{"result": "skipped"}]}))
+    assert "| skipped |" in render([load_cell([job])])
 
 
 def test_each_symptom_belongs_to_a_checker_of_a_scenario_that_is_run() -> None:
