@@ -27,7 +27,7 @@ from bench.peer.machine import cpu_seconds, isolate
 from bench.peer.table import summary
 from bench.sections import Table, write_option
 from moot.gossip.config import WireConfig
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import SerfPushPull
 from moot.gossip.messages.swim import Ack, Alive, Ping, PushPull
 from moot.gossip.record import Address
@@ -65,7 +65,7 @@ TIMEOUT: Final = 120.0
 def peer(number: int, incarnation: int = 1) -> Member:
     tags = encode_tags({**TAGS, "id": str(uuid.UUID(int=number)), "version": str(incarnation)})
     address = Address(bytes((127, 10, number // 250, number % 250 + 1)), PEER_PORT)
-    return Member(f"node-{number}.global", address, incarnation, Status.ALIVE, tags)
+    return Member(f"node-{number}.global", address, incarnation, SwimStatus.ALIVE, tags)
 
 
 def push_pull_of(size: int, incarnation: int = 1) -> PushPull:

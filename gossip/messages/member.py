@@ -7,7 +7,7 @@ from msgspec import Struct
 from moot.gossip.record import Address
 
 
-class Status(enum.IntEnum):
+class SwimStatus(enum.IntEnum):
     """The states of a member in memberlist. The values are the ones sent in push/pull messages."""
 
     ALIVE = 0
@@ -31,14 +31,14 @@ class Member(Struct, frozen=True):
     name: str
     address: Address
     incarnation: int
-    status: Status
+    status: SwimStatus
     meta: bytes = b""
     versions: bytes = VERSIONS
 
     @property
     def is_live(self) -> bool:
         """Whether the member is alive or suspect."""
-        return self.status < Status.DEAD
+        return self.status < SwimStatus.DEAD
 
     @property
     def protocol_max(self) -> int:

@@ -9,7 +9,7 @@ from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CommandError, LeaveUnderWay
 from moot.gossip.join_failure import Refusal
-from moot.gossip.messages.member import VERSIONS, Member, Status
+from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
 from moot.gossip.messages.serf import (
     Coordinate,
     JoinIntent,
@@ -94,7 +94,7 @@ class Serf(Delegate):
         self.name = name
         self.counters = counters or Counters()
         self.swim = swim = Swim(
-            member=Member(name, address, 1, Status.ALIVE, encode_tags(tags), versions),
+            member=Member(name, address, 1, SwimStatus.ALIVE, encode_tags(tags), versions),
             config=swim_config,
             effects=effects,
             rng=rng,

@@ -6,7 +6,7 @@ from math import inf
 from moot.gossip.errors import CommandError, MessageTooLarge, WireError
 from moot.gossip.expressions import COST_MAX, ExpressionError, cost
 from moot.gossip.expressions import compile as compile_expression
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import (
     QUERY_ACK,
     QUERY_NO_BROADCAST,
@@ -204,7 +204,7 @@ class ReceivedQueries:
         """The member with this name and address, or the one that is about to take over the name there."""
         swim = self._context.swim
         if not name:  # before Serf 0.9, messages name only an address, which must then be on a member's host
-            return Member("", address, 1, Status.ALIVE) if swim.gossip.validation.has_answered(address) else None
+            return Member("", address, 1, SwimStatus.ALIVE) if swim.gossip.validation.has_answered(address) else None
         successor = swim.address_changes.successor(name)
         if successor is not None and successor.address.plain == address.plain:
             return successor

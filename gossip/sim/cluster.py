@@ -15,7 +15,7 @@ from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
 from moot.gossip.errors import CommandError
 from moot.gossip.faults.model import Clock
 from moot.gossip.join_policy import JoinPolicy
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.events import CommandDone, Event, NameInUse
@@ -248,7 +248,7 @@ class VirtualPool:
         rng = self.random(f"{host.name}/{self.starts[host.name]}")
         if self._serf is None:
             return Swim(
-                member=Member(settings.name, host.address, 1, Status.ALIVE),
+                member=Member(settings.name, host.address, 1, SwimStatus.ALIVE),
                 config=settings.effective_swim(host.keyring),
                 effects=host,
                 delegate=Delegate(host),

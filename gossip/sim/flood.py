@@ -5,7 +5,7 @@ from random import Random
 from typing import Final
 
 from moot.gossip.faults.model import FORGED_NAMES
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, UserEvent
 from moot.gossip.messages.swim import Ack, Alive, Dead, Nack, PacketMessage, Ping, Suspect, User
 from moot.gossip.record import Address
@@ -22,7 +22,7 @@ def forged_message(rng: Random, names: Sequence[str], source: Address) -> Packet
     name = rng.choice(names)
     sender = rng.choice(names)
     incarnation = rng.randrange(INCARNATIONS)
-    ghost = Member(rng.choice(FORGED_NAMES), source, 1 + incarnation, Status.ALIVE)
+    ghost = Member(rng.choice(FORGED_NAMES), source, 1 + incarnation, SwimStatus.ALIVE)
     intents = (JoinIntent(rng.randrange(1 << 20), name), LeaveIntent(rng.randrange(1 << 20), name))
     body = rng.choice((*intents, UserEvent(rng.randrange(1 << 20), "forged", b"", False)))
     return rng.choice(

@@ -22,7 +22,7 @@ import enum
 from dataclasses import dataclass
 from functools import partial
 
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, StreamResult, short_ping
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Action, Timer
@@ -103,7 +103,7 @@ class AddressChanges:
     def on_claim(self, now: float, claim: Member) -> None:
         """Handle a record that has a known name, possibly our own, and another address."""
         known = self._state.members[claim.name]
-        follows_leave = known.status is Status.LEFT and claim.incarnation > known.incarnation
+        follows_leave = known.status is SwimStatus.LEFT and claim.incarnation > known.incarnation
         change = self._changes.get(claim.name)
         if change is None:
             if len(self._changes) < CHANGES_MAX and not self._state.leaving:
@@ -142,7 +142,7 @@ class AddressChanges:
     def on_stalled(self, address: Address) -> None:
         """Record that an address has accepted a connection, but has not replied."""
         for check in self._checks.values():
-            if check.known.address.plain == address.plain and check.known.status is not Status.LEFT:
+            if check.known.address.plain == address.plain and check.known.status is not SwimStatus.LEFT:
                 check.old = max(check.old, Response.STALLED)
 
     def _begin(self, change: AddressChange, now: float) -> None:
@@ -165,7 +165,7 @@ class AddressChanges:
         if known.name == state.name:
             check.old = Response.ACK
             self._end_later(change, check, now)
-        elif known.status is Status.LEFT:
+        elif known.status is SwimStatus.LEFT:
             self._ping(check, known.address, old_seq)
             self._end_later(change, check, now)
         else:
@@ -186,7 +186,7 @@ class AddressChanges:
         else:
             # A member that is running at either address refutes this. The old one thereby keeps its name. The new one
             # gets an incarnation that outranks the dead messages which other members are still gossiping.
-            source = known.name if known.status is Status.LEFT else state.name
+            source = known.name if known.status is SwimStatus.LEFT else state.name
             state.send(address, short_ping(seq, known.name), Dead(known.incarnation, known.name, source))
         state.open_stream(address, Ping(seq, known.name), check.timeout, on_end)
 
@@ -202,7 +202,7 @@ class AddressChanges:
         known = self._state.members.get(change.claim.name)
         is_confirmed = check.new is Response.ACK or (change.follows_leave and check.old is Response.NONE)
         # A member that is leaving still answers pings. One that has returned also refutes the leave.
-        left = known if known is not None and known.status is Status.LEFT else None
+        left = known if known is not None and known.status is SwimStatus.LEFT else None
         is_outdated = left is not None and change.claim.incarnation <= left.incarnation
         if not is_confirmed or is_outdated or check.new_address != change.claim.address:
             self._retry(change, now)

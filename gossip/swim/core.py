@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from moot.gossip.config import META_MAX
 from moot.gossip.errors import CommandError, ConfigError, TagsTooLarge
 from moot.gossip.join_failure import JoinFailure
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import (
     Ack,
     Alive,
@@ -153,7 +153,7 @@ class Swim(SwimState):
         """
         self.leaving = True
         me = self.me
-        on_sent = self._await_broadcast(timeout, done, wait=me.status is not Status.LEFT)
+        on_sent = self._await_broadcast(timeout, done, wait=me.status is not SwimStatus.LEFT)
         message = Dead(me.incarnation, me.name, me.name)
         self.member_states.apply_dead(now, message, on_sent)
 

@@ -5,7 +5,7 @@ from bisect import bisect_left, insort
 from collections.abc import Callable
 from typing import Generic, NamedTuple, TypeVar
 
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import PacketMessage, StateMessage, User
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import Address
@@ -284,7 +284,7 @@ class Gossip:
 
         def accept(member: Member) -> bool:
             if not member.is_live:
-                return member.status is Status.DEAD and members.gone_at[member.name] >= died_after
+                return member.status is SwimStatus.DEAD and members.gone_at[member.name] >= died_after
             return member is not successor and member.name != state.name
 
         if successor is None:

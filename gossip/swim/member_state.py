@@ -13,7 +13,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from moot.gossip.config import SwimConfig
-from moot.gossip.messages.member import Member, Status, is_versioned
+from moot.gossip.messages.member import Member, SwimStatus, is_versioned
 from moot.gossip.messages.swim import Alive, Dead, Ping, Suspect
 from moot.gossip.pack import text_size
 from moot.gossip.record import Address
@@ -144,7 +144,7 @@ def decide_suspect(known: Member | None, received: Suspect, me: str) -> Decision
     """Classify a suspect message (memberlist suspectNode). Only an alive member becomes suspect."""
     if known is None or received.incarnation < known.incarnation or not known.is_live:
         return Decision.STALE
-    if known.status is Status.SUSPECT:
+    if known.status is SwimStatus.SUSPECT:
         return Decision.CONFIRM
     return Decision.REFUTE if known.name == me else Decision.APPLY
 
@@ -241,7 +241,7 @@ class MemberStates:
                 self._set_timer(now, message.node)
         elif decision is Decision.APPLY:
             assert known is not None
-            member = replace(known, status=Status.SUSPECT, incarnation=message.incarnation)
+            member = replace(known, status=SwimStatus.SUSPECT, incarnation=message.incarnation)
             state.members.put(now, member)
             state.counters.suspicions += 1
             self._gossip.broadcast(now, message, message.node)
@@ -258,7 +258,7 @@ class MemberStates:
             self.refute(now, message.incarnation, message.source)
         elif decision is Decision.APPLY:
             assert known is not None
-            status = Status.LEFT if message.source == message.node else Status.DEAD
+            status = SwimStatus.LEFT if message.source == message.node else SwimStatus.DEAD
             member = replace(known, status=status, incarnation=message.incarnation)
             state.members.put(now, member)
             self.suspicions.pop(message.node, None)
@@ -267,7 +267,7 @@ class MemberStates:
             self._on_gone(now, member.name)
         elif known is not None and _is_later_leave(known, message):
             # Deviation: memberlist ignores this, but a claim of a new address must not outlive the leave.
-            state.members.put(now, replace(known, status=Status.LEFT, incarnation=message.incarnation))
+            state.members.put(now, replace(known, status=SwimStatus.LEFT, incarnation=message.incarnation))
             self._on_gone(now, known.name)
 
     def refute(self, now: float, incarnation: int, source: str) -> None:
@@ -289,7 +289,7 @@ class MemberStates:
         state.incarnation = min(max(state.incarnation, above) + 1, UINT32_MAX)
         me = state.me
         meta = me.meta if meta is None else meta
-        me = replace(me, status=Status.ALIVE, incarnation=state.incarnation, meta=meta)
+        me = replace(me, status=SwimStatus.ALIVE, incarnation=state.incarnation, meta=meta)
         state.members.put(now, me)
         self._gossip.broadcast(now, Alive(me), me.name, done)
 
@@ -325,7 +325,7 @@ class MemberStates:
             suspicion.due = max(suspicion.due + seconds, now + self._state.config.probe_interval)
 
     def check_invariants(self) -> None:
-        suspects = {member.name for member in self._state.members if member.status is Status.SUSPECT}
+        suspects = {member.name for member in self._state.members if member.status is SwimStatus.SUSPECT}
         assert self.suspicions.keys() == suspects, "the suspicions do not match the suspects"
         assert self._next_check.keys() >= suspects, "a suspicion has no timer"
 
@@ -377,7 +377,7 @@ class MemberStates:
             state.delegate.on_event(now, MemberJoined(member))
             self._on_new_member(now)
             return
-        if known.status is Status.SUSPECT:
+        if known.status is SwimStatus.SUSPECT:
             state.delegate.on_event(now, SuspicionLifted(member, state.origin))
         if known.meta != member.meta:
             state.delegate.on_event(now, MemberUpdated(member, known))

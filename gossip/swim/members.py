@@ -14,7 +14,7 @@ from random import Random
 from typing import Generic, Protocol, Self, TypeVar
 from zlib import crc32
 
-from moot.gossip.messages.member import VERSIONS, Member, Status, is_versioned
+from moot.gossip.messages.member import VERSIONS, Member, SwimStatus, is_versioned
 from moot.gossip.record import Address
 
 T = TypeVar("T")
@@ -313,7 +313,7 @@ class MemberTable(PagedTable[Member]):
         if isinstance(members, TableSnapshot):
             return [member for member in members.rows.differing(self.rows) if is_versioned(member)]
         get = self.get
-        suspect = Status.SUSPECT
+        suspect = SwimStatus.SUSPECT
         changed = (member for member in members if member != get(member.name) or member.status is suspect)
         return list(filter(is_versioned, changed))
 
@@ -358,7 +358,7 @@ class MemberTable(PagedTable[Member]):
         assert self.gone_at.keys() == gone, "gone_at does not match the members that have died or left"
         assert self.live_count == len(members) - len(gone), "live_count is wrong"
         assert self.wire_bytes == sum(map(entry_bytes, members)), "wire_bytes is wrong"
-        versions = Counter((member.versions, member.status is Status.ALIVE) for member in members)
+        versions = Counter((member.versions, member.status is SwimStatus.ALIVE) for member in members)
         assert dict(self._version_counts) == dict(versions), "the counts of versions are wrong"
 
     def _copy_from(self, source: Self) -> None:
@@ -373,7 +373,7 @@ class MemberTable(PagedTable[Member]):
         if member.is_live:
             self.live_count += change
         self.wire_bytes += change * entry_bytes(member)
-        key = (member.versions, member.status is Status.ALIVE)
+        key = (member.versions, member.status is SwimStatus.ALIVE)
         self._version_counts[key] += change
         if not self._version_counts[key]:
             del self._version_counts[key]

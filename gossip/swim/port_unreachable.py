@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from moot.gossip.join_failure import JoinFailure
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Ack, Dead, Ping, StreamResult, Suspect
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import MAPPED_IPV4, Address, Transport
@@ -216,7 +216,7 @@ class UnreachablePorts:
     def _members_at(self, to: Address) -> Iterator[Member]:
         """Other members at that address whose state a proven crash would change."""
         state = self._state
-        worst = Status.SUSPECT if state.config.crash_evidence == "fail" else Status.ALIVE
+        worst = SwimStatus.SUSPECT if state.config.crash_evidence == "fail" else SwimStatus.ALIVE
         mapped = Address(MAPPED_IPV4 + to.ip, to.port)
         for member in state.members:
             is_there = member.address in (to, mapped) and member.name != state.name

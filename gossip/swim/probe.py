@@ -9,7 +9,7 @@ extends the deadlines of later probes.
 from dataclasses import dataclass
 from math import inf
 
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import (
     Ack,
     Dead,
@@ -134,7 +134,7 @@ class Prober:
             return
         sender = self._valid_sender(source, ping)
         full: list[PacketMessage] = [Ack(ping.seq, state.delegate.ack_payload())]
-        if sender is not None and sender.status is Status.DEAD:
+        if sender is not None and sender.status is SwimStatus.DEAD:
             # Deviation: in memberlist the member does not learn that it was declared dead until its next push/pull
             full.append(Dead(sender.incarnation, sender.name, state.name))
         if sender is not None:
@@ -223,7 +223,9 @@ class Prober:
         for peer in state.members.choose(
             state.rng,
             state.config.indirect_checks,
-            lambda peer: peer.status is Status.ALIVE and peer.name not in (me.name, target.name) and is_valid(peer),
+            lambda peer: (
+                peer.status is SwimStatus.ALIVE and peer.name not in (me.name, target.name) and is_valid(peer)
+            ),
         ):
             wants_nack = nacks and state.config.lha_probe and peer.protocol_max >= NACK_PROTOCOL_MIN
             expected += wants_nack
@@ -276,7 +278,7 @@ class Prober:
         state.counters.probes += 1
         me = state.me
         ping = Ping(seq, target.name, me.address, me.name)
-        if config.buddy and target.status is Status.SUSPECT:
+        if config.buddy and target.status is SwimStatus.SUSPECT:
             # Lifeguard's buddy system: send the suspicion with the ping, so that the suspect can refute it in time
             suspicion = Suspect(target.incarnation, target.name, me.name)
             state.send(target.address, ping, suspicion, crc=target.protocol_max >= CRC_PROTOCOL_MIN)

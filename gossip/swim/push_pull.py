@@ -11,7 +11,7 @@ from itertools import islice
 
 from moot.gossip.errors import CommandError
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal, remote_failure
-from moot.gossip.messages.member import Member, Status, is_versioned
+from moot.gossip.messages.member import Member, SwimStatus, is_versioned
 from moot.gossip.messages.swim import Alive, Dead, ErrorReply, PushPull, StreamResult, Suspect
 from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.record import Address, Ticket
@@ -220,7 +220,9 @@ class PushPullSync:
         state = self._state
 
         def accept(member: Member) -> bool:
-            return member.status is Status.ALIVE and member.name != state.name and self._validation.is_valid(member)
+            return (
+                member.status is SwimStatus.ALIVE and member.name != state.name and self._validation.is_valid(member)
+            )
 
         peers = state.members.choose(state.rng, count, accept)
         for peer in peers:
@@ -290,7 +292,9 @@ class PushPullSync:
         if len(found) <= MERGE_MAX:
             return found
         known = sorted((member for member in found if member.name in members), key=lambda member: member.is_live)
-        return known + [member for member in found if member.status is Status.ALIVE and member.name not in members]
+        return known + [
+            member for member in found if member.status is SwimStatus.ALIVE and member.name not in members
+        ]
 
     def _merge_members(self, now: float, members: Sequence[Member]) -> None:
         """Merge one batch now, and the rest after a pause.
@@ -299,10 +303,10 @@ class PushPullSync:
         those members again.
         """
         for member in members[:MERGE_MAX]:
-            if member.status is Status.ALIVE:
+            if member.status is SwimStatus.ALIVE:
                 if self._state.members.get(member.name) is not member:
                     self._member_states.apply_alive(now, Alive(member), is_news=not self._is_catching_up)
-            elif member.status is Status.LEFT:
+            elif member.status is SwimStatus.LEFT:
                 self._member_states.apply_remote(now, Dead(member.incarnation, member.name, member.name))
             else:
                 self._member_states.apply_remote(now, Suspect(member.incarnation, member.name, self._state.name))
@@ -316,7 +320,7 @@ def _version_pairs(members: Collection[Member]) -> Collection[tuple[bytes, bool]
     if isinstance(members, TableSnapshot):
         return members.version_counts
     examples = {(member.versions, member.status): member for member in members}.values()
-    return {(member.versions, member.status is Status.ALIVE) for member in examples if is_versioned(member)}
+    return {(member.versions, member.status is SwimStatus.ALIVE) for member in examples if is_versioned(member)}
 
 
 def versions_conflict(remote: Collection[Member], local: Collection[Member]) -> Refusal | None:

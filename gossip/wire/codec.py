@@ -10,7 +10,7 @@ from msgspec.structs import astuple
 
 from moot.gossip.config import META_MAX
 from moot.gossip.errors import LimitExceeded, WireError
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import (
     Ack,
     Alive,
@@ -61,17 +61,17 @@ def _member(name: str, at: Address, meta: bytes, incarnation: int, state: int, v
     """
     if not name:
         raise WireError("name", "a member without a name")
-    if state > Status.LEFT:
+    if state > SwimStatus.LEFT:
         raise WireError("field", f"member state {state}")
     if len(meta) > META_MAX:
         raise LimitExceeded("meta", f"meta of {len(meta)} bytes, more than {META_MAX}")
     if len(versions) > VERSIONS_MAX:
         raise LimitExceeded("versions", f"a version list of {len(versions)} bytes")
-    return Member(name, at, incarnation, Status(state), meta, versions)
+    return Member(name, at, incarnation, SwimStatus(state), meta, versions)
 
 
 def _alive(incarnation: int, name: str, at: Address, meta: bytes, versions: bytes) -> Alive:
-    return Alive(_member(name, at, meta, incarnation, Status.ALIVE, versions))
+    return Alive(_member(name, at, meta, incarnation, SwimStatus.ALIVE, versions))
 
 
 _SOURCE: Final = {"SourceAddr": _source, "SourceNode": node_name}

@@ -23,7 +23,7 @@ def check_in_simulator(trial: Trial) -> None:
 
 
 def run(scenario: Scenario, seed: int = 0, *, wire: bool = False) -> Result:
-    """Simulate a scenario and judge the run. `Simulator` describes `wire`. Raises GossipError."""
+    """Simulate a scenario and judge the run. `SimulatedBackend` describes `wire`. Raises GossipError."""
     return run_on(SimulatedSession(scenario.cluster, seed, wire=wire), scenario)
 
 

@@ -22,13 +22,13 @@ from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.symptoms import Obstacle
 from moot.lab.model.views import Views
 from moot.lab.session.session import POLL_INTERVAL, Session
-from moot.lab.session.simulator import Simulator
+from moot.lab.session.simulator import SimulatedBackend
 
 T = TypeVar("T")
 
 
 class SimulatedSession(Session):
-    """A session on a new `Simulator`, which describes `wire` and `baseline`. Call `end` when you are done.
+    """A session on a new `SimulatedBackend`, which describes `wire` and `baseline`. Call `end` when you are done.
 
     Its waits raise Aborted once it has used `cpu_limit` seconds of CPU time.
     """
@@ -45,7 +45,7 @@ class SimulatedSession(Session):
         super().__init__(spec)
         self.seed = seed
         self._history = History(seed=seed, source="simulator")
-        self.simulator = Simulator(spec, seed, self._history.add, wire=wire, baseline=baseline)
+        self.simulator = SimulatedBackend(spec, seed, self._history.add, wire=wire, baseline=baseline)
         self._scheduler = self.simulator.scheduler
         self._interpreter = self.simulator.interpreter
         self._next_sample = 0.0

@@ -9,7 +9,7 @@ from typing import Final, assert_never
 from moot.agent.keyring import ATTEMPTS as KEY_ATTEMPTS
 from moot.gossip.faults.model import LinkFault
 from moot.gossip.join_policy import UNTIL_JOINED
-from moot.gossip.messages.member import Status as SwimStatus
+from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.serf import KeyOperation, QueryParams
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import CommandDone, KeysDone, QueryAnswered, QueryDone
@@ -43,7 +43,7 @@ CHECKED_MAX: Final = 100
 ATTACKER: Final = Address(bytes((10, 255, 255, 254)), 7946)
 
 
-class Simulator:
+class SimulatedBackend:
     """Implements `Backend`, and passes the cluster's records to `add`. Every member runs moot's engine.
 
     `wire=True` also serializes messages, without changing the result. Raises ConfigError for an invalid cluster.

@@ -11,7 +11,7 @@ import trio
 from moot.agent.logs import MODULES, REPEAT_AFTER, REPEATS_MAX, EventLog, Logs
 from moot.gossip.counters import Counters
 from moot.gossip.join_failure import FailureKind
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import Query, UserEvent
 from moot.gossip.net.event_feed import EventsLost, NodeEvent, StreamRefused
 from moot.gossip.record import Address, Ticket
@@ -41,7 +41,7 @@ from moot.gossip.swim.events import (
 )
 
 HERE = Address.parse("127.0.0.1", 4648)
-WEB = Member("web", HERE, 1, Status.ALIVE)
+WEB = Member("web", HERE, 1, SwimStatus.ALIVE)
 STAMP = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z"
 
 
@@ -205,7 +205,7 @@ async def test_mistakes_in_what_a_member_advertises_are_reported() -> None:
     event_log = EventLog(logs.logger("serf"), own_name="me")
 
     def joined(name: str, host: str, change: MemberChange = MemberChange.JOIN) -> None:
-        record = Member(name, Address.parse(host, 4648), 1, Status.ALIVE, encode_tags({"id": "5eed"}))
+        record = Member(name, Address.parse(host, 4648), 1, SwimStatus.ALIVE, encode_tags({"id": "5eed"}))
         event_log(MemberEvent(change, SerfMember(record, MemberStatus.ALIVE)))
 
     joined("one", "10.0.0.1")

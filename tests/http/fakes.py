@@ -15,7 +15,7 @@ from moot.agent.keyring import PoolKeys
 from moot.agent.logs import Logs
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import KeyOperation, KeyResponse, QueryParams
 from moot.gossip.net.event_feed import Answers
 from moot.gossip.net.node import Node
@@ -56,7 +56,7 @@ def fake_member(
 ) -> SerfMember:
     """A member that has a server's tags by default."""
     meta = encode_tags(server_tags() if tags is None else tags)
-    lower = Status.ALIVE if status in (MemberStatus.ALIVE, MemberStatus.LEAVING) else Status.DEAD
+    lower = SwimStatus.ALIVE if status in (MemberStatus.ALIVE, MemberStatus.LEAVING) else SwimStatus.DEAD
     return SerfMember(Member(name, Address.parse(ip, port), 1, lower, meta, VERSIONS), status)
 
 

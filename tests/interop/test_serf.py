@@ -11,7 +11,7 @@ import trio
 
 from moot.agent.keyring import key_id
 from moot.gossip.config import LOCAL, WireConfig
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import SerfPushPull
 from moot.gossip.messages.swim import Alive, PushPull
 from moot.gossip.record import Address
@@ -75,7 +75,7 @@ def test_serf_learns_from_moot_of_a_crash_that_the_host_confirms(pool: SerfPool)
 def test_a_name_that_is_too_long_for_moot_does_not_hide_the_state_of_a_real_agent(pool: SerfPool) -> None:
     serf_agent = pool.start("serf", "s")
     at = (serf_agent.host, GOSSIP_PORT)
-    long = Member("x" * 1100, Address(bytes((127, 0, 0, 9)), GOSSIP_PORT), 1, Status.ALIVE)
+    long = Member("x" * 1100, Address(bytes((127, 0, 0, 9)), GOSSIP_PORT), 1, SwimStatus.ALIVE)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as packets:
         packets.sendto(encode(Alive(long)), at)
     until(lambda: long.name in serf_agent.view(), "serf lists it")

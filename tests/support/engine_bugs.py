@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 import pytest
 from msgspec.structs import replace
 
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, UserEvent
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.serf.lamport import RecentMessages
@@ -44,7 +44,7 @@ def failed_probes_ignored(patch: pytest.MonkeyPatch) -> None:
 def any_alive_message_accepted(
     decide: Callable[..., Decision], known: Member | None, received: Member, me: str, reclaimable: bool
 ) -> Decision:
-    if known is not None and known.name != me and known.status is Status.DEAD:
+    if known is not None and known.name != me and known.status is SwimStatus.DEAD:
         return Decision.APPLY
     return decide(known, received, me, reclaimable)
 
@@ -53,7 +53,7 @@ def any_alive_message_accepted(
 def push_pull_ignores_the_dead(
     merge: Callable[..., None], self: PushPullSync, now: float, members: Sequence[Member]
 ) -> None:
-    merge(self, now, [member for member in members if member.status is Status.ALIVE])
+    merge(self, now, [member for member in members if member.status is SwimStatus.ALIVE])
 
 
 @replaces(Membership, "apply_leave_intent")

@@ -18,7 +18,7 @@ from moot.agent.event_handlers import Delivery, Event, EventFilter
 from moot.agent.logs import Log, Logs
 from moot.agent.serf_rpc.session import LogHistory, ServedAgent, Session
 from moot.gossip.errors import CommandError
-from moot.gossip.messages.member import VERSIONS, Member, Status
+from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
 from moot.gossip.messages.serf import Coordinate, KeyOperation, Query, QueryParams, UserEvent
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
@@ -41,7 +41,7 @@ def serf_member(
 ) -> SerfMember:
     """A member as a node would list it."""
     meta = encode_tags(tags or {})
-    return SerfMember(Member(name, Address(ip, port), 1, Status.ALIVE, meta, versions), MemberStatus(status))
+    return SerfMember(Member(name, Address(ip, port), 1, SwimStatus.ALIVE, meta, versions), MemberStatus(status))
 
 
 def user_event(name: str, payload: bytes = b"", ltime: int = 5, *, coalesce: bool = False) -> UserEventReceived:

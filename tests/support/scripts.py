@@ -10,7 +10,7 @@ show                         print the table
 
 from collections.abc import Iterator
 
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Alive, Dead, IndirectPing, PacketMessage, Ping, PushPull, Suspect
 from moot.gossip.record import Address
 from moot.gossip.swim.events import (
@@ -64,7 +64,7 @@ class SwimScript:
         name, _, rest = entry.partition("=")
         inc, _, status = rest.partition(":")
         at = self._addresses.setdefault(name, address(len(self._addresses) + 1))
-        return Member(name, at, int(inc), Status[status.upper() or "ALIVE"])
+        return Member(name, at, int(inc), SwimStatus[status.upper() or "ALIVE"])
 
     def _name(self, at: Address) -> str:
         return next(name for name, known in self._addresses.items() if known == at)

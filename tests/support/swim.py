@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 from moot.gossip.config import LAN, SwimConfig
 from moot.gossip.join_failure import FailureKind, JoinFailure
-from moot.gossip.messages.member import VERSIONS, Member, Status
+from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
 from moot.gossip.messages.swim import Alive, PacketMessage, Ping, StreamMessage
 from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
@@ -33,7 +33,7 @@ def address(last: int, port: int = 7946) -> Address:
 def member(
     name: str,
     inc: int = 1,
-    status: Status = Status.ALIVE,
+    status: SwimStatus = SwimStatus.ALIVE,
     *,
     at: Address | None = None,
     meta: bytes = b"",
@@ -202,7 +202,7 @@ class SwimDriver(Driver):
     def member(self, name: str) -> Member | None:
         return self.swim.members.get(name)
 
-    def status(self, name: str) -> Status | None:
+    def status(self, name: str) -> SwimStatus | None:
         known = self.member(name)
         return None if known is None else known.status
 

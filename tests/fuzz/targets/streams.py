@@ -6,7 +6,7 @@ from contextlib import suppress
 import msgpack
 
 from moot.gossip.errors import WireError
-from moot.gossip.messages.member import Status
+from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.serf import EventSlot
 from moot.gossip.messages.swim import Ack, ErrorReply, Ping, PushPull, StreamMessage
 from moot.gossip.wire import codec, packet, stream
@@ -103,6 +103,6 @@ def _contents() -> Iterator[bytes]:
     state = serf.push_pull(
         dict.fromkeys(names, 9), left=names[-2:], ltime=10, events=[None, EventSlot(2, [("a", b"b")])], event_ltime=3
     )
-    for status in Status:
+    for status in SwimStatus:
         members = [swim.member(name, 2, status, at=PEERS.get(name)) for name in names]
-        yield codec.encode(PushPull(status is Status.ALIVE, members, state))
+        yield codec.encode(PushPull(status is SwimStatus.ALIVE, members, state))

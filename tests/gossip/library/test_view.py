@@ -16,7 +16,7 @@ from moot.gossip.library.lifetime import Lifetime
 from moot.gossip.library.streams import UNREAD_MAX
 from moot.gossip.library.view import View
 from moot.gossip.messages import serf
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.record import Address
 from moot.gossip.serf import events
 from moot.gossip.serf.events import MemberChange
@@ -33,7 +33,7 @@ def view() -> View:
 
 
 def entry(name: str, status: str = "alive", **tags: str) -> SerfMember:
-    return SerfMember(Member(name, ADDRESS, 1, Status.ALIVE, encode_tags(tags)), MemberStatus(status))
+    return SerfMember(Member(name, ADDRESS, 1, SwimStatus.ALIVE, encode_tags(tags)), MemberStatus(status))
 
 
 def changed(change: str, name: str, status: str = "alive", **tags: str) -> events.MemberEvent:

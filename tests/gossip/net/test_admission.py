@@ -14,7 +14,7 @@ from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
 from moot.gossip.join_failure import FailureKind, Refusal
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Alive, ErrorReply, PushPull, StreamMessage
 from moot.gossip.net import JoinOutcome, Node
 from moot.gossip.net.interfaces import interface_addresses, is_this_host
@@ -35,7 +35,7 @@ OTHER_HOST = Address.parse("192.0.2.1", 7946)
 """An address that is reserved for documentation. The tests send nothing to it."""
 
 NOMAD_SERVER = member("s1.global", meta=encode_tags(SERVER))
-CONSUL_NAMESAKE = member("a", status=Status.DEAD, meta=encode_tags({"role": "consul", "vsn": "2"}))
+CONSUL_NAMESAKE = member("a", status=SwimStatus.DEAD, meta=encode_tags({"role": "consul", "vsn": "2"}))
 ALERTMANAGER = member("01HQ", versions=bytes((1, 5, 2, 0, 0, 0)))
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from moot.gossip.messages.member import VERSIONS, Member, Status
+from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
 from moot.gossip.messages.serf import JoinIntent, NodeFilter, Query, TagFilter, UserEvent
 from moot.gossip.messages.swim import Alive, PacketMessage, Ping, Suspect, User
 from moot.gossip.record import Address
@@ -38,7 +38,7 @@ def datagrams() -> Iterator[bytes]:
         kinds: list[list[PacketMessage]] = [
             [Ping(n, "victim", NOWHERE, "x") for n in numbers[:8]],
             [Suspect(n, "victim", f"j{n}") for n in numbers],
-            [Alive(Member("b", NOWHERE, 0, Status.ALIVE, bytes([n % 250]), VERSIONS)) for n in numbers],
+            [Alive(Member("b", NOWHERE, 0, SwimStatus.ALIVE, bytes([n % 250]), VERSIONS)) for n in numbers],
             [User(JoinIntent(n, "other")) for n in numbers],
             [User(UserEvent(n, "e")) for n in numbers],
             [User(Query(n, n, NOWHERE, "x", [expensive], 1, 5, 10**9, "q", b"")) for n in numbers[:15]],

@@ -3,7 +3,7 @@
 import pytest
 
 from moot.gossip.config import WireConfig
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import SerfPushPull, UserEvent
 from moot.gossip.messages.swim import Alive, Dead, PushPull
 from moot.gossip.net.streams import MEMORY_MAX
@@ -73,7 +73,7 @@ def test_unknown_names_cost_little_and_the_others_are_merged() -> None:
 def test_members_that_left_long_ago_do_not_delay_others() -> None:
     """Old agents list all members that ever left in every push/pull."""
     node = SerfDriver()
-    left = [member(f"gone{number}", 1, Status.LEFT) for number in range(2 * MERGE_MAX)]
+    left = [member(f"gone{number}", 1, SwimStatus.LEFT) for number in range(2 * MERGE_MAX)]
     node.sync(push_pull(), [*left, member("b")], join=True)
     assert node.status("b") is MemberStatus.ALIVE
     assert all(timer.kind is not Timer.MERGE for timer in node.timers)
@@ -81,7 +81,7 @@ def test_members_that_left_long_ago_do_not_delay_others() -> None:
 
 def test_a_member_that_left_is_merged_after_many_others() -> None:
     node = SerfDriver("b")
-    node.sync(push_pull({"b": 4}, left=["b"]), [*MANY[: 2 * MERGE_MAX], member("b", 1, Status.LEFT)])
+    node.sync(push_pull({"b": 4}, left=["b"]), [*MANY[: 2 * MERGE_MAX], member("b", 1, SwimStatus.LEFT)])
     node.run(0.1, Timer.MERGE)
     assert node.status("b") is MemberStatus.LEFT
     assert len(node.serf.members()) == 2 * MERGE_MAX + 2
@@ -103,8 +103,8 @@ def test_simulated_tables_are_merged_in_as_few_steps_as_real_ones() -> None:
     table = MemberTable(name_index)
     node = SwimDriver(name_index=name_index)
     for other in MANY[: MERGE_MAX + 1]:
-        node.swim.members.put(0.0, member(other.name, 1, Status.DEAD))
-        table.put(0.0, member(other.name, 1, Status.DEAD))
+        node.swim.members.put(0.0, member(other.name, 1, SwimStatus.DEAD))
+        table.put(0.0, member(other.name, 1, SwimStatus.DEAD))
     node.request(PushPull(False, table.snapshot()))
     assert all(timer.kind is not Timer.MERGE for timer in node.timers)
 
@@ -116,7 +116,7 @@ def test_a_peer_can_read_the_push_pull_of_an_agent_at_all_its_limits() -> None:
     # long names without meta take most space in Serf's state, those with meta in SWIM's
     for wave, meta in ((0, 0), (1, 512), (2, 512), (3, 0)):
         for number in range(wave * 8000, (wave + 1) * 8000):
-            claim = Member(f"{number:01000}", address, 2**32 - 2, Status.ALIVE, bytes(meta))
+            claim = Member(f"{number:01000}", address, 2**32 - 2, SwimStatus.ALIVE, bytes(meta))
             node.receive(Alive(claim))
             if wave < 3:
                 node.receive(Dead(claim.incarnation, claim.name, "other"))

@@ -16,7 +16,7 @@ from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CryptoError
 from moot.gossip.join_failure import FailureKind, JoinFailure
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Ack, ErrorReply, Ping, PushPull, StreamMessage, User
 from moot.gossip.net import streams as streams_module
 from moot.gossip.net.event_feed import NodeEvent, StreamRefused
@@ -259,7 +259,7 @@ async def test_the_stream_that_holds_most_memory_is_closed(monkeypatch: pytest.M
 
 @pytest.mark.slow
 async def test_a_large_push_pull_leaves_time_for_other_tasks() -> None:
-    members = [Member(f"node-{number}", Address(bytes(4), 1), 1, Status.ALIVE) for number in range(10_000)]
+    members = [Member(f"node-{number}", Address(bytes(4), 1), 1, SwimStatus.ALIVE) for number in range(10_000)]
     data = frame(PushPull(False, members), WireConfig(compress=True), None, dialer=True)
     async with serving() as server, another_task() as turns:
         assert await server.exchange(data) == server.reply
@@ -342,7 +342,7 @@ async def test_requests_to_other_servers_fail_with_the_cause(
 async def test_a_slow_reply_gets_more_time_while_it_keeps_arriving(
     autojump_clock: MockClock, pieces: int, arrives: bool
 ) -> None:
-    members = [Member(f"m{number}", Address(bytes(4), 1), 1, Status.ALIVE) for number in range(9)]
+    members = [Member(f"m{number}", Address(bytes(4), 1), 1, SwimStatus.ALIVE) for number in range(9)]
     data = frame(PushPull(True, members), WIRE, None, dialer=False)
     ours, theirs = memory_stream_pair()
     transport = Mock(dial=AsyncMock(return_value=ours))

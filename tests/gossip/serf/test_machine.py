@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from moot.gossip.errors import CommandError
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import (
     EventSlot,
     JoinIntent,
@@ -56,12 +56,12 @@ query_names = st.sampled_from(("load", "_serf_ping", "_serf_conflict", "_serf_li
 payloads = st.sampled_from((b"", b"x"))
 
 
-def record(name: str, inc: int, status: Status = Status.ALIVE) -> Member:
+def record(name: str, inc: int, status: SwimStatus = SwimStatus.ALIVE) -> Member:
     """`me` has its real address, so that messages about it are not name conflicts."""
     return Member(name, address(1 if name == "me" else 2 + NAMES.index(name)), inc, status)
 
 
-records = st.builds(record, names, incarnations, st.sampled_from(Status))
+records = st.builds(record, names, incarnations, st.sampled_from(SwimStatus))
 swim_messages = st.one_of(
     st.builds(Alive, st.builds(record, names, incarnations)),
     st.builds(Suspect, incarnations, names, names),
@@ -211,13 +211,13 @@ class SerfMachine(RuleBasedStateMachine):
     def listed_members_are_live_exactly_if_swim_agrees(self) -> None:
         for member in self.serf.members():
             row = self.serf.swim.members.get(member.name)
-            live = row is not None and row.status <= Status.SUSPECT
+            live = row is not None and row.status <= SwimStatus.SUSPECT
             assert live is (member.status in (MemberStatus.ALIVE, MemberStatus.LEAVING)), member
 
     @invariant()
     def live_members_are_listed_or_pruned(self) -> None:
         for row in self.serf.swim.members:
-            if row.status <= Status.SUSPECT and self.serf.member(row.name) is None:
+            if row.status <= SwimStatus.SUSPECT and self.serf.member(row.name) is None:
                 assert self.serf.membership.pruned.get(row.name) is not None
 
     @invariant()

@@ -5,7 +5,7 @@ from unittest.mock import ANY
 import pytest
 
 from moot.gossip.config import SerfConfig
-from moot.gossip.messages.member import Status
+from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.serf import LeaveIntent
 from moot.gossip.messages.swim import Ack, Ping
 from moot.gossip.record import Address
@@ -109,7 +109,7 @@ def test_old_messages_do_not_bring_a_pruned_member_back() -> None:
     node = after_prune()
     node.sync(push_pull({"b": 4}), [member("b", 3)], join=True)
     node.receive(alive("b", 2))
-    node.sync(push_pull({"b": 4}), [member("b", 3, Status.LEFT)])
+    node.sync(push_pull({"b": 4}), [member("b", 3, SwimStatus.LEFT)])
     assert node.status("b") is None
     assert node.serf.swim.members.get("b") is None
     assert node.serf.counters.guard_refusals == 2
@@ -201,7 +201,7 @@ def test_old_messages_are_accepted_when_the_prune_has_expired(memory: float, aft
 
 def test_a_peer_that_missed_the_prune_receives_it_again() -> None:
     node = after_prune()
-    node.sync(push_pull({"b": 9}), [member("b", 3, Status.DEAD)])  # this peer has seen the prune
+    node.sync(push_pull({"b": 9}), [member("b", 3, SwimStatus.DEAD)])  # this peer has seen the prune
     node.sync(push_pull({"b": 0}), [member("b", 4)])  # this peer may have seen a restart
     assert node.gossip() == []
     node = after_prune()
@@ -209,7 +209,7 @@ def test_a_peer_that_missed_the_prune_receives_it_again() -> None:
     assert node.gossip() == []
     node.serf.membership.pruned.checking.clear()
     for _ in range(3):
-        node.sync(push_pull({"b": 4}), [member("b", 3, Status.DEAD)])
+        node.sync(push_pull({"b": 4}), [member("b", 3, SwimStatus.DEAD)])
     assert node.gossip() == [LeaveIntent(9, "b", True)]
 
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from moot.gossip.config import LAN, SerfConfig
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import JoinIntent, Query, UserEvent
 from moot.gossip.messages.swim import Ack, Alive, Ping, PushPull
 from moot.gossip.record import Address
@@ -156,10 +156,10 @@ def test_an_agent_exits_if_the_pool_has_a_running_member_of_its_name(mode: str, 
     assert len(node.take(NameConflict)) == conflicts
 
 
-@pytest.mark.parametrize("status", [Status.ALIVE, Status.DEAD, Status.LEFT])
-def test_an_agent_replaces_a_member_of_its_name_that_is_gone(node: SerfDriver, status: Status) -> None:
+@pytest.mark.parametrize("status", [SwimStatus.ALIVE, SwimStatus.DEAD, SwimStatus.LEFT])
+def test_an_agent_replaces_a_member_of_its_name_that_is_gone(node: SerfDriver, status: SwimStatus) -> None:
     push_pull_with(node, member("b"), replace(OTHER, status=status))
-    assert len(name_checks(node)) == (status is Status.ALIVE)
+    assert len(name_checks(node)) == (status is SwimStatus.ALIVE)
     for ping in name_checks(node):
         node.fail(ping)
     assert node.take(NameInUse) == []
@@ -200,4 +200,4 @@ def test_a_name_check_that_ends_after_a_leave_does_not_revive_the_agent(node: Se
     node.serf.leave(node.now)
     node.run(1.0)
     node.fail(ping)
-    assert node.serf.swim.me.status is Status.LEFT
+    assert node.serf.swim.me.status is SwimStatus.LEFT

@@ -6,7 +6,7 @@ from typing import Literal, TypeAlias
 import pytest
 
 from moot.gossip.config import LAN
-from moot.gossip.messages.member import Status
+from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, Ping
 from moot.gossip.record import Address
 from moot.gossip.swim.address_changes import ATTEMPTS, CHECKS_MAX, RECHECK_INTERVAL, REFUTE_TIME
@@ -99,7 +99,7 @@ def test_probes_of_the_old_address_say_nothing_about_the_new_one(node: Pool) -> 
     node.receive(Dead(5, "b", "c"))
     node.swim.member_states.apply_alive(node.now, alive("b", at=NEW), vacated=True)
     node.run(LAN.probe_interval, Timer.PROBE_DEADLINE)
-    assert node.status("b") is Status.ALIVE
+    assert node.status("b") is SwimStatus.ALIVE
     assert node.contacts.get("b", "packet") is node.contacts.get("b", "stream") is None
 
 
@@ -185,7 +185,7 @@ def test_we_do_not_answer_for_a_former_address_of_our_own(node: Pool) -> None:
 def test_an_outdated_message_does_not_revive_a_dead_member(node: Pool) -> None:
     node.receive(Dead(5, "b", "c"), alive("b", 9, at=NEW))
     node.wait(30.0, {})
-    assert (node.status("b"), node.dialled.count(NEW)) == (Status.DEAD, ATTEMPTS)
+    assert (node.status("b"), node.dialled.count(NEW)) == (SwimStatus.DEAD, ATTEMPTS)
 
 
 @pytest.mark.parametrize(("first", "seconds"), [(NEW, SOON), (NEWER, 2 * SOON)], ids=["second", "third"])
@@ -209,17 +209,17 @@ def test_a_claim_that_may_be_older_than_a_leave_needs_an_answer(
 ) -> None:
     node.receive(*messages)
     node.wait(30.0, {NEW: "udp"} if is_running else {})
-    assert (node.status("b"), node.address()) == ((Status.ALIVE, NEW) if is_running else (Status.LEFT, OLD))
+    assert (node.status("b"), node.address()) == ((SwimStatus.ALIVE, NEW) if is_running else (SwimStatus.LEFT, OLD))
 
 
 @pytest.mark.parametrize("before", [[], [Dead(5, "b", "c")]], ids=["listed", "failed"])
 def test_a_member_that_leaves_from_a_new_address_returns_only_by_a_refutation(node: Pool, before: list[Dead]) -> None:
     node.receive(*before, alive("b", 7, at=NEW), Dead(7, "b", "b"))
     node.wait(30.0, {NEW: "udp"})
-    assert node.status("b") is Status.LEFT
+    assert node.status("b") is SwimStatus.LEFT
     node.receive(alive("b", 8, at=NEW))
     node.wait(SOON, {NEW: "udp"})
-    assert (node.status("b"), node.address()) == (Status.ALIVE, NEW)
+    assert (node.status("b"), node.address()) == (SwimStatus.ALIVE, NEW)
 
 
 @pytest.mark.parametrize("source", ["b", "c"], ids=["left", "dead"])

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from moot.gossip.config import LAN, WireConfig
 from moot.gossip.errors import ConfigError
-from moot.gossip.messages.member import Status
+from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.swim import Alive, Dead, Ping, Suspect
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.gossip import BroadcastQueue
@@ -199,7 +199,7 @@ def test_a_ping_carries_broadcasts() -> None:
 def test_a_leave_ends_after_its_broadcast_or_its_timeout(peers: str, timeout: float, seconds: float) -> None:
     node = SwimDriver(*peers)
     ticket = node.leave(timeout)
-    assert (node.status("me"), node.take(BroadcastFinished)) == (Status.LEFT, [])
+    assert (node.status("me"), node.take(BroadcastFinished)) == (SwimStatus.LEFT, [])
     node.run(seconds)
     assert node.take(BroadcastFinished) == [BroadcastFinished(ticket, timeout < seconds)]
     assert set(node.sent(Dead)) == {(member(name).address, Dead(1, "me", "me")) for name in peers}

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError
-from moot.gossip.messages.member import VERSIONS, Status
+from moot.gossip.messages.member import VERSIONS, SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Ping, PushPull, Suspect
 from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
@@ -14,7 +14,7 @@ from moot.gossip.swim.state import UINT32_MAX
 from moot.gossip.wire.codec import size_of
 from tests.support.swim import ME, PEER, Sent, SwimDriver, address, alive, member
 
-A = Status.ALIVE
+A = SwimStatus.ALIVE
 
 
 @pytest.mark.slow
@@ -53,7 +53,7 @@ def test_a_message_that_fits_into_no_packet_is_not_queued() -> None:
     before = len(node.swim.gossip.queue)
     node.receive(alive("x" * 1000, meta=bytes(500)))
     node.receive(Suspect(1, "x" * 1000, "y" * 1000))
-    assert node.status("x" * 1000) is Status.SUSPECT
+    assert node.status("x" * 1000) is SwimStatus.SUSPECT
     assert len(node.swim.gossip.queue) == before
 
 
@@ -74,7 +74,7 @@ def test_a_flood_of_names_leaves_no_rows_behind() -> None:
     node.receive(*(Dead(1, name, "x") for name in names))
     node.run(LAN.gossip_to_the_dead_time + 5)
     assert node.swim.members.rows.length < 100
-    assert node.member("b") == member("b", 1, Status.SUSPECT)
+    assert node.member("b") == member("b", 1, SwimStatus.SUSPECT)
 
 
 def test_flapping_leaves_few_timers_behind() -> None:
@@ -87,7 +87,7 @@ def test_flapping_leaves_few_timers_behind() -> None:
 def test_messages_that_cannot_be_refuted_are_ignored() -> None:
     node = SwimDriver()
     node.receive(alive("b", UINT32_MAX), Suspect(UINT32_MAX, "b", "x"), Dead(UINT32_MAX, "b", "x"))
-    node.request(PushPull(False, [member("b", UINT32_MAX, status) for status in Status]))
+    node.request(PushPull(False, [member("b", UINT32_MAX, status) for status in SwimStatus]))
     assert node.status("b") is A
 
 

@@ -7,7 +7,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from msgspec.structs import replace
 
 from moot.gossip.errors import CommandError
-from moot.gossip.messages.member import VERSIONS, Member, Status
+from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
 from moot.gossip.messages.swim import (
     Ack,
     Alive,
@@ -36,10 +36,10 @@ addresses = st.builds(
 )
 versions = st.sampled_from([VERSIONS, VERSIONS, b"", bytes(6), bytes((1, 2, 9, 1, 1, 1)), b"\x01"])
 members = st.builds(
-    Member, names, addresses, incarnations, st.sampled_from(Status), st.sampled_from([b"", b"x"]), versions
+    Member, names, addresses, incarnations, st.sampled_from(SwimStatus), st.sampled_from([b"", b"x"]), versions
 )
 state_messages = st.one_of(
-    st.builds(lambda member: Alive(replace(member, status=Status.ALIVE)), members),
+    st.builds(lambda member: Alive(replace(member, status=SwimStatus.ALIVE)), members),
     st.builds(Suspect, incarnations, names, names),
     st.builds(Dead, incarnations, names, names),
 )
@@ -74,7 +74,7 @@ class SwimMachine(RuleBasedStateMachine):
     @initialize(more=st.lists(st.sampled_from(NAMES[1:4]), unique=True))
     def some_members(self, more: list[str]) -> None:
         for at, name in enumerate(more):
-            self.node.receive(Alive(Member(name, Address(bytes((127, 0, 0, 2 + at)), 7946), 1, Status.ALIVE)))
+            self.node.receive(Alive(Member(name, Address(bytes((127, 0, 0, 2 + at)), 7946), 1, SwimStatus.ALIVE)))
 
     @rule(messages=st.lists(packet_messages, max_size=4), source=addresses)
     def receive(self, messages: list[PacketMessage], source: Address) -> None:
@@ -126,7 +126,7 @@ class SwimMachine(RuleBasedStateMachine):
 
     @invariant()
     def the_local_member_is_alive_until_it_leaves(self) -> None:
-        assert self.node.swim.me.status is (Status.LEFT if self.left else Status.ALIVE)
+        assert self.node.swim.me.status is (SwimStatus.LEFT if self.left else SwimStatus.ALIVE)
 
     @invariant()
     def incarnation_never_falls_while_the_address_stays(self) -> None:
@@ -149,7 +149,7 @@ class SwimMachine(RuleBasedStateMachine):
         for broadcast in self.node.take(BroadcastFinished):
             self.broadcasts.remove(broadcast.ticket)
         self.node.events.clear()
-        alive = {m.name for m in self.node.swim.members if m.status <= Status.SUSPECT}
+        alive = {m.name for m in self.node.swim.members if m.status <= SwimStatus.SUSPECT}
         assert self.live == alive
 
     @invariant()

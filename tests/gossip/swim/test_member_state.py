@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from moot.gossip.config import LAN
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Alive, Dead, Suspect
 from moot.gossip.record import MAPPED_IPV4, Address
 from moot.gossip.swim.effects import Timer
@@ -19,7 +19,7 @@ from moot.gossip.swim.events import (
 from moot.gossip.swim.member_state import Decision, decide_alive, decide_dead, decide_suspect
 from tests.support.swim import ME, SwimDriver, address, alive, member
 
-A, S, D, L = Status.ALIVE, Status.SUSPECT, Status.DEAD, Status.LEFT
+A, S, D, L = SwimStatus.ALIVE, SwimStatus.SUSPECT, SwimStatus.DEAD, SwimStatus.LEFT
 STALE, APPLY, REFUTE, CONFLICT = Decision.STALE, Decision.APPLY, Decision.REFUTE, Decision.CONFLICT
 MOVED = address(77)
 
@@ -28,7 +28,7 @@ MOVED = address(77)
     ("status", "suspect", "dead"),
     [(A, APPLY, APPLY), (S, Decision.CONFIRM, APPLY), (D, STALE, STALE), (L, STALE, STALE)],
 )
-def test_decisions_by_status_and_incarnation(status: Status, suspect: Decision, dead: Decision) -> None:
+def test_decisions_by_status_and_incarnation(status: SwimStatus, suspect: Decision, dead: Decision) -> None:
     known = member("b", 5, status)
     assert [decide_alive(known, member("b", inc), "me", False) for inc in (4, 5, 6)] == [STALE, STALE, APPLY]
     assert [decide_suspect(known, Suspect(inc, "b", "x"), "me") for inc in (4, 5, 6)] == [STALE, suspect, suspect]
@@ -41,9 +41,9 @@ def test_only_an_alive_message_adds_an_unknown_member() -> None:
     assert decide_dead(None, Dead(5, "b", "x"), "me", False) is STALE
 
 
-@pytest.mark.parametrize("status", Status)
+@pytest.mark.parametrize("status", SwimStatus)
 @pytest.mark.parametrize("reclaimable", [False, True])
-def test_only_the_reclaimable_name_of_a_dead_or_left_member_moves(status: Status, reclaimable: bool) -> None:
+def test_only_the_reclaimable_name_of_a_dead_or_left_member_moves(status: SwimStatus, reclaimable: bool) -> None:
     known = member("b", 5, status)
     moves = APPLY if reclaimable and status in (D, L) else CONFLICT
     for at in (MOVED, Address(MAPPED_IPV4 + known.address.ip, 7946)):  # addresses are compared as bytes

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from moot.gossip.config import SerfConfig
-from moot.gossip.messages.member import Status
+from moot.gossip.messages.member import SwimStatus
 from moot.gossip.serf.members import MemberStatus, SerfMember, SerfTable
 from moot.gossip.sim import VirtualPool
 from moot.gossip.swim.members import PAGE, MemberTable, NameIndex, Pages, ProbeOrder
@@ -57,11 +57,11 @@ def test_a_copied_table_is_independent_and_rows_are_reused_when_no_table_needs_t
     index = NameIndex(shared=True)
     copy, original = table_of("b", index=index), table_of(*"abc", index=index)
     original.copy_to([copy])
-    copy.put(1.0, member("b", 2, Status.DEAD))
+    copy.put(1.0, member("b", 2, SwimStatus.DEAD))
     copy.drop("c")
     assert list(original) == [member(name) for name in "bac"]
     assert (len(copy), copy.live_count, copy.gone_at) == (2, 1, {"b": 1.0})
-    assert original.differing(copy.snapshot()) == [member("b", 2, Status.DEAD)]
+    assert original.differing(copy.snapshot()) == [member("b", 2, SwimStatus.DEAD)]
     assert copy.differing(original.snapshot()) == [member("b"), member("c")]
     assert index.rows["c"] == 2
     original.drop("c")
@@ -115,10 +115,10 @@ def test_random_choices_are_distinct_and_find_the_only_candidate_of_a_small_tabl
 
 
 @pytest.mark.slow
-@given(st.lists(st.tuples(st.sampled_from("abcde"), st.sampled_from([*Status, None])), max_size=40))
-def test_counts_follow_the_rows(changes: list[tuple[str, Status | None]]) -> None:
+@given(st.lists(st.tuples(st.sampled_from("abcde"), st.sampled_from([*SwimStatus, None])), max_size=40))
+def test_counts_follow_the_rows(changes: list[tuple[str, SwimStatus | None]]) -> None:
     table = MemberTable(NameIndex())
-    model: dict[str, Status] = {}
+    model: dict[str, SwimStatus] = {}
     for at, (name, status) in enumerate(changes):
         if status is None:
             if name in model:
@@ -129,8 +129,8 @@ def test_counts_follow_the_rows(changes: list[tuple[str, Status | None]]) -> Non
             model[name] = status
         assert {m.name: m.status for m in table} == model
         assert len(table) == len(model)
-        assert table.live_count == sum(status <= Status.SUSPECT for status in model.values())
-        assert set(table.gone_at) == {name for name, status in model.items() if status > Status.SUSPECT}
+        assert table.live_count == sum(status <= SwimStatus.SUSPECT for status in model.values())
+        assert set(table.gone_at) == {name for name, status in model.items() if status > SwimStatus.SUSPECT}
 
 
 @given(st.integers(0, 60), st.integers(0, 20), st.integers(0, 59), st.integers())
@@ -158,7 +158,7 @@ def test_the_ring_skips_dead_and_removed_members() -> None:
     (first, second) = (table.after("a", number) for number in (1, 2))
     assert first is not None
     assert second is not None
-    table.put(1.0, replace(first, status=Status.DEAD, incarnation=1))
+    table.put(1.0, replace(first, status=SwimStatus.DEAD, incarnation=1))
     assert table.after("a", 1) is second
     table.drop(second.name)
     assert table.after("a", 1) not in (first, second, None)

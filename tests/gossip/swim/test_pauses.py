@@ -3,7 +3,7 @@
 import pytest
 
 from moot.gossip.config import LAN
-from moot.gossip.messages.member import Status
+from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.swim import Ack, Nack, Ping, Suspect
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import MemberGone, MemberSuspected, Paused, ProbeFailed
@@ -49,7 +49,7 @@ def test_suspicions_are_extended(after: float, refutes: bool) -> None:
     node.run(after)  # of 4 seconds
     pause(node, 60.0)
     node.run(0.9)
-    assert node.status("b") is Status.SUSPECT
+    assert node.status("b") is SwimStatus.SUSPECT
     if refutes:
         node.alive("b", inc=2)
     node.run(2.0)
@@ -63,7 +63,7 @@ def test_a_starved_process_detects_a_failure_and_suspects_no_healthy_member() ->
         pings, node.packets = node.sent(Ping), []
         node.now += 1.6
         node.receive(*(Ack(ping.seq) for _, ping in pings if ping.node == "healthy"))
-    assert node.status("dark") is Status.DEAD
+    assert node.status("dark") is SwimStatus.DEAD
     assert [event.member.name for event in node.take(MemberSuspected)] == ["dark"]
     assert sum(node.swim.counters.probe_rtts.counts) == 0
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from moot.gossip.config import LAN, LOCAL, WAN, SwimConfig
-from moot.gossip.messages.member import Status
+from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Nack, PacketMessage, Ping, Suspect
 from moot.gossip.record import MAPPED_IPV4, Address, Transport
 from moot.gossip.swim.effects import Timer
@@ -55,7 +55,7 @@ def node() -> Pool:
 
 def test_a_member_is_dead_when_both_transports_keep_refusing(node: Pool) -> None:
     node.crash()
-    assert node.status("b") is Status.DEAD
+    assert node.status("b") is SwimStatus.DEAD
     (gone,) = node.take(MemberGone)
     assert (gone.member.name, gone.source) == ("b", "me")
     assert len(node.take(CrashProven)) == node.swim.counters.crashes_proven == 1
@@ -70,7 +70,7 @@ def test_one_transport_only_starts_a_probe(node: Pool, transport: Transport, pin
     for _ in range(20):
         node.run(0.1)
         node.refuse(transport)
-    assert node.status("b") is Status.SUSPECT  # because the probe failed
+    assert node.status("b") is SwimStatus.SUSPECT  # because the probe failed
     assert [failed.member.name for failed in node.take(ProbeFailed)][:1] == ["b"]
     assert node.take(CrashProven) == []
 
@@ -81,7 +81,7 @@ def test_refusals_must_last_three_probe_intervals_except_on_one_host(config: Swi
     node.keep_refusing(seconds - 0.1)
     assert node.take(CrashProven) == []
     node.keep_refusing(0.2)
-    assert node.status("b") is Status.DEAD
+    assert node.status("b") is SwimStatus.DEAD
 
 
 @pytest.mark.parametrize("transport", ["packet", "stream"])
@@ -112,7 +112,7 @@ def test_two_firewall_reloads_do_not_add_up_to_a_crash(node: Pool) -> None:
 
 def test_a_suspect_gets_the_suspicion_with_each_attempt(node: Pool) -> None:
     node.keep_refusing(1.5)
-    assert node.status("b") is Status.SUSPECT
+    assert node.status("b") is SwimStatus.SUSPECT
     node.packets.clear()
     node.run(1.0, Timer.PORT_CHECK)
     assert node.sent(Suspect) == [(B, Suspect(1, "b", "me"))]
@@ -169,7 +169,7 @@ def test_after_an_indirect_ack_refusals_are_ignored_for_a_minute(node: Pool) -> 
         node.run(1.0)
         node.refuse("packet", "stream")
         assert node.dials() == 0
-    assert node.status("b") is Status.ALIVE
+    assert node.status("b") is SwimStatus.ALIVE
 
 
 def test_a_relay_does_not_check_its_target(node: Pool) -> None:
@@ -182,10 +182,10 @@ def test_a_relay_does_not_check_its_target(node: Pool) -> None:
 def test_detection_can_be_disabled_or_only_start_a_suspicion() -> None:
     off = Pool(crash_evidence="off")
     off.refuse("packet", "stream")
-    assert (off.pings(), off.dials(), off.status("b")) == (0, 0, Status.ALIVE)
+    assert (off.pings(), off.dials(), off.status("b")) == (0, 0, SwimStatus.ALIVE)
     mild = Pool(config=LOCAL, crash_evidence="suspect")
     mild.keep_refusing(0.3)
-    assert mild.status("b") is Status.SUSPECT
+    assert mild.status("b") is SwimStatus.SUSPECT
     (suspected,) = mild.take(MemberSuspected)
     assert suspected.source == "me"
 
@@ -195,7 +195,7 @@ def test_only_addresses_of_live_peers_are_checked(node: Pool) -> None:
         node.refuse("packet", "stream", at=at)
     node.receive(Dead(1, "b", "b"))
     node.refuse("packet", "stream")
-    assert (node.status("b"), node.streams) == (Status.LEFT, [])
+    assert (node.status("b"), node.streams) == (SwimStatus.LEFT, [])
 
 
 def test_a_mapped_ipv4_address_matches_its_plain_form(node: Pool) -> None:
@@ -204,7 +204,7 @@ def test_a_mapped_ipv4_address_matches_its_plain_form(node: Pool) -> None:
     at = Address(mapped.ip[12:], 7946)
     node.refuse("packet", "stream", at=at)
     node.crash(at=mapped)
-    assert node.status("m") is Status.DEAD
+    assert node.status("m") is SwimStatus.DEAD
 
 
 def test_forged_reports_start_a_limited_number_of_checks(node: Pool) -> None:
@@ -224,7 +224,7 @@ def test_reports_are_ignored_for_a_while_after_a_proven_crash(node: Pool) -> Non
     node.run(5.0)
     node.receive(alive("b", 9, at=B))
     node.crash()
-    assert node.status("b") is Status.DEAD
+    assert node.status("b") is SwimStatus.DEAD
 
 
 def test_a_member_that_leaves_checks_nothing(node: Pool) -> None:

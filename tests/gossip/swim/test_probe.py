@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from moot.gossip.config import LAN
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Nack, Ping, Suspect, short_ping
 from moot.gossip.record import Address
 from moot.gossip.swim.delegate import Delegate
@@ -79,7 +79,7 @@ def test_a_failed_probe_starts_a_suspicion_and_missing_nacks_worsen_health(peers
     node.receive(*[Nack(ping.seq)] * nacks)
     assert (node.swim.counters.probes, node.swim.counters.probes_failed) == (1, 0)
     node.run(0.1)
-    assert node.status(ping.node) is Status.SUSPECT
+    assert node.status(ping.node) is SwimStatus.SUSPECT
     assert node.take(ProbeFailed) == [ProbeFailed(member(ping.node), len(peers) - 1, nacks)]
     assert node.swim.health_score == node.swim.counters.probes_failed == 1
 
@@ -102,21 +102,21 @@ def test_a_late_ack_ends_the_probe_without_a_round_trip_time(direct: bool) -> No
     node.run(0.7)
     node.receive(Ack(ping.seq), source=member(ping.node).address if direct else PEER)
     node.run(0.5)
-    assert (node.status(ping.node), node.take(ProbeFailed), node.take(tuple)) == (Status.ALIVE, [], [])
+    assert (node.status(ping.node), node.take(ProbeFailed), node.take(tuple)) == (SwimStatus.ALIVE, [], [])
     contact = node.contacts.get(ping.node, "packet")
     assert contact is not None
     assert contact.answered is direct
 
 
-@pytest.mark.parametrize(("offset", "status"), [(0, Status.ALIVE), (1, Status.SUSPECT)])
-def test_a_tcp_ack_with_the_right_sequence_number_keeps_a_member_alive(offset: int, status: Status) -> None:
+@pytest.mark.parametrize(("offset", "status"), [(0, SwimStatus.ALIVE), (1, SwimStatus.SUSPECT)])
+def test_a_tcp_ack_with_the_right_sequence_number_keeps_a_member_alive(offset: int, status: SwimStatus) -> None:
     node = SwimDriver("b")
     ping = node.next_probe()
     node.run(0.6)
     node.reply(node.streams[0], Ack(ping.seq + offset))
     node.run(0.6)
     assert node.status("b") is status
-    assert len(node.take(StreamPingOnly)) == (status is Status.ALIVE)
+    assert len(node.take(StreamPingOnly)) == (status is SwimStatus.ALIVE)
 
 
 def test_failed_contacts_keep_the_last_success_until_the_member_is_forgotten() -> None:

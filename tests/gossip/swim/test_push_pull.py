@@ -7,7 +7,7 @@ import pytest
 from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Ack, Dead, ErrorReply, PushPull, Suspect
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.events import JoinDone, MemberSuspected, MergeRefused, Origin, PushPullFailed
@@ -30,7 +30,9 @@ class Guarded(Delegate):
 
 def test_the_reply_has_the_table_from_before_the_merge() -> None:
     node = SwimDriver()
-    reply = node.request(PushPull(True, [member("b"), member("c", 3, Status.LEFT), member("d", 1, Status.DEAD)]))
+    reply = node.request(
+        PushPull(True, [member("b"), member("c", 3, SwimStatus.LEFT), member("d", 1, SwimStatus.DEAD)])
+    )
     assert isinstance(reply, PushPull)
     assert (reply.join, list(reply.members)) == (True, [ME])
     assert list(node.swim.members) == [ME, member("b")]
@@ -52,8 +54,8 @@ def test_tables_with_incompatible_versions_are_not_merged() -> None:
         ([member("b")], True),
         ([member("b", versions=bytes((1, 5, 2, 2, 5, 4)))], True),
         ([member("b", versions=bytes((1, 5, 2, 2, 4, 5)))], False),
-        ([member("b", status=Status.DEAD, versions=bytes((1, 5, 0, 2, 5, 5)))], False),
-        ([member("b", status=Status.LEFT, versions=bytes((1, 5, 6, 2, 5, 5)))], False),
+        ([member("b", status=SwimStatus.DEAD, versions=bytes((1, 5, 0, 2, 5, 5)))], False),
+        ([member("b", status=SwimStatus.LEFT, versions=bytes((1, 5, 6, 2, 5, 5)))], False),
     ],
 )
 def test_even_dead_members_need_versions_that_all_understand(remote: list[Member], fits: bool) -> None:
@@ -94,7 +96,7 @@ def test_a_join_reports_the_result_of_each_address_in_order() -> None:
     unexpected = JoinFailure(FailureKind.UNEXPECTED_REPLY, "the peer answered with something other than its state")
     errors = (REFUSED, unexpected, None, JoinFailure(FailureKind.OTHER, "remote error: no"))
     assert node.take(JoinDone) == [JoinDone(ticket, tuple(zip(addresses, errors, strict=True)))]
-    assert node.status("c") is Status.ALIVE
+    assert node.status("c") is SwimStatus.ALIVE
 
 
 def test_a_join_limits_its_parallel_streams() -> None:
@@ -127,7 +129,7 @@ def test_a_periodic_push_pull_goes_to_an_alive_member_and_its_result_is_recorded
 def test_events_from_a_reply_have_the_peer_as_their_origin() -> None:
     node = SwimDriver("b", "c")
     node.swim.join(0.0, [address(20)])
-    node.reply(node.streams[0], PushPull(True, [member("b", status=Status.SUSPECT)]))
+    node.reply(node.streams[0], PushPull(True, [member("b", status=SwimStatus.SUSPECT)]))
     node.swim.member_states.apply_suspect(0.0, Suspect(1, "c", "me"))  # as a failed probe does
     assert [event.origin for event in node.take(MemberSuspected)] == [Origin(address(20), "stream"), None]
 

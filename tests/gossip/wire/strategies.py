@@ -4,7 +4,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from moot.gossip.messages import serf, swim
-from moot.gossip.messages.member import VERSIONS, Member, Status
+from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
 from moot.gossip.record import Address
 from moot.gossip.wire.serf_codec import encode_serf
 
@@ -31,7 +31,7 @@ members = st.builds(
     names,
     addresses,
     u32s,
-    st.sampled_from(Status),
+    st.sampled_from(SwimStatus),
     st.one_of(blobs, st.just(b"m" * 512)),
     st.one_of(st.just(VERSIONS), st.binary(max_size=8)),
 )
@@ -46,7 +46,7 @@ messages_of_swim: st.SearchStrategy[swim.PacketMessage] = st.one_of(
     st.builds(swim.Nack, u32s),
     st.builds(swim.Suspect, u32s, texts, texts),
     st.builds(swim.Dead, u32s, texts, texts),
-    members.map(lambda member: swim.Alive(replace(member, status=Status.ALIVE))),
+    members.map(lambda member: swim.Alive(replace(member, status=SwimStatus.ALIVE))),
 )
 slots = st.builds(serf.EventSlot, u64s, st.lists(st.tuples(texts, blobs), max_size=3))
 states = st.builds(

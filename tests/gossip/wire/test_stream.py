@@ -7,7 +7,7 @@ import pytest
 
 from moot.gossip.config import EVENT_SLOTS_MAX, SerfConfig, WireConfig
 from moot.gossip.errors import ConfigError, CryptoError, LimitExceeded, WireError
-from moot.gossip.messages.member import Member, Status
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import JoinIntent, SerfPushPull, Unknown
 from moot.gossip.messages.swim import Ack, Ping, PushPull, User
 from moot.gossip.pack import pack
@@ -21,7 +21,7 @@ from tests.support.wire import BLUE, PLAIN, read, ring
 
 KEYS = ring(bytes(16))
 PING = Ping(1, "b")
-MEMBER = Member("a", Address.parse("127.0.0.1", 7946), 3, Status.SUSPECT, b"\xff\x80")
+MEMBER = Member("a", Address.parse("127.0.0.1", 7946), 3, SwimStatus.SUSPECT, b"\xff\x80")
 STATE = SerfPushPull(5, {"a": 4, "b": 0}, ["b"], 2, [], 1)
 
 
@@ -59,7 +59,7 @@ def test_a_member_that_cannot_be_read_is_left_out_and_reported() -> None:
     nodes += [{"Name": "e", "Meta": b"m" * 513}, {"Name": "n" * 1025}, {"Name": "f", "Vsn": b"v" * 17}]
     data = b"\x06" + pack({"Join": True, "Nodes": len(nodes)}) + b"".join(map(pack, nodes))
     message = read(data, errors="field field address meta name versions")
-    assert message == PushPull(True, [Member("d", Address(b"", 0), 0, Status.ALIVE, b"", b"")])
+    assert message == PushPull(True, [Member("d", Address(b"", 0), 0, SwimStatus.ALIVE, b"", b"")])
 
 
 def test_members_are_merged_even_if_the_state_cannot_be_read() -> None:
@@ -77,7 +77,7 @@ def test_a_user_message_may_be_unknown_but_not_empty_or_too_long() -> None:
 
 @pytest.mark.slow
 def test_a_large_push_pull_is_read_in_slices() -> None:
-    members = [Member(f"node-{number}", MEMBER.address, 1, Status.ALIVE, bytes(50)) for number in range(5000)]
+    members = [Member(f"node-{number}", MEMBER.address, 1, SwimStatus.ALIVE, bytes(50)) for number in range(5000)]
     state = SerfPushPull(5, {member.name: 1 for member in members}, [member.name for member in members], 2, [], 1)
     message = PushPull(False, members, state)
     for config in (PLAIN, WireConfig(compress=True)):
