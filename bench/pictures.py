@@ -53,7 +53,7 @@ async def save(browser: Chromium, name: str, selector: str = "body") -> None:
 
 async def kill_and_force_leave(browser: Chromium, cluster: Cluster) -> None:
     await browser.open(cluster.page())
-    await shows(browser, ".verdict", "agents agree")
+    await shows(browser, ".verdict", "members agree")
     await trio.sleep(3)
     await trio.to_thread.run_sync(do, cluster, "kill 3")
     await shows(browser, ".verdict", "alive, moot-3 failed")
@@ -79,8 +79,7 @@ async def report_picture(browser: Chromium) -> None:
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
         file = write_report([simulated.run(load(TWO_SITES), 1)], Path("report"))
         await browser.open(file.absolute().as_uri())
-        await shows(browser, ".verdict", "agents agree")
-        await browser.run("page.seek(22)")
+        await shows(browser, "#cell", "✗")
         await save(browser, "report.png")
 
 

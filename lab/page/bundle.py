@@ -47,7 +47,7 @@ def served_page(folder: str) -> ServedPage:
 
 
 def one_file(lines: Iterable[str], title: str = "moot", verdicts: str = "") -> str:
-    """Build a page with an embedded history. `verdicts` is HTML for the top of the right column.
+    """Build a page with an embedded history. `verdicts` is the HTML of the section with that id.
 
     The policy does not allow `data:` scripts, because injected markup could then bring its own. It allows the scripts
     that have the nonce, and the browser passes that permission on to the modules that they import. The nonce is a

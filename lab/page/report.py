@@ -11,6 +11,7 @@ from xml.etree import ElementTree as Xml
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import printable
+from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.verdicts import Outcome, Verdict, took
 from moot.lab.model.history import History
 from moot.lab.model.scenario import Expect
@@ -18,6 +19,7 @@ from moot.lab.page.bundle import one_file
 from moot.lab.page.commentary import notes_on
 from moot.lab.page.logs import log_records
 from moot.lab.page.summary import Reported, command_lines, setup_of, summary
+from moot.lab.page.violation import locate
 from moot.lab.runs.headlines import format_tally, headline_of, known_problem
 from moot.lab.runs.library import run_names
 from moot.lab.runs.results import INCONCLUSIVE, Conclusion, Result
@@ -93,6 +95,7 @@ def _lines(run: Reported) -> list[str]:
         "summary": headline.conclusion.capitalize(),
         "details": printable(headline.reason),
         "link": headline.link,
+        "violation": locate(headline.evidence, result.history)._asdict() if headline.evidence else None,
     }
     mentions = [line._asdict() | {"text": run.redaction.hide(line.text)} for line in run.mentions]
     additions = {"headline": shown, "mentions": mentions}
@@ -126,9 +129,9 @@ def _verdicts(result: Result, replay: str) -> str:
         notes.append(f"Not finished: {result.error.splitlines()[0]}")
     return f"""<section id="verdicts" aria-labelledby="verdicts-title">
 <h1 id="verdicts-title">{_text(str(headline))}</h1>
-<p>{_text(result.scenario.story)}</p>{"".join(f"<p>{_text(note)}</p>" for note in notes)}
-{_setup(result.history, replay)}
 <ul>{"".join(_verdict(result, *pair) for pair in judged)}</ul>
+<div><p>{_text(result.scenario.story)}</p>{"".join(f"<p>{_text(note)}</p>" for note in notes)}
+{_setup(result.history, replay)}</div>
 </section>"""
 
 
@@ -145,12 +148,11 @@ def _is_marked(result: Result, expect: Expect, verdict: Verdict) -> bool:
 
 
 def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
-    bounds = ", ".join(f"{name} {value}" for name, value in expect.bounds.items())
     words = _text(verdict.in_full)
     note = " The scenario expects a violation." if expect.verdict == "violated" else ""
     mark = ' class="wrong"' if _is_marked(result, expect, verdict) else ""
     evidence = [
-        f'<li><a href="#t={piece.at:.3f}">{took(piece.at)}</a> {_text(piece.text)}</li>'
+        f'<li><a href="#t={piece.at:.6f}">{_clock(piece.at)}</a> {_with_code(piece.text)}</li>'
         for piece in verdict.evidence[:EVIDENCE_MAX]
     ]
     more = max(verdict.evidence_count, len(verdict.evidence)) - len(evidence)
@@ -158,10 +160,38 @@ def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
         evidence.append(f"<li>and {more} more</li>")
     # the summary of a user's checker may begin with a name
     sentence = f"{words}." if expect.is_own else f"{words[:1].upper()}{words[1:]}."
+    conclusion = _conclusion(result, expect, verdict)
     return (
-        f'<li title="{_text(verdict.description)}"><b{mark}>{_text(expect.name)}: {verdict.outcome.value}</b> '
-        f"<small>{_text(bounds)}</small><p>{sentence}{note}</p><ul>{''.join(evidence)}</ul></li>"
+        f'<li title="{_text(verdict.description)}"><b{mark}>{_text(expect.name)}: {conclusion}</b> '
+        f"<small>{_text(_bounds(expect))}</small><p>{sentence}{note}</p><ul>{''.join(evidence)}</ul></li>"
     )
+
+
+def _conclusion(result: Result, expect: Expect, verdict: Verdict) -> str:
+    """A checker's outcome in the words for a whole run."""
+    if result.is_failure(expect, verdict):
+        return Conclusion.FAILED
+    if verdict.outcome in INCONCLUSIVE:
+        return Conclusion.INCONCLUSIVE
+    if verdict.outcome is Outcome.VIOLATED:
+        return Conclusion.VIOLATED_AS_EXPECTED
+    return Conclusion.PASSED if verdict.outcome is Outcome.HOLDS else verdict.outcome
+
+
+def _bounds(expect: Expect) -> str:
+    """Text such as `within 90s`."""
+    durations = CHECKERS[expect.check]().durations() if expect.check in CHECKERS else {}
+    return ", ".join(
+        f"{name} {took(value) if name in durations and isinstance(value, int | float) else value}"
+        for name, value in expect.bounds.items()
+    )
+
+
+def _clock(seconds: float) -> str:
+    """A time such as `2:16.4` or `1:02:03.0`, as `clock` in format.js writes it."""
+    minutes, rest = divmod(round(seconds, 1), 60)
+    hours, minutes = divmod(int(minutes), 60)
+    return f"{hours}:{minutes:02}:{rest:04.1f}" if hours else f"{minutes}:{rest:04.1f}"
 
 
 def _table(runs: Sequence[Result], names: Sequence[str]) -> str:
@@ -173,13 +203,18 @@ def _table(runs: Sequence[Result], names: Sequence[str]) -> str:
             result.error if headline.conclusion is Conclusion.INCONCLUSIVE and result.error else headline.reason
         )
         if headline.link:
-            reason += f' <a href="{_text(headline.link)}">Known problem</a>'
+            reason += f' <a href="{_text(headline.link)}">Similar symptom</a>'
         rows.append(f'<tr><td>{link}<td class="{MARKS[headline.conclusion]}">{headline.conclusion}<td>{reason}')
     return TABLE.format(title=format_tally(runs), rows="\n".join(rows))
 
 
 def _text(text: str) -> str:
     return escape(printable(" ".join(text.split())))
+
+
+def _with_code(text: str) -> str:
+    """Like `_text`, but words between backticks become code."""
+    return re.sub("`([^`]+)`", r"<code>\1</code>", _text(text))
 
 
 # JUnit XML

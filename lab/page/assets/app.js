@@ -2,16 +2,19 @@
 import { MatrixView } from "moot/draw/matrix.js";
 import { PoolView } from "moot/draw/pool.js";
 import { TimelineView } from "moot/draw/timeline.js";
+import { download, setting } from "moot/input/storage.js";
 import { listen } from "moot/input/input.js";
 import { render } from "moot/lit.js";
 import { Model } from "moot/model/model.js";
 import { Player } from "moot/model/player.js";
 import { Source } from "moot/model/source.js";
+import { violationOf, wrongCell } from "moot/model/violation.js";
 import { readAloud } from "moot/panels/accessibility.js";
 import { failure, keysDialog, renderPanels } from "moot/panels/panels.js";
+import { arrangePanels, firstTab } from "moot/panels/tabs.js";
 
 const TEXT_INTERVAL = 100; // minimum milliseconds between text updates
-const TEXT_MAX_AGE = 500; // keeps "3 s ago" current
+const TEXT_MAX_AGE = 500; // keeps "3s ago" current
 const ANNOUNCE_AFTER = 2000; // so that brief states are not read aloud
 const FETCH_INTERVAL = 1000;
 const QUIET = 0.5; // seconds without records, after which late ones are sorted in
@@ -19,16 +22,6 @@ const REORDER_MAX = 50_000; // records; more would take too long to sort
 
 const part = (id) => document.getElementById(id);
 const canvas = (id) => part(id).querySelector("canvas");
-
-// Read a setting, after storing `value` if given. Storage may be blocked when a CI server shows a report.
-function setting(name, value) {
-  try {
-    if (value) localStorage.setItem(name, value);
-    return localStorage.getItem(name);
-  } catch {
-    return null;
-  }
-}
 
 class Page {
   constructor() {
@@ -49,7 +42,9 @@ class Page {
     this.model = new Model(header);
     this.model.add(records);
     this.player = new Player(this.model, header);
+    this.violation = violationOf(header, this.model);
     Object.assign(this, {
+      tab: header.live ? null : firstTab(this), // a live page shows all panels at once
       selected: [],
       hovered: null,
       drag: null,
@@ -64,7 +59,8 @@ class Page {
     });
     this.connected = true;
     document.title = `${header.scenario || "A pool"} · moot`;
-    this.change();
+    if (this.violation) this.showViolation();
+    this.arrange();
     if (header.live) this.follow(header.position);
   }
 
@@ -92,6 +88,10 @@ class Page {
     return this.connected && Boolean(this.header.can?.includes(feature));
   }
 
+  isShown(panel) {
+    return (this.tab ?? this.enlarged ?? panel) === panel;
+  }
+
   // Schedule a redraw because something other than the time has changed.
   change() {
     this.isChanged = true;
@@ -109,13 +109,14 @@ class Page {
     const { from, to } = player.range;
     const key = `${this.state.applied} ${this.layout} ${this.selected}`;
     const speed = player.isPlaying ? player.speed : Number(player.live && player.isAtEnd);
-    if (this.enlarged !== "views") pool.draw({ ...this, speed, traced: player.traced, key });
-    if (this.enlarged !== "pool") this.matrix.draw({ ...this, key });
+    this.wrongCell = wrongCell(this.violation, this.now);
+    if (this.isShown("pool")) pool.draw({ ...this, speed, traced: player.traced, key });
+    if (this.isShown("views")) this.matrix.draw({ ...this, key });
     const timelineKey = `${model.records.length} ${this.layout} ${this.selected}`;
     if (!this.enlarged) this.timeline.draw({ ...this, from, to, end: player.end, key: timelineKey });
     const age = time - this.textAt;
     if (age > TEXT_MAX_AGE || ((this.isChanged || player.isPlaying) && age > TEXT_INTERVAL)) this.renderText(time);
-    const isPoolMoving = pool.isMoving && this.enlarged !== "views";
+    const isPoolMoving = pool.isMoving && this.isShown("pool");
     if (player.live || player.isPlaying || player.zoomed || isPoolMoving || this.isChanged) {
       this.isRequested = true;
       requestAnimationFrame((next) => this.draw(next));
@@ -196,8 +197,25 @@ class Page {
 
   toggleEnlarged(panel) {
     this.enlarged = this.enlarged ? null : panel;
-    this.renderText(this.textAt); // the canvases get their new sizes before they are drawn
+    this.arrange();
+  }
+
+  showTab(tab) {
+    if (!this.tab || tab === this.tab) return;
+    Object.assign(this, { tab, enlarged: null });
+    this.arrange();
+  }
+
+  arrange() {
+    arrangePanels(this); // at once, so that the canvases have their sizes before they are drawn
     this.relayout();
+  }
+
+  showViolation() {
+    this.selected = this.violation.members;
+    this.showTab(firstTab(this));
+    this.player.toEnd();
+    this.seek(this.violation.at);
   }
 
   sortByGroup() {
@@ -233,9 +251,7 @@ class Page {
 
   async saveScenario() {
     const text = await (await this.source.request("scenario")).text();
-    const url = URL.createObjectURL(new Blob([text], { type: "application/toml" }));
-    Object.assign(document.createElement("a"), { href: url, download: "by-hand.toml" }).click();
-    URL.revokeObjectURL(url);
+    download("by-hand.toml", new Blob([text], { type: "application/toml" }));
   }
 
   seek(time) {
@@ -250,6 +266,7 @@ class Page {
 
   replay(from, to) {
     this.player.show(from, to);
+    this.showTab("pool");
     part("pool").scrollIntoView({ block: "nearest" }); // on a narrow screen
     this.change();
   }

@@ -10,19 +10,20 @@ export function printable(text) {
   });
 }
 
-// 0:35, 1:02:03 or, with decimals, 0:35.218
-export function clock(seconds, decimals = 0) {
+// A time in a run: 0:35.2 or 1:02:03.0. Only a zoomed timeline needs more decimals.
+export function clock(seconds, decimals = 1) {
   const whole = seconds.toFixed(decimals);
   const minutes = Math.floor(whole / 60);
   const hours = Math.floor(minutes / 60);
-  const rest = (whole - minutes * 60).toFixed(decimals).padStart(decimals ? decimals + 3 : 2, "0");
+  const rest = (whole - minutes * 60).toFixed(decimals).padStart(decimals + 3, "0");
   return hours ? `${hours}:${String(minutes % 60).padStart(2, "0")}:${rest}` : `${minutes}:${rest}`;
 }
 
+// A length of time, with the units of scenarios and verdicts: 5ms, 1.5s, 90s or 3m.
 export function duration(seconds) {
-  if (seconds < 0.9995) return `${Math.max(1, Math.round(seconds * 1000))} ms`;
-  if (seconds < 9.95) return `${seconds.toFixed(1)} s`;
-  return seconds < 120 ? `${Math.round(seconds)} s` : `${Math.round(seconds / 60)} min`;
+  if (seconds < 0.9995) return `${Math.max(1, Math.round(seconds * 1000))}ms`;
+  if (seconds < 9.95) return `${seconds.toFixed(1)}s`;
+  return seconds < 120 ? `${Math.round(seconds)}s` : `${Math.round(seconds / 60)}m`;
 }
 
 export function ago(seconds) {
@@ -36,6 +37,17 @@ export function count(number, thing) {
 // "consul 1.7.3", or only the name if the history has no version
 export function programWithVersion({ versions = {} }, program) {
   return printable(Object.hasOwn(versions, program) ? `${program} ${versions[program]}` : program);
+}
+
+// A member's role, such as "server" or "client". It is empty unless the members' roles differ.
+export function roleOf({ roles, lives }, member) {
+  return roles.size > 1 ? printable(lives[member].findLast(({ role }) => role)?.role ?? "") : "";
+}
+
+// "moot-4 (client)", or only the name
+export function nameWithRole(model, member) {
+  const role = roleOf(model, member);
+  return role ? `${model.label(member)} (${role})` : model.label(member);
 }
 
 // "dash-3 failed", "dash-1 and dash-2 are suspected"

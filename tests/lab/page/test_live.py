@@ -42,7 +42,7 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
     status = cluster.status()
     await browser.open(cluster.page())
 
-    await shows(browser, ".verdict", "All 3 agents agree")
+    await shows(browser, ".verdict", "All 3 members agree")
     await browser.key("2")
     await shows(browser, "#member", "all 2 others see it alive")
     await shows(browser, "#member", "region=global")
@@ -57,7 +57,7 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
     await shows(browser, ".faults", "partition dash-1")
     await shows(browser, ".verdict", "Split into 2 pools")
     await browser.drag(await position(browser, 0), await position(browser, 1))
-    await shows(browser, ".verdict", "All 3 agents agree")
+    await shows(browser, ".verdict", "All 3 members agree")
     await browser.drag(await position(browser, 0), (5, 5))
     await shows(browser, ".fault", "partition dash-1")
     await browser.run("document.querySelector('.fault button').click()")
@@ -88,11 +88,11 @@ async def test_keys_join_separate_agents_and_a_running_member_refutes_a_force_le
     with run_cluster(size=1, name="dash") as cluster:
         await trio.to_thread.run_sync(cluster.do, parse_operation("add 1 alone"))
         await browser.open(cluster.page())
-        await shows(browser, ".verdict", "2 separate agents")
+        await shows(browser, ".verdict", "2 separate members")
         await browser.key("2")
         await browser.key("j")
         await shows(browser, "#news", "dash-2 joined")
-        await shows(browser, ".verdict", "Both agents agree")
+        await shows(browser, ".verdict", "Both members agree")
         # dash-1 can learn of dash-2 only from the connection that dash-2 has opened
         first = "page.model.news.changes.find(({ observer }) => observer === 0)"
         assert await browser.run(f"return [{first}.sender, {first}.transport]") == [1, "stream"]
@@ -107,14 +107,14 @@ async def test_the_address_with_the_token_works_in_a_tab_that_was_refused(
     await browser.open(cluster.page().partition("#")[0])
     await shows(browser, ".verdict", "moot ui")
     await browser.open(cluster.page())
-    await shows(browser, ".verdict", "All 3 agents agree")
+    await shows(browser, ".verdict", "All 3 members agree")
 
 
 @pytest.mark.usefixtures("own_state_folder")
 async def test_a_client_has_no_view_to_disagree_with(browser: Chromium) -> None:
     with run_cluster(size=2, clients=1, name="dash") as cluster:
         await browser.open(cluster.page())
-        await shows(browser, ".verdict", "Both agents agree")
+        await shows(browser, ".verdict", "Both members agree")
 
 
 async def test_the_browser_gets_the_token_from_a_private_file_and_cannot_add_other_programs(
@@ -126,7 +126,7 @@ async def test_the_browser_gets_the_token_from_a_private_file_and_cannot_add_oth
     assert cluster.page().partition("#")[2] not in opened[0]
     assert os.stat(opened[0].removeprefix("file://")).st_mode & 0o077 == 0
     await browser.open(opened[0], refreshes=1)
-    await shows(browser, ".verdict", "All 3 agents agree")
+    await shows(browser, ".verdict", "All 3 members agree")
 
     (tmp_path / "x.toml").write_text('command = "sleep 600"')
     (tmp_path / "x.hcl").touch()
@@ -134,5 +134,5 @@ async def test_the_browser_gets_the_token_from_a_private_file_and_cannot_add_oth
         await browser.key("/")
         await browser.run(f"document.querySelector('form').elements.operation.value = '{operation}'")
         await browser.run("document.querySelector('form').requestSubmit()")
-    await shows(browser, ".verdict", "All 4 agents agree")
+    await shows(browser, ".verdict", "All 4 members agree")
     assert [format_operation(command.operation) for command in cluster.commands()] == ["add 1 region eu"]

@@ -46,7 +46,7 @@ async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium
     await browser.size(400, 800)
     await browser.open(file.as_uri())
     await until(browser, "document.querySelector('.verdict')")
-    assert await text(browser, ".verdict b") == "All 6 agents agree"
+    assert await text(browser, ".verdict b") == "All 6 members agree"
     assert await browser.run("return document.documentElement.scrollWidth") == 400
     await browser.run("document.querySelector('#time canvas').focus()")
     await browser.key("Home")
@@ -69,16 +69,39 @@ async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium
     assert await browser.run("return performance.getEntriesByType('resource').length") == 0
 
 
-async def test_the_verdict_is_the_headline_even_if_the_agents_agree(browser: Chromium, tmp_path: Path) -> None:
+async def test_the_verdict_is_the_headline_even_if_the_members_agree(browser: Chromium, tmp_path: Path) -> None:
     scenario = replace(
         library.scenario("partition-heals"), expects=(Expect(check="convergence", bounds={"within": 0.001}),)
     )
     file = write_report([simulated.run(scenario, 1)], tmp_path)
     await browser.open(file.as_uri())
-    await shows(browser, ".verdict", "All 6 agents agree")
+    await until(browser, "page.state")
+    await browser.key("0")
+    await shows(browser, ".verdict", "All 6 members agree")
     header = await text(browser, "header")
     assert header.partition("✗ Failed ")[2].partition(" At ")[0].endswith("(convergence)")
     assert "✓" not in header
+
+
+async def test_a_report_opens_at_the_violation(browser: Chromium, tmp_path: Path) -> None:
+    result = violated()
+    records = [
+        replace(record, role="client" if record.agent == "c" else "server") if isinstance(record, Life) else record
+        for record in result.history.records
+    ]
+    result = replace(result, history=replace(result.history, records=records))
+    panes = "return [...document.querySelectorAll('main > section')].filter((s) => s.offsetHeight).map((s) => s.id)"
+    await browser.open(write_report([result], tmp_path).as_uri())
+    await shows(browser, "#cell", "✗ b sees c as alive.")
+    assert await browser.run("return [page.now, page.selected]") == [40, [1, 2]]
+    assert await browser.run("return [page.violation.since, page.violation.at]") == [10, 40]
+    assert await browser.run("return page.matrix.grid.names") == ["a (server)", "b (server)", "c (client)"]
+    assert await browser.run(panes) == ["tools", "views", "time"]
+    await browser.run("page.seek(5); document.querySelector('[aria-controls=verdicts]').click()")
+    assert await browser.run(panes) == ["time", "verdicts"]
+    await browser.run("document.querySelector('#verdicts a').click()")
+    await until(browser, "page.now === 40 && page.tab === 'views'")
+    assert browser.events(ERROR_EVENTS) == []
 
 
 @pytest.mark.slow
@@ -88,7 +111,7 @@ async def test_a_folder_of_runs_is_served_and_news_replays_slowly(browser: Chrom
     run = history(unrelated, crash(10, "c"), began(10.5, "delay 1ms a"), noticed)
     async with recorded(browser, tmp_path, crash=run, calm=history(names=NAMES)):
         assert await browser.run("return [location.hash, page.header.run]") == ["", "crash"]
-        assert await text(browser, ".verdict") == "✓ Both agents agree 2 alive, c failed"
+        assert await text(browser, ".verdict") == "✓ Both members agree 2 alive, c failed"
         news = await text(browser, "#news")
         assert news.index("delay 1ms a") < news.index("c was killed") < news.index("c failed")
         await browser.run("document.querySelector('.row .badge.failed + p .link').click()")
@@ -99,7 +122,7 @@ async def test_a_folder_of_runs_is_served_and_news_replays_slowly(browser: Chrom
             "list.dispatchEvent(new Event('change'))"
         )
         await until(browser, "page.header.run === 'calm'")
-        await shows(browser, ".verdict", "All 4 agents agree")
+        await shows(browser, ".verdict", "All 4 members agree")
 
 
 @pytest.mark.slow
@@ -116,7 +139,7 @@ async def test_commands_are_shown_with_their_effects(browser: Chromium, tmp_path
         news = await text(browser, "#news")
         assert "kill 7,8,9 there is no member 7" in news
         assert "0 responses: no member handles this query" in news
-        assert "kill d This has changed no view. 0:10 kill c x c failed" in news
+        assert "kill d This has changed no view. 0:10.0 kill c x c failed" in news
         assert "was killed" not in news
         assert news.count("loss 7%") == 1
         actions = await browser.run("return (await import('moot/input/actions.js')).actionsFor(page.model, [1])")
@@ -149,9 +172,9 @@ async def test_an_agreement_names_the_differences_that_remain(browser: Chromium,
     gone = [saw(11, "a", "d", "failed"), saw(11, "b", "d", "left"), saw(11, "c", "d", "none")]
     run = history(crash(10, "d"), gone, saw(90, "a", "b", "suspect"), names=NAMES)
     async with recorded(browser, tmp_path, run=run):
-        assert await text(browser, ".verdict") == "… All 3 agents agree 3 alive, b suspect, d failed or left"
+        assert await text(browser, ".verdict") == "… All 3 members agree 3 alive, b suspect, d failed or left"
         await browser.run("page.seek(10.5)")
-        await shows(browser, ".verdict", "All 3 agents see the same members")
+        await shows(browser, ".verdict", "All 3 members have the same view")
         await shows(browser, ".verdict", "4 alive (d was killed just now)")
 
 
@@ -160,9 +183,19 @@ async def test_a_split_has_the_statuses_of_the_views_and_news_its_delay(browser:
     split = [saw(12, one, "c", "left") for one in "ab"] + [saw(13, "c", other, "failed") for other in "ab"]
     back = [saw(47.5, "a", "c", "alive"), saw(49, "b", "c", "alive")]
     async with recorded(browser, tmp_path, run=history(fault(10, 30, "partition c"), split, back)):
-        await shows(browser, "#news", "2 of 2 know, after 18 s to 19 s")
+        await shows(browser, "#news", "2 of 2 know, after 18s to 19s")
         await browser.run("page.seek(20)")
         await shows(browser, ".verdict", "each sees the other as failed or left")
+
+
+@pytest.mark.slow
+async def test_a_side_without_running_members_has_no_circle(browser: Chromium, tmp_path: Path) -> None:
+    views = [saw(12, one, other, "failed") for one in "ab" for other in "abc" if one != other]
+    async with recorded(browser, tmp_path, run=history(crash(5, "c"), began(10, "partition a b"), views)):
+        await browser.run("page.showTab('pool')")
+        await until(browser, "page.pool.areas.length")
+        await shows(browser, ".verdict", "Split into 2 pools")
+        assert await browser.run("return page.pool.areas.map(({ agents }) => agents)") == [[0], [1]]
 
 
 @pytest.mark.slow
@@ -178,7 +211,7 @@ async def test_without_member_lists_the_page_has_values_and_failovers(browser: C
         await browser.run("page.seek(15)")
         await shows(browser, ".verdict", "b leads")
         assert await text(browser, "#values") == "Member id leader term a not running b leader bb b c cc b bb"
-        failover = "a was killed ! no majority names a running leader after 1 ms ! b is the leader after 3.0 s"
+        failover = "a was killed ! no majority names a running leader after 1ms ! b is the leader after 3.0s"
         assert failover in await text(browser, "#news")
 
 
@@ -195,8 +228,10 @@ async def test_no_force_leave_is_advised_for_a_client_with_heartbeats(browser: C
 async def test_log_lines_follow_the_cursor_and_appear_in_the_story(browser: Chromium, tmp_path: Path) -> None:
     log = "1970-01-01T00:00:21Z <img src=x> removing c\nno time\n1970-01-01T00:00:25Z compacting\n"
     await browser.open(write_report([with_logs(violated(), tmp_path, a=log)], tmp_path).as_uri())
+    await until(browser, "page.state")
+    await browser.run("page.select(null); page.showTab('logs')")
     await shows(browser, "#logs", "compacting")
-    assert await text(browser, ".mention") == "0:21 a <img src=x> removing c"
+    assert await text(browser, ".mention") == "0:21.0 a <img src=x> removing c"
     await browser.run("page.seek(22)")
     await shows(browser, "#logs h2", "0:22")
     assert await text(browser, "#logs ol") == "a no time 0:21.0 a <img src=x> removing c"
@@ -225,7 +260,7 @@ LEFT = [saw(90, observer, "c", "left") for observer in "abd"]
 
 SITUATIONS: dict[str, tuple[list[Record], str]] = {
     "not noticed": ([crash(90, "c")], "a, b and d see it as alive"),
-    "failed": ([crash(90, "c"), *FAILED], "a noticed after 1.0 s; 3 knew"),
+    "failed": ([crash(90, "c"), *FAILED], "a noticed after 1.0s; 3 knew"),
     "left": ([life(90, "c", "left"), *LEFT], "a, b and d see it as left"),
     "paused": ([life(90, "c", "paused")], "exists, but is not running"),
     "partitioned": ([began(80, "partition c"), *FAILED], "separates it from a, b and d"),
@@ -316,6 +351,7 @@ async def test_everything_has_a_name_for_screen_readers(browser: Chromium, tmp_p
 @pytest.mark.slow
 async def test_members_jump_to_their_places_with_reduced_motion(browser: Chromium, tmp_path: Path) -> None:
     async with recorded(browser, tmp_path, run=history(began(10, "partition c"))):
+        await browser.run("page.showTab('pool')")
         await until(browser, "page.pool.spots.size")
         seek = "page.seek({}); page.draw(performance.now()); return page.pool.isMoving"
         assert await browser.run(seek.format(5))
@@ -335,7 +371,7 @@ async def test_programs_values_and_members_without_a_view(browser: Chromium, tmp
     async with recorded(
         browser, tmp_path, mixed=mixed, viewless=covered(History(["a"], records=[life(0, "a", "started")]), hidden)
     ):
-        assert await text(browser, ".verdict b") == "Both agents agree"
+        assert await text(browser, ".verdict b") == "Both members agree"
         for key, facts in (
             ("1", "Program polled Address a:1 leader <b>"),
             ("2", "leader cannot be read"),
@@ -345,4 +381,4 @@ async def test_programs_values_and_members_without_a_view(browser: Chromium, tmp
             await until(browser, f"page.selected[0] === {int(key) - 1} && !page.isChanged")
             assert facts in await text(browser, "#member")
         await browser.run("await page.open('viewless')")
-        await shows(browser, ".verdict", "1 of 1 agent running")
+        await shows(browser, ".verdict", "1 of 1 member running")

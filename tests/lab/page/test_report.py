@@ -104,14 +104,15 @@ def test_a_huge_log_does_not_make_a_huge_report(tmp_path: Path) -> None:
 def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> None:
     text = write_report([violated()], tmp_path).read_text()
     verdicts = text.partition('<section id="verdicts"')[2].partition("</section>")[0]
-    assert re.findall(r"(\w+): (\w+)</b>", verdicts) == [
-        ("detection", "violated"),
-        ("zombie", "violated"),
-        ("delivery", "unknown"),
-        ("accuracy", "holds"),
-        ("resurrection", "holds"),
+    assert re.findall(r"(\w+): ([\w ]+)</b>", verdicts) == [
+        ("detection", "failed"),
+        ("zombie", "violated as expected"),
+        ("delivery", "inconclusive"),
+        ("accuracy", "passed"),
+        ("resurrection", "passed"),
     ]
-    assert '<a href="#t=40.000">40s</a> b sees c as alive although it is dead, 30s after the crash' in verdicts
+    assert '<a href="#t=40.000000">0:40.0</a> b sees c as alive although it is dead, 30s after the crash' in verdicts
+    assert "<small>within 30s</small>" in verdicts
     assert "and &lt;b&gt;no&lt;/b&gt; `more`" in verdicts
 
 

@@ -3,13 +3,15 @@ import { sum } from "moot/model/state.js";
 
 export const CIRCLE_MAX = 16; // members on a circle
 const NAME_HEIGHT = 24; // pixels for the name below a member
+export const ROLE_HEIGHT = 13; // and for its role
 const NAME_WIDTH = 48;
 const GOLDEN_ANGLE = 2.399963;
 const PACKING = 0.76; // the largest radius, relative to the spiral's pitch, at which members do not overlap
 const MARGIN = 8;
 
 // The position of each agent, and a circle around each side. `gap` is the space between these circles.
-export function arrange(sides, width, height, gap) {
+export function arrange(sides, width, height, { gap, hasRoles }) {
+  const labelHeight = NAME_HEIGHT + (hasRoles ? ROLE_HEIGHT : 0);
   const spots = new Map();
   const areas = [];
   const shares = sides.map((side) => Math.sqrt(side.length + 1));
@@ -25,24 +27,24 @@ export function arrange(sides, width, height, gap) {
     start += space + gap;
     areas.push(area);
     if (isDisc) placeOnDisc(spots, side, area);
-    else placeOnCircle(spots, side, area, sides.length === 1);
+    else placeOnCircle(spots, side, area, sides.length === 1, labelHeight);
   });
-  return { spots, areas, namesFit: !isDisc && namesFit([...spots.values()]) };
+  return { spots, areas, namesFit: !isDisc && namesFit([...spots.values()], labelHeight) };
 }
 
 // Whether every member has space for a name below it.
-function namesFit(spots) {
+function namesFit(spots, labelHeight) {
   const collide = (spot, other) =>
     Math.abs(spot.x - other.x) < NAME_WIDTH &&
-    Math.abs(spot.y - other.y) < spot.radius + other.radius + NAME_HEIGHT * 0.75;
+    Math.abs(spot.y - other.y) < spot.radius + other.radius + labelHeight * 0.75;
   return spots.every((spot) => spots.every((other) => spot === other || !collide(spot, other)));
 }
 
-function placeOnCircle(spots, side, { x, y, radius: reach }, isWhole) {
+function placeOnCircle(spots, side, { x, y, radius: reach }, isWhole, labelHeight) {
   const between = Math.sin(Math.PI / Math.max(2, side.length));
-  const radius = Math.max(9, Math.min(isWhole ? 28 : 23, reach * 0.3, (reach - NAME_HEIGHT) * between * 0.6));
-  const distance = side.length === 1 ? 0 : reach - radius - (isWhole ? NAME_HEIGHT / 2 : NAME_HEIGHT);
-  const centre = { x, y: y - NAME_HEIGHT / 3 };
+  const radius = Math.max(9, Math.min(isWhole ? 28 : 23, reach * 0.3, (reach - labelHeight) * between * 0.6));
+  const distance = side.length === 1 ? 0 : reach - radius - (isWhole ? labelHeight / 2 : labelHeight);
+  const centre = { x, y: y - labelHeight / 3 };
   side.forEach((agent, index) => {
     const angle = (2 * Math.PI * (index + (isWhole ? 0 : 0.5))) / side.length - Math.PI / 2;
     const [across, down] = [Math.cos(angle), Math.sin(angle)];

@@ -1,9 +1,11 @@
 // Who sees whom: a row is an observer, a column a member.
-import { SYMBOLS, clear, colours, drawTag, drawText, fitText, labelStep } from "moot/draw/paint.js";
+import { SYMBOLS, clear, colours, drawTag, drawText, fitText, labelStep, strokePath } from "moot/draw/paint.js";
+import { nameWithRole } from "moot/format.js";
 import { DOWN, PAUSED } from "moot/model/state.js";
 
 const NAMED_MIN = 11; // pixels; lower rows have numbers instead of names
 const DOT = 6; // pixels; smaller cells are drawn as one image
+const FRAME_MIN = 14;
 const LETTERS = "ABCDEFGH";
 
 export class MatrixView {
@@ -14,8 +16,8 @@ export class MatrixView {
     this.drawn = "";
   }
 
-  draw({ model, state, selected, cell, byGroup, key }) {
-    const drawn = `${key} ${cell?.observer} ${cell?.subject}`;
+  draw({ model, state, selected, cell, wrongCell, byGroup, key }) {
+    const drawn = `${key} ${cell?.observer} ${cell?.subject} ${Boolean(wrongCell)}`;
     if (drawn === this.drawn) return;
     this.drawn = drawn;
     const { c, width, height } = clear(this.canvas);
@@ -27,8 +29,11 @@ export class MatrixView {
     if (this.grid.size < DOT) this.drawImage(c, state);
     else rows.forEach((observer, row) => this.drawRow(c, state, observer, row));
     if (groups.length > 1) this.drawGroups(c, groups);
+    if (wrongCell) this.drawWrongCell(c, wrongCell);
     if (cell) this.drawCursor(c, cell);
-    this.drawLabels(c, model, state, cell ? [cell.observer] : selected, cell ? [cell.subject] : selected);
+    const isAboutWrongCell = wrongCell && Object.values(wrongCell).every((member) => selected.includes(member));
+    const marked = cell ?? (isAboutWrongCell ? wrongCell : null);
+    this.drawLabels(c, model, state, marked ? [marked.observer] : selected, marked ? [marked.subject] : selected);
   }
 
   layOut(c, model, rows, columns, width, height) {
@@ -36,10 +41,11 @@ export class MatrixView {
     const [top, right] = [20, 22];
     const isNamed = Math.min(height - top, 0.65 * width) / rows.length >= NAMED_MIN;
     c.font = font(12, 650);
-    const name = (agent) => (isNamed ? fitText(c, model.label(agent), width * 0.3) : numberOf(model, agent));
+    const name = (agent) =>
+      isNamed ? fitText(c, nameWithRole(model, agent), width * 0.36) : numberOf(model, agent);
     const names = rows.map(name);
     const nameWidth = Math.max(...names.map((name) => c.measureText(name).width), 0) + 14;
-    const size = Math.min(54, (width - nameWidth - right) / columns.length, (height - top - 4) / rows.length);
+    const size = Math.min(64, (width - nameWidth - right) / columns.length, (height - top - 4) / rows.length);
     const spareWidth = width - nameWidth - right - size * columns.length;
     const spareHeight = height - top - size * rows.length;
     const left = nameWidth + Math.max(0, spareWidth / 2);
@@ -139,6 +145,17 @@ export class MatrixView {
         else if (number < sides.length) c.fillRect(x, y, 5, size + 0.3);
       }
     });
+  }
+
+  // A frame with a halo, so that it also stands out among small red cells.
+  drawWrongCell(c, { observer, subject }) {
+    const { left, top, size, rows, columns } = this.grid;
+    const side = Math.max(size, FRAME_MIN);
+    const corner = (index) => size * (index + 0.5) - side / 2;
+    c.beginPath();
+    c.rect(left + corner(columns.indexOf(subject)), top + corner(rows.indexOf(observer)), side, side);
+    strokePath(c, colours().card, 7);
+    strokePath(c, colours().bad, 3.5);
   }
 
   // Outline a cell, and lead the eye to its labels.

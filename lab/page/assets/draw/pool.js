@@ -2,7 +2,7 @@
 import { drawArrows, drawRings, messagesOf } from "moot/draw/arrows.js";
 import { NUMBERED_MIN, drawMember } from "moot/draw/disc.js";
 import { drawFaults, linkedGroups } from "moot/draw/faults.js";
-import { CIRCLE_MAX, arrange } from "moot/draw/layout.js";
+import { CIRCLE_MAX, ROLE_HEIGHT, arrange } from "moot/draw/layout.js";
 import {
   circle,
   clear,
@@ -14,7 +14,8 @@ import {
   polyline,
   strokePath,
 } from "moot/draw/paint.js";
-import { ALIVE, DOWN, NONE, PAUSED, SUSPECT } from "moot/model/state.js";
+import { nameWithRole, roleOf } from "moot/format.js";
+import { ALIVE, DOWN, NONE, PAUSED, RUNNING, SUSPECT } from "moot/model/state.js";
 
 const DRIFT = 7; // higher values move members faster
 const TAGS_MAX = 6; // names that appear unasked where there is no room for all
@@ -24,10 +25,11 @@ export class PoolView {
   constructor(canvas) {
     this.canvas = canvas;
     this.spots = new Map(); // by agent: x, y, radius
-    this.areas = []; // one for each side of a partition, or for each end of a fault between groups
+    this.areas = []; // the sides of a partition that have running members, or the ends of a fault between groups
     this.isMoving = false; // whether members or rings are moving
     this.drawn = "";
     this.drawnAt = 0;
+    this.size = "";
     this.reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
   }
 
@@ -62,11 +64,13 @@ export class PoolView {
     const sides = model.sides(state);
     const linked = linkedGroups(model, state);
     const groups = sides.length > 1 ? sides : (linked ?? sides);
-    const { spots, areas, namesFit } = arrange(groups, width, height, linked ? LINK_GAP : SIDE_GAP);
-    Object.assign(this, { areas, namesFit });
+    const gap = linked ? LINK_GAP : SIDE_GAP;
+    const { spots, areas, namesFit } = arrange(groups, width, height, { gap, hasRoles: model.roles.size > 1 });
+    const isPool = ({ agents }) => agents.some((agent) => state.processes[agent] === RUNNING);
+    Object.assign(this, { areas: sides.length > 1 ? areas.filter(isPool) : areas, namesFit });
     this.move(spots, width, height);
     if (groups.length > 1) {
-      for (const { x, y, radius } of areas) {
+      for (const { x, y, radius } of this.areas) {
         circle(c, x, y, radius);
         fillPath(c, soft);
         if (sides.length > 1) strokePath(c, faint, 2, [5, 5]);
@@ -84,6 +88,8 @@ export class PoolView {
     const part = 1 - Math.exp(-DRIFT * Math.min(0.05, time - this.drawnAt));
     this.drawnAt = time;
     this.isMoving = false;
+    if (this.size !== `${width} ${height}`) this.spots.clear(); // or else members would drift in from outside
+    this.size = `${width} ${height}`;
     const isFirst = !this.spots.size;
     for (const agent of this.spots.keys()) if (!targets.has(agent)) this.spots.delete(agent);
     for (const [agent, target] of targets) {
@@ -99,7 +105,7 @@ export class PoolView {
 
   // Without room for all names, name the selected members, and a few that are out if their numbers do not fit.
   drawNames(c, model, state, selected, hovered) {
-    const { accent, text, card, font } = colours();
+    const { accent, text, faint, card, font } = colours();
     const out = model.agents.filter((agent) => [DOWN, PAUSED].includes(state.processes[agent]));
     const tagged = new Set(out.length <= TAGS_MAX ? out.filter((agent) => this.isTiny(agent)) : []);
     for (const agent of [...selected.slice(-TAGS_MAX), hovered]) tagged.add(agent);
@@ -112,11 +118,14 @@ export class PoolView {
       if (!this.namesFit) continue;
       c.font = font(12, isSelected ? 650 : 500);
       drawText(c, fitText(c, model.label(agent), 130), x, y + radius + 7, text, { baseline: "top", halo: true });
+      c.font = font(11);
+      drawText(c, roleOf(model, agent), x, y + radius + 8 + ROLE_HEIGHT, faint, { baseline: "top", halo: true });
     }
     for (const agent of this.namesFit ? [] : tagged) {
       const spot = this.spots.get(agent);
       const colour = selected.includes(agent) || agent === hovered ? accent : text;
-      if (spot) drawTag(c, model.label(agent), spot.x, spot.y + spot.radius + 13, { colour, background: card });
+      if (!spot) continue;
+      drawTag(c, nameWithRole(model, agent), spot.x, spot.y + spot.radius + 13, { colour, background: card });
     }
   }
 

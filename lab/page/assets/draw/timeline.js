@@ -14,7 +14,8 @@ import {
 } from "moot/draw/paint.js";
 import { ALIVE, DOWN, DRAW_ORDER, NONE, PAUSED, lastBefore, sum } from "moot/model/state.js";
 import { drawValues } from "moot/draw/values.js";
-import { clock, shortText } from "moot/format.js";
+import { MUTED, drawViolation, drawViolationLine } from "moot/draw/violation.js";
+import { clock, nameWithRole, shortText } from "moot/format.js";
 
 const STEPS = [
   0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800,
@@ -23,7 +24,8 @@ const STEPS = [
 const AXIS = 22; // pixels
 const FAULT = 19;
 const FAULTS_MAX = 3; // rows
-const RIGHT = 14;
+const [LEFT, WIDE_LEFT] = [104, 128]; // room for "moot-client-1", and for "moot-10 (server)"
+const RIGHT = 22;
 const NAMED_MIN = 9; // lower rows have numbers instead of names
 const THINNEST = 2; // a status other than alive is at least this high, even in a lower row
 
@@ -35,7 +37,7 @@ export class TimelineView {
     this.drawn = "";
     this.from = 0;
     this.to = 60;
-    this.left = 104; // room for names such as moot-client-1
+    this.left = LEFT;
     this.width = 100;
     this.rows = { top: 0, height: 1, agents: [] };
   }
@@ -50,7 +52,8 @@ export class TimelineView {
   }
 
   // `end` is the latest known time, `now` the displayed time.
-  draw({ model, from, to, end, now, selected, showsFigures, key }) {
+  draw({ model, from, to, end, now, selected, showsFigures, violation, key }) {
+    this.left = model.roles.size > 1 || violation ? WIDE_LEFT : LEFT;
     const pixel = (to - from) / Math.max(1, this.width - this.left);
     const picture = [
       key,
@@ -70,7 +73,7 @@ export class TimelineView {
       this.image.height = this.canvas.height;
       const image = this.image.getContext("2d");
       image.setTransform(c.getTransform());
-      this.drawAll(image, model, Math.min(end, to), height, { selected, showsFigures });
+      this.drawAll(image, model, Math.min(end, to), height, { selected, showsFigures, violation });
     }
     c.save();
     c.resetTransform();
@@ -79,14 +82,15 @@ export class TimelineView {
     if (now < from || now > to) return;
     const x = this.x(now);
     c.fillStyle = accent;
-    c.fillRect(x - 1, AXIS - 3, 2, height - AXIS + 3);
+    if (now !== violation?.at) c.fillRect(x - 1, AXIS - 3, 2, height - AXIS + 3); // or it hides the red line
     circle(c, x, AXIS - 3, 4.5);
     c.fill();
   }
 
-  drawAll(c, model, end, height, { selected, showsFigures }) {
+  drawAll(c, model, end, height, { selected, showsFigures, violation }) {
     this.drawAxis(c, height);
-    let top = this.drawFaults(c, model, end);
+    let top = violation ? drawViolation(c, this, model, violation, end, AXIS) : AXIS;
+    top = this.drawFaults(c, model, end, top);
     this.drawLabel(c, "Actions", top + 8);
     this.drawActions(c, model, top + 8);
     top += 22;
@@ -101,12 +105,15 @@ export class TimelineView {
     const row = Math.min(44, Math.max(20, height - top - 6) / Math.max(1, agents.length));
     this.rows = { top, height: row, agents };
     const thin = []; // bars that are higher than their rows, and so are drawn last
+    c.globalAlpha = violation?.cell ? MUTED : 1;
     agents.forEach((agent, index) => this.drawAgent(c, model, agent, end, top + index * row, thin));
     for (const [fill, ...box] of thin) {
       c.fillStyle = fill;
       c.fillRect(...box);
     }
+    c.globalAlpha = 1;
     this.drawNames(c, model, selected);
+    if (violation) drawViolationLine(c, this, violation, AXIS, height);
   }
 
   // Name each row, or number as many as fit and name the selected ones.
@@ -118,7 +125,7 @@ export class TimelineView {
       const isSelected = selected.includes(agent);
       if (row >= NAMED_MIN) {
         c.font = font(row < 14 ? 9.5 : 12, isSelected ? 650 : 500);
-        const name = fitText(c, model.label(agent), this.left - 14);
+        const name = fitText(c, nameWithRole(model, agent), this.left - 14);
         drawText(c, name, this.left - 10, middle(index), isSelected ? accent : text, { align: "right" });
       } else if ((index + 1) % labelStep(row, 15) === 0) this.drawLabel(c, index + 1, middle(index));
     });
@@ -137,7 +144,7 @@ export class TimelineView {
     const { edge, faint, font } = colours();
     const { from, to } = this;
     const step = STEPS.find((seconds) => (to - from) / seconds <= (this.width - this.left) / 72) || 3600;
-    const decimals = Math.max(0, Math.min(4, Math.ceil(-Math.log10(step) - 1e-9)));
+    const decimals = Math.max(1, Math.min(4, Math.ceil(-Math.log10(step) - 1e-9)));
     c.font = font(11);
     for (let tick = Math.ceil(from / step - 1e-6); tick * step <= to + step * 1e-6; tick += 1) {
       const x = Math.round(this.x(tick * step));
@@ -148,7 +155,7 @@ export class TimelineView {
   }
 
   // Draw each fault in the first free row, and return the bottom edge.
-  drawFaults(c, model, end) {
+  drawFaults(c, model, end, top) {
     const { fault: hatch, faint, text, card, font } = colours();
     const busyUntil = [];
     for (const { display, began, ended } of model.faults) {
@@ -158,7 +165,7 @@ export class TimelineView {
       busyUntil[row] = ended;
       if (row >= FAULTS_MAX) continue;
       const x = this.x(began);
-      const y = AXIS + 2 + row * FAULT;
+      const y = top + 2 + row * FAULT;
       const width = Math.max(2, this.x(Math.min(ended, end)) - x);
       c.fillStyle = hatch;
       c.fillRect(x, y, width, 16);
@@ -173,8 +180,8 @@ export class TimelineView {
       drawText(c, label, x + 6, y + 8.5, text, { align: "left" });
     }
     const rows = Math.min(FAULTS_MAX, busyUntil.length);
-    if (rows) this.drawLabel(c, "Faults", AXIS + 10);
-    return AXIS + 2 + rows * FAULT;
+    if (rows) this.drawLabel(c, "Faults", top + 10);
+    return top + 2 + rows * FAULT;
   }
 
   drawActions(c, model, y) {

@@ -38,7 +38,7 @@ export function actionsFor(model, selected) {
       operation: `partition ${targets}`,
       enabled: selected.length < model.agents.length,
     },
-    { key: "o", label: `Drop ${percent} %`, operation: `loss ${percent}% ${targets}`, enabled: true },
+    { key: "o", label: `Loss ${percent}%`, operation: `loss ${percent}% ${targets}`, enabled: true },
     { key: "w", label: "Slow", operation: `slow ${targets} ${milliseconds}ms`, enabled: true },
     any(DOWN)
       ? { key: "r", label: "Start", operation: `start ${targets}`, enabled: true }
@@ -59,10 +59,10 @@ export function joinFor(model, selected) {
   const target = selected.length > 1 ? selected.at(-1) : others.find(isApart);
   const joining = selected.filter((other) => other !== target);
   if (!joining.every((other) => state.processes[other] === RUNNING)) {
-    return { operation: "join", enabled: false, hint: "Only a running agent can join." };
+    return { operation: "join", enabled: false, hint: "Only a running member can join." };
   }
   if (target === undefined) {
-    return { operation: "join", enabled: false, hint: "It is already in one pool with all running agents." };
+    return { operation: "join", enabled: false, hint: "It is already in one pool with all running members." };
   }
   return { operation: `join ${model.selector(joining)} ${model.selector([target])}`, enabled: true };
 }
@@ -74,7 +74,7 @@ export function removalOf(model, verb, selected) {
   const running = model.agents.filter((agent) => state.processes[agent] === RUNNING);
   const by = running.find((agent) => agent !== member && state.status(agent, member) !== NONE);
   if (selected.length > 1) return { operation: verb, enabled: false, hint: "Select only one member." };
-  if (by === undefined) return { operation: verb, enabled: false, hint: "No other running agent lists it." };
+  if (by === undefined) return { operation: verb, enabled: false, hint: "No other running member lists it." };
   const suffix = by === running[0] ? "" : ` by ${model.selector([by])}`;
   return { operation: `${verb} ${model.selector(selected)}${suffix}`, enabled: true };
 }
@@ -87,7 +87,7 @@ export const KEYS = [
   ["c", "clear all faults"],
   ["u", "undo the last action"],
   ["/", "type any operation"],
-  ["Space", "play or pause"],
+  ["Space", "play, or freeze the page"],
   ["+  -", "play faster or slower"],
   ["0", "jump to the end"],
   ["?", "show this list"],

@@ -16,9 +16,14 @@ export function listen(page) {
       if (event.key === "Escape") event.target.blur();
     } else if (selectByNumber(page, event) || press(page, event)) event.preventDefault();
   });
-  const seekLink = () => location.hash.startsWith("#t=") && page.seek(Number(location.hash.slice(3)) || 0);
-  window.addEventListener("hashchange", seekLink);
-  seekLink();
+  const followLink = ({ hash }) => {
+    if (!hash.startsWith("#t=")) return;
+    page.seek(Number(hash.slice(3)) || 0);
+    page.showTab("views");
+  };
+  window.addEventListener("hashchange", () => followLink(location));
+  for (const link of document.querySelectorAll("#verdicts a")) link.addEventListener("click", () => followLink(link));
+  followLink(location);
   const resized = new ResizeObserver(() => page.relayout());
   for (const picture of document.querySelectorAll(".picture")) resized.observe(picture);
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {

@@ -46,6 +46,7 @@ export class Model {
     this.overloads = []; // the failures of the lab itself
     this.viewCounts = [{ at: 0, count: 0 }]; // the number of groups, over time
     this.viewers = new Map(); // by view: how many running agents have it
+    this.roles = new Set();
     this.addresses = []; // by agent
     this.coverages = []; // by agent: its program, and what that reveals; undefined for moot
     this.values = new Values(this);
@@ -212,6 +213,7 @@ export class Model {
     const { at, agent, what, address, coverage, role, command } = record;
     if (what === "started") this.coverages[agent] = coverage;
     if (this.now.processes[agent] === DOWN) this.values.forget(agent, at);
+    if (role) this.roles.add(role);
     if (address) this.addresses[agent] = address;
     this.lives[agent].push({ at, what, role, command, process: this.now.processes[agent] });
     this.viewers = new Map(this.now.groups().map((group) => [this.now.views[group[0]], group.length]));

@@ -2,7 +2,7 @@
 import { explainPool } from "moot/panels/status.js";
 import { html, render } from "moot/lit.js";
 import { STATUSES } from "moot/model/state.js";
-import { allNames, clock } from "moot/format.js";
+import { allNames, clock, nameWithRole } from "moot/format.js";
 
 const ROWS_MAX = 8;
 
@@ -27,7 +27,7 @@ function poolText({ model, state }) {
       (count, code) => count && `seen as ${STATUSES[code]} by ${count}`,
     );
     return html`<li>
-      ${model.label(agent)}: ${process[state.processes[agent]]};
+      ${nameWithRole(model, agent)}: ${process[state.processes[agent]]};
       ${counts.filter(Boolean).join(", ") || "no other member is running"}
     </li>`;
   };

@@ -9,6 +9,11 @@ export function underlined(label, key) {
   return !key || index < 0 ? label : html`${label.slice(0, index)}<u>${label[index]}</u>${label.slice(index + 1)}`;
 }
 
+// Advice and headlines mark commands with backticks.
+export function withCode(sentence) {
+  return sentence.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
+}
+
 // The shell command that runs an operation.
 export function commandFor(operation) {
   const [verb, members, ...rest] = operation.split(" ");

@@ -35,7 +35,7 @@ export function explainMember(model, state, member, now) {
   let found;
   if (!life)
     found = {
-      sentences: [`${counts[ALIVE]} of ${others} agents see it alive. Its own view is unknown.`],
+      sentences: [`${counts[ALIVE]} of ${others} members see it alive. Its own view is unknown.`],
       offers: [],
     };
   else if (!model.observers.length) found = explainProcess(about, process);
@@ -144,9 +144,9 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
       sentences.push(SITUATIONS.split.advice);
       offers.push({ label: "Join now", operation: `join ${name} ${model.selector(other)}` });
     }
-  } else if (!others) sentences.push("No other agent with a member list is running.");
+  } else if (!others) sentences.push("No other member with a member list is running.");
   else if (counts[ALIVE] < others) {
-    if (counts[NONE] === others) sentences.push("It is running, but no other agent lists it.");
+    if (counts[NONE] === others) sentences.push("It is running, but no other member lists it.");
     else sentences.push(`It is running, but ${opinions(model, state, member, NOT_ALIVE)}.`);
     if (!state.viewless[member]) offers.push({ label: "Join now", ...joinFor(model, [member]) });
   } else if (model.heartbeatClients.has(member)) sentences.push("It is running, and its servers see it alive.");

@@ -21,10 +21,10 @@ export function legend({ model }) {
       ${[ALIVE, SUSPECT, FAILED, LEAVING, LEFT, NONE].map(status)}
     </ul>
     ${processes}
-    <ul aria-label="Arrows in a replay">
+    <ul class="arrows" aria-label="Arrows in a replay">
       <li>In a replay</li>
       <li>${arrow("none")} gossip (UDP)</li>
       <li>${arrow("5 3")} push/pull (TCP)</li>
-      <li>no arrow: the agent's own timeout or request, or an unknown sender</li>
+      <li>no arrow: the member's own timeout or request, or an unknown sender</li>
     </ul>`;
 }

@@ -1,10 +1,10 @@
 // The panel for the selected member, or suggestions if none is selected.
 import { QUESTIONS } from "moot/input/actions.js";
-import { badge, commandFor, operationButton } from "moot/panels/controls.js";
+import { badge, commandFor, operationButton, withCode } from "moot/panels/controls.js";
 import { explainMember } from "moot/panels/explain.js";
 import { html, nothing } from "moot/lit.js";
 import { DOWN, reveals } from "moot/model/state.js";
-import { count, duration, printable, programWithVersion } from "moot/format.js";
+import { count, duration, printable, programWithVersion, shortText } from "moot/format.js";
 
 // Nomad's internal tags, which the panel hides.
 const INTERNAL_TAGS = ["id", "port", "rpc_addr", "vsn", "mvn", "raft_vsn", "expect", "bootstrap", "nonvoter"];
@@ -28,15 +28,10 @@ export function memberPanel(page) {
     </div>
     <div class="sentences">
       ${sentences.map((sentence) => html`<p>${withCode(sentence)}</p>`)}
-      ${faults.map(({ display }) => html`<p>Active fault: <code>${printable(display.text)}</code>.</p>`)}
+      ${faults.map(({ display }) => html`<p>Active fault: <code>${shortText(model, display)}</code>.</p>`)}
     </div>
     ${buttons.length ? html`<div class="offers">${buttons}</div>` : nothing} ${facts(page, member)}
     ${page.log ? html`<pre id="log" tabindex="0" aria-label="Log">${logText(page.log)}</pre>` : nothing}`;
-}
-
-// The advice in SITUATIONS marks commands with backticks.
-function withCode(sentence) {
-  return sentence.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
 }
 
 function logText({ text }) {
@@ -80,7 +75,7 @@ function facts({ model, state, now, details, header }, member) {
     add("Incarnation", `${incarnation}${flaps ? `, flapped ${flaps === 1 ? "once" : `${flaps} times`}` : ""}`);
   }
   add("Round trip", trips.length && `${durations(trips)}, measured by ${count(trips.length, "member")}`);
-  add("Health score", health >= 0 && `${health}${health ? ": the agent itself is slow" : ", healthy"}`);
+  add("Health score", health >= 0 && `${health}${health ? ": the member itself is slow" : ", healthy"}`);
   add("Tags", visibleTags.map(([key, value]) => `${key}=${value}`).join("  "));
   add("Command", start?.command);
   return html`<dl>${rows}</dl>`;
@@ -113,12 +108,12 @@ function questions(page) {
 
 function recordedRun(page) {
   const { model, header } = page;
-  const source = header.source === "simulator" ? "simulated members" : "agents";
+  const source = header.source === "simulator" ? "simulated members" : "members";
   return html`<h1>A recorded run</h1>
     <div class="sentences">
       <p>${model.agents.length} ${source}, ${duration(model.end)}. Drag in the timeline to go to any time.</p>
     </div>
     <div class="offers">
-      <button class="button main" @click=${() => page.play()}>${page.player.isPlaying ? "Pause" : "Play"}</button>
+      <button class="button main" @click=${() => page.play()}>${page.player.isPlaying ? "Freeze" : "Play"}</button>
     </div>`;
 }

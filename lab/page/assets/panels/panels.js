@@ -3,12 +3,13 @@ import { clock, describeChange, printable, programWithVersion, shortText } from 
 import { KEYS, actionsFor } from "moot/input/actions.js";
 import { html, nothing, render } from "moot/lit.js";
 import { DOWN, NONE, STATUSES } from "moot/model/state.js";
-import { operationButton, underlined } from "moot/panels/controls.js";
+import { operationButton, underlined, withCode } from "moot/panels/controls.js";
 import { legend } from "moot/panels/legend.js";
 import { logPanel } from "moot/panels/logs.js";
 import { memberPanel } from "moot/panels/member.js";
 import { explainPool } from "moot/panels/status.js";
 import { story } from "moot/panels/story.js";
+import { tabBar, viewsTitle } from "moot/panels/tabs.js";
 import { valueTable } from "moot/panels/values.js";
 import { VERBS } from "moot/tables.js";
 
@@ -17,6 +18,7 @@ const MARKS = { good: "✓", bad: "✗", open: "…" };
 export function renderPanels(page) {
   const panels = {
     status: statusLine,
+    tabs: tabBar,
     "pool-bar": poolBar,
     "views-bar": viewsBar,
     values: valueTable,
@@ -29,17 +31,15 @@ export function renderPanels(page) {
     logs: logPanel,
   };
   for (const [id, panel] of Object.entries(panels)) render(panel(page), document.getElementById(id));
-  const main = document.querySelector("main");
-  if (page.enlarged) main.dataset.enlarged = page.enlarged;
-  else delete main.dataset.enlarged;
 }
 
 // A report's verdict; see `_lines` in report.py.
 function headline({ mark, summary, details, link }) {
   const isWebLink = /^https?:\/\//.test(link); // a history file may come from anywhere
+  const similar = html`<a href=${link} rel="noreferrer">Similar symptom</a>`;
   return html`<p class="headline">
     <i class="mark ${mark}" aria-hidden="true">${MARKS[mark]}</i><b>${summary}</b
-    ><span>${details} ${isWebLink ? html`<a href=${link} rel="noreferrer">Known problem</a>` : nothing}</span>
+    ><span>${withCode(details)} ${isWebLink ? similar : nothing}</span>
   </p>`;
 }
 
@@ -89,7 +89,7 @@ function actionBar(page) {
   const { model, selected } = page;
   const hint = (text) => html`<p class="hint">${text}</p>`;
   if (page.player.traced) return hint(lastMessage(page));
-  if (!page.can("process")) return hint("Point at a member for its name, and click it for an explanation.");
+  if (!page.can("process")) return hint("Click a member for an explanation.");
   if (!selected.length) return hint("Click a member to act on it, or drag it out of the pool.");
   const button = (action) =>
     html`${action.isFirstRequest ? html`<span class="apart"></span>` : nothing}${operationButton(page, action)}`;
@@ -113,7 +113,7 @@ function lastMessage({ model, player, now, hovered, selected }) {
 
 function enlargeButton(page, panel) {
   return html`<button class="link" @click=${() => page.toggleEnlarged(panel)}>
-    ${page.enlarged ? "Show all panels" : "Enlarge"}
+    ${page.enlarged ? (page.tab ? "Show the timeline" : "Show all panels") : "Enlarge"}
   </button>`;
 }
 
@@ -129,15 +129,20 @@ function viewsBar(page) {
     ${page.byGroup ? "Sort by number" : "Sort by group"}
   </button>`;
   return html`<div class="bar">
-    <h2 id="views-title">${page.model.hasOnlyValues ? "Values" : "Who sees whom"}</h2>
+    <h2 id="views-title">${viewsTitle(page.model)}</h2>
     ${page.model.agents.length > 16 ? sort : nothing} ${enlargeButton(page, "views")}
   </div>`;
 }
 
-function cellSentence({ model, state, cell }) {
-  if (model.hasOnlyValues) return "Each row shows what one agent reports.";
-  if (!model.observers.length && model.coverages.length) return "No agent reports a member list.";
-  if (!cell) return "Each row shows what one agent sees.";
+function cellSentence({ model, state, cell, wrongCell }) {
+  if (model.hasOnlyValues) return "Each row shows what one member reports.";
+  if (!model.observers.length && model.coverages.length) return "No member reports a member list.";
+  if (cell) return describeCell(model, state, cell);
+  const rows = "Each row shows what one member sees.";
+  return wrongCell ? html`<b class="error">✗ ${describeCell(model, state, wrongCell)}</b> ${rows}` : rows;
+}
+
+function describeCell(model, state, cell) {
   const observer = model.label(cell.observer);
   const code = state.status(cell.observer, cell.subject);
   if (state.processes[cell.observer] === DOWN) return `${observer} is not running.`;
@@ -161,12 +166,14 @@ function playerBar(page) {
   const figures = html`<button class="link" aria-pressed=${page.showsFigures} @click=${() => page.toggleFigures()}>
     Metrics
   </button>`;
+  const toViolation = html`<button class="button" @click=${() => page.showViolation()}>To the violation</button>`;
   const end = player.live ? (player.isAtEnd ? "Live" : "Back to live") : "To the end";
   return html`<div class="bar">
       <h2 id="time-title">${title}</h2>
       ${page.model.samples.length ? figures : nothing} ${page.can("process") ? inputLine(page) : nothing}
-      <button class="button" title="Space plays or pauses; + and - change the speed" @click=${() => page.play()}>
-        ${player.isMoving ? "Pause" : "Play"}
+      ${page.violation ? toViolation : nothing}
+      <button class="button" title="Space plays or freezes; + and - change the speed" @click=${() => page.play()}>
+        ${player.isMoving ? "Freeze" : "Play"}
       </button>
       <button class="button ${player.live ? "live" : ""}" aria-pressed=${player.isAtEnd} @click=${() => page.toEnd()}>
         ${end}

@@ -25,18 +25,18 @@ export function explainPool(model, state, now) {
   const groups = state.groups();
   const running = model.agents.filter((agent) => state.processes[agent] === RUNNING);
   if (!groups.length && running.length) {
-    const summary = `${running.length} of ${count(model.agents.length, "agent")} running`;
+    const summary = `${running.length} of ${count(model.agents.length, "member")} running`;
     if (!model.values.byName.has(LEADER)) return { mark: "open", summary, details: "none reports a member list" };
     const leader = model.leaderAt(now);
     if (leader === undefined) return { mark: "bad", summary: "No majority names a running leader", details: summary };
     const namesLeader = (agent) => model.namedAgents.get(model.values.at(agent, LEADER, now)) === leader;
     const votes = running.filter(namesLeader).length;
-    const details = `named by ${votes} of ${count(running.length, "running agent")}`;
+    const details = `named by ${votes} of ${count(running.length, "running member")}`;
     return { mark: votes === running.length ? "good" : "open", summary: `${model.label(leader)} leads`, details };
   }
   if (!groups.length) {
     const offer = { label: "Start all", operation: "start all" };
-    return { mark: "bad", summary: "No agent is running", details: "", offer };
+    return { mark: "bad", summary: "No member is running", details: "", offer };
   }
   const pools = model.poolsAt(now);
   if (pools === 1) return explainAgreement(model, state, groups.flat());
@@ -48,14 +48,14 @@ export function explainPool(model, state, now) {
 }
 
 function explainAgreement(model, state, running) {
-  const summary = running.length === 1 ? "One agent is responding" : `${allOf(running)} agree`;
+  const summary = running.length === 1 ? "One member is responding" : `${allOf(running)} agree`;
   const isDoubted = running.some((agent) => state.countsOf(agent)[SUSPECT]);
   return { mark: isDoubted ? "open" : "good", summary, details: describeView(model, state, running) };
 }
 
 // All running agents see the same members as alive, but these are not the members that are known to be running.
 function explainSameView(model, state, now, running) {
-  const summary = running.length === 1 ? "One agent is responding" : `${allOf(running)} see the same members`;
+  const summary = running.length === 1 ? "One member is responding" : `${allOf(running)} have the same view`;
   const details = describeView(model, state, running);
   const seesAlive = (member) => isAlive(state.status(running[0], member));
   const isOut = (member) => [DOWN, PAUSED].includes(state.processes[member]);
@@ -67,7 +67,7 @@ function explainSameView(model, state, now, running) {
 }
 
 function allOf(running) {
-  return running.length === 2 ? "Both agents" : `All ${running.length} agents`;
+  return running.length === 2 ? "Both members" : `All ${running.length} members`;
 }
 
 // What one group sees, such as "4 alive, moot-2 suspect, moot-3 failed or left". Its agents may differ in whom they
@@ -103,7 +103,7 @@ function explainSeparate(model, groups) {
   const joining = model.selector(others.map(([agent]) => agent));
   const offer = { label: "Join all", operation: `join ${joining} ${model.selector([target])}` };
   if (groups[0].length === 1) {
-    return { mark: "open", summary: `${groups.length} separate agents`, details: "none lists another", offer };
+    return { mark: "open", summary: `${groups.length} separate members`, details: "none lists another", offer };
   }
   const pools = groups.toSorted(([a], [b]) => a - b).map((group) => ranges(model, group));
   const details = `${pools.join(" | ")}: they do not list each other`;

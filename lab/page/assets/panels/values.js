@@ -1,5 +1,5 @@
 // The table of values, which takes the place of "Who sees whom" if no agent reports a member list.
-import { printable } from "moot/format.js";
+import { nameWithRole, printable } from "moot/format.js";
 import { html, nothing } from "moot/lit.js";
 import { DOWN, PAUSED, UNKNOWN } from "moot/model/state.js";
 
@@ -17,7 +17,7 @@ export function valueTable(page) {
     const cells = names.map((name) => cell(agent, name));
     return html`<tr>
       <th scope="row">
-        <button class="link" @click=${() => page.select(agent)}>${model.label(agent)}</button>
+        <button class="link" @click=${() => page.select(agent)}>${nameWithRole(model, agent)}</button>
         ${agent === model.leaderAt(now) ? html`<b class="badge event">leader</b>` : nothing}
       </th>
       ${outage ? html`<td class="hint" colspan=${names.length}>${outage}</td>` : cells}
