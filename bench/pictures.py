@@ -4,7 +4,6 @@ This needs Chromium and pngquant. The pictures look best with the font Inter.
 """
 
 import base64
-import contextlib
 import tempfile
 from pathlib import Path
 
@@ -12,27 +11,16 @@ import trio
 
 from moot.lab.cluster.client import Cluster
 from moot.lab.page.report import write_report
-from moot.lab.runs import simulated
-from moot.lab.runs.scenario_file import load
+from moot.lab.runs import library
+from moot.lab.runs.results import result_of
 from tests.lab.page.pages import shows, until
 from tests.support.agents import do, run_cluster
 from tests.support.chromium import Chromium, chromium
 
-IMAGES = Path(__file__).parents[1] / "docs" / "images"
+ROOT = Path(__file__).parents[1]
+IMAGES = ROOT / "docs" / "images"
 WIDTH, HEIGHT = 1280, 800
-TWO_SITES = """
-name = "two-sites"
-story = "The link between two sites fails, a host dies meanwhile, and the link comes back."
-settle = "10s"
-cluster = { size = 50 }
-step = [
-    { at = "2s", do = "delay 40ms 1-25<>26-50" },
-    { at = "5s", do = "partition 1-25" },
-    { at = "12s", do = "kill 37" },
-    { at = "35s", do = "heal partition" },
-]
-expect = [{ check = "convergence", within = "1s" }, { check = "accuracy" }]
-"""
+CONSUL_RUN = ROOT / "tests" / "fixtures" / "lab" / "corpus" / "consul-servers-return.jsonl"
 END_OF_REPLAY = """
 document.querySelector(".row .badge.left + p .link").click();
 page.seek(page.player.replay.to);
@@ -76,9 +64,9 @@ async def live_pictures(browser: Chromium) -> None:
 
 
 async def report_picture(browser: Chromium) -> None:
-    with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
-        file = write_report([simulated.run(load(TWO_SITES), 1)], Path("report"))
-        await browser.open(file.absolute().as_uri())
+    result = result_of(library.scenario("servers-return"), library.history_of(CONSUL_RUN), logs={})
+    with tempfile.TemporaryDirectory() as folder:
+        await browser.open(write_report([result], Path(folder)).as_uri())
         await shows(browser, "#cell", "✗")
         await save(browser, "report.png")
 
