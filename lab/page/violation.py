@@ -41,13 +41,14 @@ def locate(evidence: Evidence, history: History) -> Violation:
 def _changes(history: History, symptom: Symptom) -> list[float]:
     members = (symptom.observer, symptom.subject)
     times = []
-    view = None
+    last_view = None
     for record in history.records:
         match record:
             case Seen() if (record.observer, record.subject) == members:
-                before, view = view, (record.status, record.suspected, record.address)
-                if view != before:
+                view = (record.status, record.suspected, record.address)
+                if view != last_view:
                     times.append(record.at)
+                last_view = view
             case Life() if record.agent in members:
                 times.append(record.at)
             case FaultBegan() | FaultEnded():
