@@ -9,7 +9,17 @@ from msgspec import Meta
 
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.review import Review
-from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, not_yet_due, nothing_to_judge, took, violated
+from moot.lab.checks.verdicts import (
+    Evidence,
+    Outcome,
+    Verdict,
+    holds,
+    not_yet_due,
+    nothing_to_judge,
+    too_early,
+    took,
+    violated,
+)
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import RESOLUTION, Sample
@@ -60,6 +70,7 @@ class Quiet(Checker):
         loud = []
         rates = []
         decided_at = None
+        unmeasured: Verdict | None = None
         for at, following in pairwise([*disturbances, inf]):
             until = min(following, review.world.end)
             epoch = review.epochs.at(at + RESOLUTION)
@@ -78,12 +89,17 @@ class Quiet(Checker):
                     loud.append(Evidence(since, text, symptom=Symptom("", traffic.counter, Truth.IDLE, Claim.BUSY)))
                 elif following == inf and end < deadline:
                     decided_at = deadline
+            if deadline <= until and traffic.is_missing(until - self.window, until):
+                reason = f"the traffic could not be measured {took(until - at)} after a disturbance"
+                unmeasured = unmeasured or too_early(reason, until + self.window if following == inf else None)
         highest = max(rates, default=0.0)
         if loud:
             summary = f"traffic stayed at {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
             return violated(summary, loud, idle=idle, rate=highest)
         if decided_at is not None:
             return not_yet_due("the run ended too early after the last disturbance; increase `settle`", decided_at)
+        if unmeasured is not None and (not rates or unmeasured.decided_at is not None):
+            return unmeasured
         if not rates:
             return nothing_to_judge("faults and disturbances left no time to calm down")
         summary = f"traffic returned to {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
@@ -124,3 +140,8 @@ class _Traffic:
             if first_at < last_at:
                 rates.append((last - first) / (last_at - first_at))
         return mean(rates) if rates else None
+
+    def is_missing(self, since: float, until: float) -> bool:
+        """Whether members ran throughout an interval, but the lab has too few samples for a rate."""
+        has_run = any(self._review.runs(agent, Span(since, until)) for agent in self._readings)
+        return has_run and self.rate(since, until) is None

@@ -115,3 +115,9 @@ def test_traffic_may_grow_with_the_pool(added: str, expected: str) -> None:
 def test_busy_tcp_does_not_hide_a_storm_of_gossip() -> None:
     samples = [Sample(at, "a", messages=100 * at, datagrams=2 * at + 15 * max(0, at - 10)) for at in range(1, 100)]
     assert "17.0 datagrams/s" in verdict(history(samples, prune(10, "c")), "quiet").in_full
+
+
+def test_traffic_that_the_lab_could_not_measure_leaves_the_run_inconclusive() -> None:
+    samples = [Sample(at, "a", messages=2 * at) for at in range(1, 20)]
+    found = verdict(history(samples, prune(15, "c"), end=60), "quiet")
+    assert (found.outcome, found.is_vacuous, found.decided_at) == ("unknown", False, 70)
