@@ -42,7 +42,7 @@ SECTIONS: dict[str, dict[str, tuple[str, str]]] = {
         "demo": ("lab.demo", "Watch a pool form, lose a member, and detect the failure."),
         "cluster": ("lab.cluster", "Run a cluster of moot or another program on this machine."),
         "chaos": ("lab.chaos", "Inject faults into a running cluster, and repair them."),
-        "lab": ("lab.scenarios", "Run chaos tests on real or simulated agents."),
+        "lab": ("lab.scenarios", "Run chaos tests on real or simulated members."),
         "ui": ("lab.ui", "Show a running cluster or a recorded run in the browser."),
     },
     "Membership, of moot's agents or any program in a local cluster": {

@@ -199,7 +199,7 @@ for _name in VERBS:
 def random_faults(seed: int, lasts: float, every: float, faults: str, members: Selector, name: str | None) -> None:
     """Inject random faults for a while. Up to three of them overlap.
 
-    At the end, even after Ctrl-C, this command undoes its own faults, and starts the agents that it has ended.
+    At the end, even after Ctrl-C, this command undoes its own faults, and starts the members that it has ended.
     """
     from moot.lab.model.scenario import RandomFaults, Scenario
     from moot.lab.runs.nemesis import check_kinds  # slow to import

@@ -52,7 +52,7 @@ jobs_option = click.option(
     "--jobs",
     type=click.IntRange(1, 256),
     metavar="N",
-    help=f"Parallel runs.  [default: one per core, or {CLUSTERS_PER_CORE} per core on real agents at normal speed]",
+    help=f"Parallel runs.  [default: one per core, or {CLUSTERS_PER_CORE} per core on real members at normal speed]",
 )
 
 
@@ -108,7 +108,7 @@ def _real_programs(scenarios: Sequence[Scenario], program: str | None) -> list[s
 @program_option
 @speed_option
 @click.option(
-    "--for", "seconds", type=DURATION, metavar="TIME", help="Stop after this time.  [default: 10m on real agents]"
+    "--for", "seconds", type=DURATION, metavar="TIME", help="Stop after this time.  [default: 10m on real members]"
 )
 @click.option(
     "--seeds",

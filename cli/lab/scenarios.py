@@ -74,7 +74,7 @@ def _outlive_readers(ctx: click.Context, _param: click.Parameter, folder: Path |
     return folder
 
 
-sim_option = click.option("--sim", "simulated", is_flag=True, help="Simulate the agents, in virtual time.")
+sim_option = click.option("--sim", "simulated", is_flag=True, help="Simulate the members, in virtual time.")
 verbose_option = click.option(
     "--verbose", "-v", is_flag=True, help="Print each checker's verdict, its evidence, and what it has excused."
 )
@@ -120,12 +120,12 @@ def lab() -> None:
 )
 @dask_option
 @report_option
-@click.option("--keep", is_flag=True, help="Leave the agents running after the scenario.")
+@click.option("--keep", is_flag=True, help="Leave the members running after the scenario.")
 @click.option(
     "--timeout",
     type=click.FloatRange(min=1.0),
     metavar="SECONDS",
-    help="Abort a run on real agents after this time.  [default: 600, or as the scenario says]",
+    help="Abort a run on real members after this time.  [default: 600, or as the scenario says]",
 )
 @verbose_option
 @json_option
@@ -152,14 +152,16 @@ def run(
 ) -> int:
     """Run scenarios, and judge what happened. Progress goes to stderr, verdicts to stdout.
 
-    Each run has its own agents and addresses. The agents exit when the run ends, even after Ctrl-C (exit code 130).
+    Each run has its own members and addresses. They exit when the run ends, even after Ctrl-C (exit code 130).
     The report then shows what happened so far.
     """
     scenarios = scenarios_of(names, everything)
     if simulated and (serf or program or network or capture or keep):
-        raise click.UsageError("--serf, --program, --network, --capture and --keep need real agents; leave out --sim")
+        raise click.UsageError(
+            "--serf, --program, --network, --capture and --keep need real members; leave out --sim"
+        )
     if simulated and speed != 1:
-        raise click.UsageError("--speed needs real agents; the simulator already runs as fast as it can")
+        raise click.UsageError("--speed needs real members; the simulator already runs as fast as it can")
     if capture and report is None:
         raise click.UsageError("--capture saves the packets in the report; add --report DIR")
     if keep and (dask or len(scenarios) * repeat > 1):
@@ -451,7 +453,7 @@ def check(files: tuple[str, ...], simulated: bool, program: str | None, network:
     This runs the Python files of a scenario's own checkers, so check only files that you trust.
     """
     if simulated and (program or network):
-        raise click.UsageError("--program and --network need real agents; leave out --sim")
+        raise click.UsageError("--program and --network need real members; leave out --sim")
     check_trial = check_in_simulator if simulated else check_on_agents
     code = 0
     for name in files:

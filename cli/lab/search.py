@@ -69,7 +69,7 @@ def check_simulated(scenario: Scenario) -> Scenario:
         return scenario
     raise click.UsageError(
         f"{scenario.name}: this command uses the simulator, which cannot {obstacle}; "
-        "`moot lab run --repeat N` tries several seeds on real agents"
+        "`moot lab run --repeat N` tries several seeds on real members"
     )
 
 

@@ -73,7 +73,7 @@ class Accuracy(Checker):
         world = review.world
         watched = _count_views(review)
         if not watched:
-            return nothing_to_judge("no agent observed another one")
+            return nothing_to_judge("no member observed another one")
         if self.shortest is not None:
             review = review.with_shortest(self.shortest)
         if self.healthy_only:

@@ -173,20 +173,20 @@ class KeyCoverage(Checker):
         last = {state.agent: state for state in review.history.of(KeyState)}
         states = [last[agent] for agent in review.observers if agent in last and agent in review.epochs.last.up]
         if not states:
-            return unknown("no agent reported its keys")
+            return unknown("no member reported its keys")
         by_agent = {state.agent: state for state in states}
         others = []
         keyrings = []
         for pool in review.world.pools.split(list(by_agent)):
             [(common, same)] = Counter(_keyring(by_agent[agent]) for agent in pool).most_common(1)
-            keyrings.append(f"{count(same, 'agent')} with {_listed(common)}")
+            keyrings.append(f"{count(same, 'member')} with {_listed(common)}")
             for state in (by_agent[agent] for agent in pool if _keyring(by_agent[agent]) != common):
-                text = f"{state.agent} has {_listed(state.keys)}; most agents have {_listed(common)}"
+                text = f"{state.agent} has {_listed(state.keys)}; most members have {_listed(common)}"
                 symptom = Symptom(state.agent, "keys", Truth.CONNECTED, Claim.DIFFERENT)
                 others.append(Evidence(state.at, text, state, symptom))
         figures = {"same": len(states) - len(others), "agents": len(states)}
         if others:
-            return violated(f"{count(len(others), 'agent')} with different keys", others, **figures)
+            return violated(f"{count(len(others), 'member')} with different keys", others, **figures)
         return holds("; ".join(keyrings), **figures)
 
 

@@ -284,7 +284,7 @@ def _check_file_limit(spec: ClusterSpec) -> None:
     if allowed != resource.RLIM_INFINITY and allowed < needed:
         raise ConfigError(
             f"this cluster needs {needed} open files, but `ulimit -Hn` allows only {allowed}; "
-            "raise that limit, or start fewer agents"
+            "raise that limit, or start fewer members"
         )
 
 

@@ -30,7 +30,7 @@ def possible_senders(request: Removal, views: Views, *, is_chosen: bool) -> Sele
         return viewless
     if is_chosen:
         return others
-    raise Refused(f"nothing was sent, because no running agent lists a member {subject}")
+    raise Refused(f"nothing was sent, because no running member lists {subject}")
 
 
 class RemovalWatch:

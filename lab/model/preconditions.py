@@ -31,7 +31,7 @@ def checked(
         case op.PoolRequest():
             running = [name for name in operation.by if state_of(name) is ProcessState.RUNNING]
             if not (running or repairable):
-                raise Refused("none of the selected agents is running")
+                raise Refused("none of the selected members is running")
             return replace(operation, by=tuple(sorted(running, key=is_leaving) or repairable))
     return operation
 

@@ -71,7 +71,7 @@ class GoalCheck:
                 text = f"the member list of {_some(unreadable)} cannot be read"
                 yield Obstacle(text, Symptom("", unreadable[0], Truth.RUNNING, Claim.UNREADABLE))
             if not present.views:
-                yield Obstacle("no agent with a view is running", Symptom("", "", Truth.DEAD, Claim.MISSING))
+                yield Obstacle("no member with a view is running", Symptom("", "", Truth.DEAD, Claim.MISSING))
                 return
         match goal:
             case Agreed():
@@ -130,7 +130,7 @@ class GoalCheck:
         groups = present.groups
         if len(groups) != wanted:
             listed = "; ".join(_some(group) for group in groups[:NAMES_MAX])
-            text = f"the agents form {count(len(groups), 'group')}, not {wanted}: {listed}"
+            text = f"the members form {count(len(groups), 'group')}, not {wanted}: {listed}"
             if len(groups) > wanted:
                 yield Obstacle(text, self._symptom(groups[0][0], groups[-1][0]))
             else:
@@ -148,7 +148,7 @@ class GoalCheck:
     def _wrong_statuses(self, name: str, status: Status) -> Iterator[Obstacle]:
         present = self.present
         if name not in self.members and name not in present.world.claims.listed:  # a typo must not count as `gone`
-            text = f"{name} is not an agent of this cluster, and no agent has ever listed it"
+            text = f"{name} is not a member of this cluster, and no view has ever listed it"
             yield Obstacle(text, Symptom("", name, Truth.NONEXISTENT, Claim.UNLISTED))
             return
         observers = present.able_to_change(name)
@@ -161,7 +161,7 @@ class GoalCheck:
 
     def _disagreement(self, member: str, wrong: Sequence[str], group: Sequence[str]) -> Obstacle:
         if member in self.present.world.outsiders:
-            return self._obstacle(member, "and the agents disagree:", group)
+            return self._obstacle(member, "and the members disagree:", group)
         if member in self.present.views and member not in group:
             text = f"{member} is in another group, but {self._opinions(member, wrong)}"
             return Obstacle(text, self._symptom(wrong[0], member))

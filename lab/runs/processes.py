@@ -60,11 +60,11 @@ def _play(scenario: Scenario, seed: int, session: ProcessSession, speed: float) 
     has_formed = False
     try:
         session.report(
-            f"starting {len(scenario.cluster.agents())} agents; `moot ui --name {cluster.name}` shows them"
+            f"starting {len(scenario.cluster.agents())} members; `moot ui --name {cluster.name}` shows them"
         )
         if obstacles := session.start(scenario.start_within).obstacles:
             reasons = "; ".join(map(str, obstacles))
-            raise ClusterError(f"the agents of {scenario.name} did not find each other: {reasons}")
+            raise ClusterError(f"the members of {scenario.name} did not find each other: {reasons}")
         cluster.check_scenario(expand_random_steps(scenario, seed))  # the transports and the gossip are known now
         has_formed = True
         player.play()

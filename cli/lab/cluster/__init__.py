@@ -6,10 +6,10 @@ from moot.cli.lab.cluster import commands, inspection, lifecycle
 
 cluster = click.Group(
     "cluster",
-    help="""Run real agents on this machine, each with its own address: moot, Nomad, Consul, or your own service.
+    help="""Run real members on this machine, each with its own address: moot, Nomad, Consul, or your own service.
 
     If there are several clusters, select one with --name or MOOT_CLUSTER. In all commands, `3`, `moot-3` and
-    `moot-3.global` mean the same agent.
+    `moot-3.global` mean the same member.
     """,
     commands=[
         lifecycle.up,

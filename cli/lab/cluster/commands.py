@@ -29,7 +29,7 @@ def env(name: str | None) -> None:
     """Print a shell command that selects a cluster. In sh, bash or zsh, run: eval "$(moot cluster env)"
 
     It sets MOOT_CLUSTER, which all moot commands follow. For curl and other programs, NOMAD_ADDR and MOOT_ADDR point
-    to the first running agent. For a recipe, its `address_variable` replaces NOMAD_ADDR, such as CONSUL_HTTP_ADDR.
+    to the first running member. For a recipe, its `address_variable` replaces NOMAD_ADDR, such as CONSUL_HTTP_ADDR.
 
     For Nomad and Consul, the command also sets the management token, and what their commands need for HTTPS. For an
     encrypted cluster, it sets NOMAD_TOKEN, MOOT_TOKEN and SERF_RPC_AUTH. If you use a proxy, it adds the cluster's
@@ -50,7 +50,7 @@ def exec_command(member: str, command: tuple[str, ...], name: str | None) -> int
     """Run COMMAND on the host of MEMBER, behind its faults, and exit with its code.
 
     MEMBER is a name or a number. The cluster must use `--network namespaces`. COMMAND reaches only the cluster's
-    agents, and the variables of `moot cluster env` point to MEMBER. Signals and exit codes are as for
+    members, and the variables of `moot cluster env` point to MEMBER. Signals and exit codes are as for
     `moot cluster run`. If COMMAND is still running when the cluster ends, it is killed with its children. If it exits
     earlier, its background processes outlive the cluster.
     """
@@ -61,7 +61,7 @@ def exec_command(member: str, command: tuple[str, ...], name: str | None) -> int
     with usage_errors():
         chosen = status.select(parse_selector(member))
     if len(chosen) != 1:
-        raise click.UsageError(f"{member} selects {text.count(len(chosen), 'agent')}; choose one")
+        raise click.UsageError(f"{member} selects {text.count(len(chosen), 'member')}; choose one")
     variables = variables_of(cluster, chosen[0], is_inside=True)
     host = cluster.host_of(chosen[0].name)
     with cluster.connect() as connection, visiting(host, command[0], status.pid, connection):

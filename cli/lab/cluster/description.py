@@ -41,7 +41,7 @@ def size_or_file(text: str) -> int | Path:
     if text.endswith(".toml"):
         return Path(text)
     if not (text.isascii() and text.isdecimal()):
-        raise ConfigError(f"{text!r} is neither a number of agents nor a cluster file (FILE.toml)")
+        raise ConfigError(f"{text!r} is neither a number of members nor a cluster file (FILE.toml)")
     if len(text) > len(str(PROCESSES_MAX)) or not 1 <= int(text) <= PROCESSES_MAX:
         raise ConfigError(f"{text} is not in the range from 1 to {PROCESSES_MAX}")
     return int(text)
@@ -70,22 +70,22 @@ agent_options = _together(
         multiple=True,
         callback=_one_path,
         metavar="PATH",
-        help="Your configuration for the agents. The cluster overrides its names, addresses, paths and joins.",
+        help="Your configuration for the members. The cluster overrides its names, addresses, paths and joins.",
     ),
     click.option(
-        "--region", metavar="NAME", type=parsed_by(partial(check_name, kind="region")), help="The agents' region."
+        "--region", metavar="NAME", type=parsed_by(partial(check_name, kind="region")), help="The members' region."
     ),
     click.option(
         "--dc",
         "datacenter",
         metavar="NAME",
         type=parsed_by(partial(check_name, kind="datacenter")),
-        help="The agents' datacenter.",
+        help="The members' datacenter.",
     ),
     click.option(
-        "--tag", "tags", metavar="K=V", multiple=True, callback=pairs_of, help="A tag for the agents; repeatable."
+        "--tag", "tags", metavar="K=V", multiple=True, callback=pairs_of, help="A tag for the members; repeatable."
     ),
-    click.option("--no-join", is_flag=True, help="Start each agent as a pool of its own, to be joined by you."),
+    click.option("--no-join", is_flag=True, help="Start each member as a pool of its own, to be joined by you."),
 )
 """The options of both `up` and `add`."""
 
@@ -121,7 +121,7 @@ cluster_options = _together(
         type=click.IntRange(0, CLIENTS_MAX),
         default=0,
         metavar="K",
-        help="Add K client agents.",
+        help="Add K clients.",
     ),
     click.option("--encrypt", is_flag=True, help="Encrypt all gossip with a new key, and require an access token."),
     click.option("--label", help="Label all messages.  [default: moot in nomad pools]"),

@@ -35,7 +35,7 @@ last_option = click.option("--last", is_flag=True, help="Read the last run, alth
 @name_option
 @json_option
 def status(name: str | None, as_json: bool) -> int:
-    """Show the clusters: their agents, addresses and faults. --json lists only the running ones.
+    """Show the clusters: their members, addresses and faults. --json lists only the running ones.
 
     The exit code is 1 if a cluster has died, or does not respond.
     """
@@ -70,14 +70,14 @@ def status(name: str | None, as_json: bool) -> int:
 def _print_status(status: ClusterStatus) -> None:
     running = sum(not agent.has_ended for agent in status.agents)
     encryption = "encrypted" if status.encrypted else "not encrypted"
-    agents = f"{running} of {text.count(len(status.agents), 'agent')} running"
+    agents = f"{running} of {text.count(len(status.agents), 'member')} running"
     programs = list(dict.fromkeys(agent.program for agent in status.members))
     facts = [agents] if all(abilities_of(each).is_native for each in programs) else [agents, " and ".join(programs)]
     if any(not abilities_of(program).has_recipe for program in programs):
         facts += [f"{status.spec.pool} pool", f"{status.spec.profile} profile", encryption]
     echo(f"cluster {status.name}: {', '.join(facts)}")
     if status.spec.network_kind == "namespaces":
-        click.echo("each agent has its own network namespace")
+        click.echo("each member has its own network namespace")
     print_table(*table(status))
     _print_problems(status)
 
@@ -97,9 +97,9 @@ def _print_problems(status: ClusterStatus) -> None:
 @click.command("views")
 @name_option
 def views(name: str | None) -> None:
-    """Show each agent's view of each member. Rows are agents, and columns are members.
+    """Show how the members see each other. Each row is the view of one member.
 
-    Agents with the same view form a group. More than one group means that the agents disagree.
+    Members with the same view form a group. More than one group means that the members disagree.
     """
     status = find(name).status()
     click.echo("\n".join(matrix(status)))
@@ -113,7 +113,7 @@ def views(name: str | None) -> None:
 @name_option
 @last_option
 def logs(members: str, follow: bool, lines: int, name: str | None, last: bool) -> None:
-    """Show the logs of agents, also after the cluster has ended.
+    """Show the logs of members, also after the cluster has ended.
 
     MEMBERS is a name, a number, a range such as 1-3, a pattern, or a list of these.
     """

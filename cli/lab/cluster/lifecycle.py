@@ -78,7 +78,7 @@ timeout_option = click.option(
     "--timeout",
     type=click.FloatRange(min=0.1),
     metavar="SECONDS",
-    help="Give up if the agents are not ready and agreed in time.  [default: 30 + N]",
+    help="Give up if the members are not ready and agreed in time.  [default: 30 + N]",
 )
 open_option = click.option("--open", "in_browser", is_flag=True, help="Open the live page in the browser.")
 
@@ -105,7 +105,7 @@ def up(
     as_json: bool,
     **options: Any,
 ) -> None:
-    """Start N agents, or the cluster in a file, and report membership changes. Ctrl-C shuts the cluster down.
+    """Start N members, or the cluster in a file, and report membership changes. Ctrl-C shuts the cluster down.
 
     N defaults to 3. If a cluster of that name has died, it becomes the last run; `moot cluster start` would bring it
     back instead. The exit code is 1 if the cluster does not become ready, or 128 + the signal number if startup is
@@ -131,7 +131,7 @@ def up(
             if detach:
                 return
             if interruption.args[0] == signal.SIGINT:
-                click.echo(f"ending {text.count(len(status.agents), 'agent')}", err=True)
+                click.echo(f"ending {text.count(len(status.agents), 'member')}", err=True)
                 _print_last_warnings(cluster)
             else:  # as before a reboot, or when the terminal closes
                 cluster.abandon()
@@ -209,16 +209,16 @@ def _await_agreement(cluster: Cluster, began: float, within: float, *, quiet: bo
     while cluster.wait(goal, 0.2, starting=True) is None:
         if show_progress:
             counts = [len(alive_in(view)) for view in cluster.status().views.values()]
-            click.echo(f"\r{counts.count(size)} of {size} agents see all others ", nl=False, err=True)
+            click.echo(f"\r{counts.count(size)} of {size} members see all others ", nl=False, err=True)
         if time.monotonic() - began > within:
             obstacles = map(str, cluster.obstacles(goal))
-            raise ClusterError("\n  ".join([f"the agents do not agree after {within:g} s", *obstacles]))
+            raise ClusterError("\n  ".join([f"the members do not agree after {within:g} s", *obstacles]))
     if show_progress:
         click.echo("\r" + " " * 40 + "\r", nl=False, err=True)
 
 
 def _ready_line(status: ClusterStatus, elapsed: float) -> str:
-    agents = text.count(len(status.agents) - len(status.not_started), "agent")
+    agents = text.count(len(status.agents) - len(status.not_started), "member")
     pools = len(groups(status.views))
     separate = f" in {pools} separate pools" if pools > 1 else ""
     how = " (started from a list of members, without joins)" if status.spec.starts_from_list else ""
@@ -271,9 +271,9 @@ def add(
     clients: bool,
     name: str | None,
 ) -> None:
-    """Start N more agents, which join the pool of the first running member.
+    """Start N more members, which join the pool of the first running member.
 
-    The agents are like those of the first group, except for the options that you give. --program also takes the name
+    The members are like those of the first group, except for the options that you give. --program also takes the name
     of another group.
     """
     cluster = find(name)
@@ -294,12 +294,12 @@ def add(
     type=click.FloatRange(min=0),
     default=STOP_TIMEOUT,
     metavar="SECONDS",
-    help=f"Kill the agents that have not exited by then.  [default: {STOP_TIMEOUT:g}]",
+    help=f"Kill the members that have not exited by then.  [default: {STOP_TIMEOUT:g}]",
 )
 def stop(name: str | None, timeout: float) -> None:
     """End all processes of a cluster, and keep its state for `moot cluster start`, also across a reboot.
 
-    The agents are resumed if they are paused, and get SIGTERM. They keep their names, addresses, keys and files.
+    The members are resumed if they are paused, and get SIGTERM. They keep their names, addresses, keys and files.
     All faults end.
     """
     cluster = find(name)
@@ -307,7 +307,7 @@ def stop(name: str | None, timeout: float) -> None:
     if killed := cluster.stop(timeout):
         echo(
             f"warning: killed {', '.join(killed)}, which may not have saved everything; "
-            f"agents get {timeout:g} s to exit, unless you set --timeout",
+            f"members get {timeout:g} s to exit, unless you set --timeout",
             err=True,
         )
     click.echo(f"cluster {cluster.name}: stopped; `moot cluster start{name_suffix(cluster.name)}` starts it again")
@@ -322,7 +322,7 @@ def stop(name: str | None, timeout: float) -> None:
 def start(name: str | None, timeout: float | None, in_browser: bool, page_host: str, as_json: bool) -> None:
     """Start a cluster that was stopped or has died, in the background. A new history begins.
 
-    Agents that had exited before that stay down. If the agents cannot start, the saved state is kept.
+    Members that had exited before that stay down. If the members cannot start, the saved state is kept.
     """
     name = _choose_stopped(name)
     saved = load_cluster(name)
@@ -351,7 +351,7 @@ def _choose_stopped(name: str | None) -> str:
     stopped = clusters_in(Phase.STOPPED, Phase.DEAD)
     chosen = choose(name, stopped, "stopped") or next(iter(default_clusters()), None)
     if chosen in running_clusters():
-        raise ConfigError(f"cluster {chosen} is already running; to start one of its agents, use `moot chaos start`")
+        raise ConfigError(f"cluster {chosen} is already running; to start one of its members, use `moot chaos start`")
     if (chosen or DEFAULT_NAME) in clusters_in(Phase.ELSEWHERE):
         raise ConfigError(describe_end(chosen or DEFAULT_NAME))
     if chosen is None or chosen not in stopped:
@@ -378,7 +378,7 @@ def take_over_command(name: str) -> None:
 @name_option
 @click.option("--all", "everything", is_flag=True, help="Shut down all running clusters.")
 def down(name: str | None, everything: bool) -> None:
-    """Shut down a cluster, and discard the state of its agents. If it is not running, you must give its --name.
+    """Shut down a cluster, and discard the state of its members. If it is not running, you must give its --name.
 
     `moot cluster logs` and `moot cluster save` can still read the last run of the five latest clusters.
     """
@@ -392,7 +392,7 @@ def down(name: str | None, everything: bool) -> None:
         return
     if name is not None and name in not_running:
         discard(name)
-        click.echo(f"cluster {name}: removed the state of its agents")
+        click.echo(f"cluster {name}: removed the state of its members")
         return
     chosen = choose(name, default_clusters()) or next(iter(not_running), None)
     if chosen is not None and chosen in not_running:
@@ -424,7 +424,7 @@ def _end(cluster: Cluster) -> None:
     status = cluster.status()
     cluster.shut_down(keeps_run=True)
     running = sum(not agent.has_ended for agent in status.agents)
-    click.echo(f"cluster {cluster.name}: {text.count(running, 'agent')} ended")
+    click.echo(f"cluster {cluster.name}: {text.count(running, 'member')} ended")
     print_warnings(status)
     if status.agents:
         click.echo("`moot cluster logs` and `moot cluster save` can still read this run")

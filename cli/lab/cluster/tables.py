@@ -220,12 +220,12 @@ def _agreement(status: ClusterStatus) -> list[str]:
     agreeing = groups(status.views)
     running = [agent for agent in status.members if agent.is_running]
     if not status.views:
-        return ["no running agent reports a member list"]
+        return ["no running member reports its view"]
     if len(status.views) == 1:
-        return [f"only one agent {'has a view' if len(running) > 1 else 'is running'}"]
+        return [f"only one member {'has a view' if len(running) > 1 else 'is running'}"]
     if len(agreeing) == 1:
         what = "agree" if status.is_agreed else "see the same members as alive, but not the running ones"
-        subject = "servers" if any(agent.sends_heartbeats for agent in running) else "agents"
+        subject = "servers" if any(agent.sends_heartbeats for agent in running) else "members"
         return [f"all {len(status.views)} running {subject} {what}"]
     numbers = {agent.name: number for number, agent in enumerate(status.members, 1)}
     lines = []

@@ -258,7 +258,7 @@ class Launcher:
                 if age < seconds / 2:
                     problem += f", but it was started only {age:.1f} s ago, so it may just need more time"
                 return await self._explained(f"{problem}: {process.why_not_ready}", process)
-        return ClusterError(f"some agents are not listening after {seconds:g} s")
+        return ClusterError(f"some members are not listening after {seconds:g} s")
 
     async def check_running(self, agents: Sequence[ClusterAgent]) -> None:
         for agent in agents:

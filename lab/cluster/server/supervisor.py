@@ -258,7 +258,7 @@ class Supervisor:
     def host_of(self, name: str) -> HostLocation:
         """Raises ClusterError if there is no such agent, or if it has no network of its own."""
         if name not in self.agents:
-            raise ClusterError(f"there is no agent {name}")
+            raise ClusterError(f"there is no member {name}")
         if self._namespaces is None:
             raise ClusterError(
                 f"on the loopback network, the faults of {name} cannot apply to a command; {USE_NAMESPACES}"
@@ -485,7 +485,7 @@ class Supervisor:
                 await self.launcher.wait_until_serving([self.agents[startup.name] for startup in others])
             await self._start_together(clients)
         except OSError as error:
-            raise ClusterError(f"an agent could not be started: {error}") from None
+            raise ClusterError(f"a member could not be started: {error}") from None
         finally:
             for startup in startups:
                 if not self.launcher.is_observed(startup.name) and self.state(startup.name) is ProcessState.NEW:

@@ -234,35 +234,35 @@ class Verb(NamedTuple):
 
 
 VERBS: Final[dict[str, Verb]] = {
-    "kill": Verb("MEMBERS", "Kill agents (SIGKILL).", lambda args: op.Kill(args.members())),
-    "pause": Verb("MEMBERS", "Pause agents (SIGSTOP).", lambda args: op.Pause(args.members())),
-    "resume": Verb("MEMBERS", "Resume paused agents (SIGCONT).", lambda args: op.Resume(args.members())),
+    "kill": Verb("MEMBERS", "Kill members (SIGKILL).", lambda args: op.Kill(args.members())),
+    "pause": Verb("MEMBERS", "Pause members (SIGSTOP).", lambda args: op.Pause(args.members())),
+    "resume": Verb("MEMBERS", "Resume paused members (SIGCONT).", lambda args: op.Resume(args.members())),
     "start": Verb(
         "MEMBERS [via MEMBERS] [fresh]",
-        "Start agents that have exited. `via` names members to join; `fresh` discards the saved state.",
+        "Start members that have exited. `via` names those to join; `fresh` discards the saved state.",
         lambda args: _read_start(op.Start, args),
     ),
     "restart": Verb(
         "MEMBERS [via MEMBERS] [fresh] [binary FILE] [config FILE]",
-        "Restart agents without a leave. From then on, they run another `binary` or `config`, if you name one.",
+        "Restart members without a leave. From then on, they run another `binary` or `config`, if you name one.",
         _read_restart,
     ),
     "move": Verb(
         "MEMBERS [via MEMBERS] [fresh]",
-        "Restart agents at new addresses.",
+        "Restart members at new addresses.",
         lambda args: _read_start(op.Move, args),
     ),
     "clone": Verb(
         "MEMBERS [via MEMBERS] [fresh]",
-        "Start a second agent with the same name at another address.",
+        "Start a second member with the same name at another address.",
         lambda args: _read_start(op.Clone, args),
     ),
     "add": Verb(
         "[N] [GROUP|PROGRAM] [clients] [region NAME] [dc NAME] [config FILE] [tag KEY=VALUE]... [alone]",
-        "Start new agents. They join the others, unless you add `alone`.",
+        "Start new members. They join the others, unless you add `alone`.",
         _read_add,
     ),
-    "leave": Verb("MEMBERS", "Make agents leave the pool and exit.", lambda args: op.Leave(args.members())),
+    "leave": Verb("MEMBERS", "Make members leave the pool and exit.", lambda args: op.Leave(args.members())),
     "partition": Verb(
         "GROUPS",
         "Split the pool into groups, such as `1,2 3-5`. Any remaining members form another group.",
@@ -306,7 +306,7 @@ VERBS: Final[dict[str, Verb]] = {
     ),
     "slow": Verb(
         "MEMBERS DELAY|off",
-        "Make agents handle each message late, for example by 300ms; `off` removes the delay.",
+        "Make members handle each message late, for example by 300ms; `off` removes the delay.",
         _read_slow,
     ),
     "clock": Verb(
@@ -316,10 +316,10 @@ VERBS: Final[dict[str, Verb]] = {
     ),
     "flood": Verb(
         "MEMBERS [off]",
-        "Flood agents with garbage, decompression bombs and forged messages, all unencrypted.",
+        "Flood members with garbage, decompression bombs and forged messages, all unencrypted.",
         lambda args: op.Flood(args.members(), on=not args.flag("off")),
     ),
-    "join": Verb("MEMBERS TARGETS", "Make agents join TARGETS, which are members or addresses.", _read_join),
+    "join": Verb("MEMBERS TARGETS", "Make members join TARGETS, which are other members or addresses.", _read_join),
     "force-leave": Verb(
         "MEMBER [by MEMBER]",
         "Mark a failed member as left. A live member refutes that.",
@@ -345,7 +345,7 @@ VERBS: Final[dict[str, Verb]] = {
     "heal": Verb(
         f"[KIND {_LINKS}]", "Remove all network faults, or only one kind, such as `loss` or `drop alive`.", _read_heal
     ),
-    "clear": Verb("", "End all faults, and resume paused agents. Killed agents stay dead.", lambda _: op.Clear()),
+    "clear": Verb("", "End all faults, and resume paused members. Killed members stay dead.", lambda _: op.Clear()),
 }
 
 

@@ -233,7 +233,7 @@ def _check_names(recipe: Recipe) -> None:
     for table, files in (("files", recipe.files), ("initial_files", recipe.initial_files)):
         for name in files:
             if PurePath(name).is_absolute() or ".." in PurePath(name).parts or not PurePath(name).name:
-                raise InvalidField(f"{table}.{name}", "must be a relative path inside the agent's folder")
+                raise InvalidField(f"{table}.{name}", "must be a relative path inside the member's folder")
     if not _words("command", recipe.command):
         raise InvalidField("command", "must not be empty")
     if "name" not in names_in(recipe.member):

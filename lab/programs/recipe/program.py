@@ -575,7 +575,7 @@ class RecipeProgram:
         if unknown := [name for name in poller.listed if name not in self._known.by_member]:
             raise ClusterError(
                 f"{poller.key}: {agent.name} lists {unknown[0]!r}, which is not the name or the address of a member; "
-                f"the agent itself is {agent.member!r} at {agent.host}. Give the program $name or $host, or correct "
+                f"the member itself is {agent.member!r} at {agent.host}. Give the program $name or $host, or correct "
                 f"`member`, `members.path`, `members.name` or `members.address`\n  the list: {excerpt(poller.output)}"
             )
         if not (poller.listed or isinstance(poller, ClientPoller) or (agent.name,) in self._spec.pools):

@@ -82,7 +82,7 @@ def check_together(programs: Collection[str], recipes: Iterable[Recipe]) -> None
         if Path(word_groups(recipe.command)[0][0]).name == "nomad":
             excluded.add("moot")  # Nomad would take moot agents for servers, and add them to its Raft cluster
         if conflicts := sorted(excluded & names):
-            raise ConfigError(f"{recipe.name} and {conflicts[0]} agents never share a pool; start two clusters")
+            raise ConfigError(f"{recipe.name} and {conflicts[0]} never share a pool; start two clusters")
 
 
 def paths_of(recipe: Recipe) -> tuple[str, ...]:

@@ -80,7 +80,7 @@ def test_the_matrix_shows_each_view_and_the_groups_that_agree() -> None:
     ]
     assert status_json(found)["groups"] == [["a-1"], ["a-3"]]
     late = {"a-1": {"a-1": "alive", "a-2": "failed", "a-3": "alive"}, "a-3": {"a-1": "alive", "a-3": "alive"}}
-    assert matrix(replace(cluster(late, *found.agents), is_agreed=True))[-1] == "all 2 running agents agree"
+    assert matrix(replace(cluster(late, *found.agents), is_agreed=True))[-1] == "all 2 running members agree"
     stale = dict.fromkeys(late, dict.fromkeys(["a-1", "a-2", "a-3"], "alive"))
     assert matrix(cluster(stale, *found.agents))[-1].endswith("but not the running ones")
 
@@ -164,7 +164,7 @@ def test_a_detached_cluster_serves_the_documented_endpoints_at_every_address() -
         "cluster moot is running; shut it down with `moot cluster down --name moot`"
         in moot("cluster", "up", "1").stderr
     )
-    assert moot("cluster", "down").stdout.startswith("cluster moot: 3 agents ended\n")
+    assert moot("cluster", "down").stdout.startswith("cluster moot: 3 members ended\n")
     assert not any(is_running(agent["pid"]) for agent in agents)
 
 
@@ -184,7 +184,7 @@ def test_with_two_clusters_a_command_needs_a_name(serf_binary: str) -> None:
     assert "2 clusters are running; choose one with --name or MOOT_CLUSTER: x, y" in moot("chaos", "kill", "1").stderr
     assert moot("chaos", "kill", "1", "--name", "y").stdout == "killed y-1\nundo: moot chaos start 1 --name y\n"
     ended = re.findall("^cluster .*", moot("cluster", "down", "--all").stdout, re.MULTILINE)
-    assert ended == ["cluster x: 3 agents ended", "cluster y: 1 agent ended"]
+    assert ended == ["cluster x: 3 members ended", "cluster y: 1 member ended"]
 
 
 @pytest.mark.slow
@@ -243,7 +243,7 @@ def attached() -> Iterator[Attached]:
     """`moot cluster up 3` when the cluster is ready, and the pids of its agents."""
     with Piped(*MOOT, "cluster", "up", "3") as up:
         lines = [up.stdout.readline() for _ in range(5)]
-        assert lines[0].startswith("cluster moot is ready: 3 agents, ")
+        assert lines[0].startswith("cluster moot is ready: 3 members, ")
         yield up, [int(line.split()[-1]) for line in lines[2:]]
 
 
@@ -253,7 +253,7 @@ def test_a_cluster_reports_changes_until_a_signal_ends_it(attached: Attached) ->
     up, pids = attached
     os.kill(pids[2], signal.SIGKILL)
     assert any("moot-3: failed (seen by 2 of 2)" in line for line in up.stdout)
-    assert up.finish(signal.SIGINT) == (0, "ending 3 agents\n")
+    assert up.finish(signal.SIGINT) == (0, "ending 3 members\n")
     assert not any(map(is_running, pids))
     assert running_clusters() == []
 
@@ -336,7 +336,7 @@ def test_a_signal_during_the_start_is_the_exit_code(hanging_serf: None) -> None:
 def test_a_cluster_that_does_not_become_ready_ends_and_says_why(hanging_serf: None) -> None:
     done = moot("cluster", "up", "2", "--serf", "1", "--timeout", "1")
     assert (done.returncode, running_clusters()) == (1, [])
-    assert "some agents are not listening after 1 s" in done.stderr
+    assert "some members are not listening after 1 s" in done.stderr
     tags = [part for number in range(11) for part in ("--tag", f"long-{number}={'x' * 30}")]  # with Nomad's
     done = moot("cluster", "up", "2", *tags)
     assert (done.returncode, running_clusters()) == (1, [])
@@ -362,7 +362,7 @@ def test_a_command_gets_the_address_of_a_cluster_that_ends_with_it() -> None:
         run.send_signal(signal.SIGTERM)
         rest, errors = run.communicate(timeout=TIMEOUT)
     assert (run.returncode, rest) == (128 + signal.SIGTERM, "")
-    assert errors.startswith("cluster moot is ready: 2 agents, ")
+    assert errors.startswith("cluster moot is ready: 2 members, ")
     assert running_clusters() == []
 
 

@@ -146,7 +146,7 @@ def test_a_detached_cluster_outlives_its_reader_and_leaves_its_run() -> None:
     until(lambda: cluster.status().agents[2].has_ended, "the exit")
     assert moot("force-leave", "--prune", "3").stdout == "moot-3.global: left -> gone, as moot-1.global sees it\n"
     until(lambda: "moot-3" not in cluster.status().views["moot-2"], "the prune")
-    assert "no running agent lists a member moot-3" in moot("force-leave", "--prune", "3").stderr
+    assert "no running member lists moot-3" in moot("force-leave", "--prune", "3").stderr
 
     assert "can still read this run" in moot("cluster", "down").stdout
     assert "member left: name=moot-3.global" in moot("cluster", "logs", "1").stdout
@@ -189,7 +189,7 @@ def test_a_stopped_cluster_starts_again_as_it_was(tmp_path: Path) -> None:
 
     assert json.loads(text_of("after.json"))["members"] == json.loads(text_of("before.json"))["members"]
     assert text_of("after.env") == text_of("before.env")
-    assert text_of("start.txt").startswith("cluster moot is ready: 4 agents in 2 separate pools")
+    assert text_of("start.txt").startswith("cluster moot is ready: 4 members in 2 separate pools")
     assert "cluster moot is stopped" in text_of("up.txt")
     assert text_of("other.txt") == "http://127.77.1.1:4646\n"
     assert (running_clusters(), clusters_in(Phase.STOPPED)) == (["moot"], [])

@@ -445,7 +445,7 @@ def test_all_running_members_have_the_same_keys_at_the_end() -> None:
     reordered = KeyState(5, "a", ("k1", "k2", "k3")), KeyState(5, "b", ("k1", "k3", "k2"))
     assert outcome(history(*reordered), "key-coverage") is HOLDS
     other = verdict(history(same, KeyState(50, "b", ("k2", "k1"))), "key-coverage")
-    assert other.evidence[0].text == "b has k2, k1; most agents have k1"
+    assert other.evidence[0].text == "b has k2, k1; most members have k1"
     assert outcome(history(same, KeyState(50, "b", ("k2",)), crash(60, "b")), "key-coverage") is HOLDS
 
 

@@ -196,7 +196,7 @@ def test_exec_runs_without_capabilities_and_passes_on_signals(pair: Pair) -> Non
         assert command.stdout.readline().split() == ["pair-2", pair.two.agent.url, "CapEff:", "0000000000000000"]
         command.terminate()
         assert command.wait(TIMEOUT) == 7
-    assert "all selects 2 agents; choose one" in moot("cluster", "exec", "all", "--", "true").stderr
+    assert "all selects 2 members; choose one" in moot("cluster", "exec", "all", "--", "true").stderr
 
 
 @pytest.mark.usefixtures("user_namespaces", "own_state_folder")

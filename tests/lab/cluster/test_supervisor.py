@@ -63,7 +63,7 @@ def test_a_member_whose_name_is_not_utf_8_is_shown_and_recorded(serf_binary: str
         options = [f"-node={name}", f"-bind={host}:7946", f"-rpc-addr={host}:7373", f"-join={seed.gossip}"]
         with Piped("sh", "-c", 'exec "$@" >/dev/null', "sh", serf_binary, "agent", *options):
             until(lambda: name in cluster.status().views["moot-1"], "the join")
-            assert "1 of 1 agent running" in moot("cluster", "status").stdout
+            assert "1 of 1 member running" in moot("cluster", "status").stdout
             assert moot("cluster", "status", "--json").returncode == 0
         until(lambda: cluster.status().views["moot-1"][name] == "failed", "the failure")
         do(cluster, f"force-leave {name}")

@@ -81,12 +81,12 @@ def state_of(views: Views, *records: Record, coverage: Coverage = MOOT) -> GoalC
         ("groups 2", {"a": view("ab"), "b": view("b")}, ["b is in another group, but a sees it as alive"]),
         ("x,b alive", {"a": view("abx"), "b": view("abx")}, []),
         ("x gone", {"a": view("a")}, []),
-        ("y gone", {"a": view("a")}, ["y is not an agent of this cluster, and no agent has ever listed it"]),
-        ("agreed", {}, ["no agent with a view is running"]),
+        ("y gone", {"a": view("a")}, ["y is not a member of this cluster, and no view has ever listed it"]),
+        ("agreed", {}, ["no member with a view is running"]),
         (
             "agreed",
             {"a": view("abx"), "b": view("ab", x="left")},
-            ["x was not started by this cluster, and the agents disagree: a sees it as alive; b sees it as left"],
+            ["x was not started by this cluster, and the members disagree: a sees it as alive; b sees it as left"],
         ),
         (
             "agreed",
@@ -107,7 +107,7 @@ def state_of(views: Views, *records: Record, coverage: Coverage = MOOT) -> GoalC
         (
             "groups 2",
             {"a": view("ab"), "b": view("ab")},
-            ["the agents form 1 group, not 2: a, b"],
+            ["the members form 1 group, not 2: a, b"],
         ),
     ],
 )

@@ -57,7 +57,7 @@ def test_a_member_keeps_its_files_and_its_new_binary() -> None:
             cluster.do("call fail by 1")
         cluster.do("kill 2")
         for operation in ("call reload by 1", "call show"):
-            with pytest.raises(Refused, match="none of the selected agents is running"):
+            with pytest.raises(Refused, match="none of the selected members is running"):
                 cluster.do(operation)
 
 
