@@ -1,7 +1,7 @@
 """The pytest plugin: fixtures that start clusters. It imports almost nothing until a test uses one of them.
 
 `@pytest.mark.moot(5, profile="lan")` configures a test's cluster. It takes the arguments of the fixture's class.
-If a test fails, its report shows the end of the logs of all real clusters, and their runs are kept.
+If a test fails, its report shows the operations and final views of all real clusters, and their runs are kept.
 """
 
 import shutil

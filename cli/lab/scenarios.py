@@ -304,7 +304,7 @@ def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool)
     if folder is not None:
         echo(f"report: {write_report(finished, folder)}", err=True)
         if code == 1:
-            echo(f"text for a bug report: {folder / 'summary.md'}", err=True)
+            echo(f"text for a bug report (read it before you publish it): {folder / 'summary.md'}", err=True)
     return code
 
 

@@ -28,6 +28,7 @@ from moot.lab.model.history.records import (
     EventSent,
     FaultBegan,
     FaultEnded,
+    GeneratedFile,
     Introduced,
     Life,
     LifeEvent,
@@ -178,7 +179,14 @@ class Interpreter:
     # reports from the backend
 
     def on_starting(
-        self, name: str, address: str, *, role: str = "", command: str = "", build: Build | None = None
+        self,
+        name: str,
+        address: str,
+        *,
+        role: str = "",
+        command: str = "",
+        build: Build | None = None,
+        files: tuple[GeneratedFile, ...] = (),
     ) -> None:
         """Record that a process is about to start at this gossip address. The arguments are as in `Life`."""
         if self._joining.get(name) or name in self._founders:
@@ -200,6 +208,7 @@ class Interpreter:
             role=role,
             command=command,
             build=build,
+            files=files,
         )
         self._record(start)
 

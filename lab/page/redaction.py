@@ -1,16 +1,19 @@
 """The filter that keeps secrets out of the parts of a report that are meant to be published."""
 
 import json
+import os
 import re
 import string
+import tempfile
 from collections.abc import Iterator
 from typing import Final
 
 from moot.gossip.credentials import HIDDEN
 from moot.gossip.text import printable
-from moot.lab.cluster.processes.secrets import SHORT, Secrets, hide_values
+from moot.lab.cluster.processes.secrets import SHORT, Secrets, hide_values, settings_in
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import program_name
+from moot.lab.model.walk import final_roster
 from moot.lab.page.logs import CUT
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.model import Recipe, word_groups
@@ -27,6 +30,15 @@ _LIKE_A_KEY: Final = re.compile(
     """,
     re.VERBOSE,
 )
+_PATH: Final = re.compile(
+    r"""
+    (?: (?<![\w/.:*~-]) | (?<=\w:)(?!//) | (?<=file://) )  # not within a URL or a relative path
+    (?<!GET\ ) (?<!PUT\ ) (?<!POST\ ) (?<!DELETE\ ) (?!/v\d+/)  # nor the path of a request
+    ~? (?: /+ [^\s/"'`:;,=()<>\[\]]+ )+ (?=/[^\s/"'`:;,=()<>\[\]]) /
+    """,
+    re.VERBOSE,
+)
+"""The folders of an absolute path."""
 _GAP: Final = "\0"
 """Stands for a variable, whose value differs between members and is no secret."""
 
@@ -39,14 +51,26 @@ class Redaction:
 
     def __init__(self, scenario: Scenario | None = None) -> None:
         self._values: set[str] = set()
+        self._folders = {os.path.expanduser("~"), os.getcwd(), tempfile.gettempdir()}
         if scenario is None:
             return
+        groups = [agent.group for agent in (*scenario.cluster.agents(), *final_roster(scenario).agents.values())]
+        paths = {path for group in groups for path in (group.program, group.binary, group.config) if path}
+        self._folders.update(map(os.path.dirname, filter(os.path.isabs, paths)))
         programs = recipes_of(scenario)
         for recipe in map(load_recipe, programs):
             for each in filter(None, (recipe, recipe.clients)):
                 self._values.update(_secrets_of(each))
         self._values -= {scenario.name, *scenario.cluster.names, *map(program_name, programs)}
         self._values = {form for value in self._values for form in _forms_of(value)}
+
+    def publishable(self, line: str) -> str:
+        """Like `hide`, but also cut each absolute path to its last part."""
+        line = self.hide(line)
+        # The pattern would miss a folder whose name has spaces, and keep the user's name at the end of a path.
+        for folder in sorted(self._folders - {"/"}, key=len, reverse=True):
+            line = re.sub(rf"(?<![\w.-]){re.escape(folder)}(?![\w.-])", "/folder/.", line)
+        return _PATH.sub("", line)
 
     def hide(self, line: str) -> str:
         named = Secrets([line], {}).values
@@ -73,7 +97,7 @@ def _secrets_of(recipe: Recipe) -> Iterator[str]:
     words += [f"{name}: {value}" for each in actions for name, value in each.headers.items()]
     words += [f"{name}: {value}" for name, value in recipe.headers.items()]
     for text in (recipe.files | recipe.initial_files).values():
-        words += [re.sub(r"\s*=\s*", "=", line) for line in text.splitlines()]
+        words += settings_in(text)
     environment = {name: _with_gaps(text) for name, text in recipe.environment.items()}
     named = Secrets(list(map(_with_gaps, words)), environment).values
     yield from (value for value in named if _GAP not in value)

@@ -63,9 +63,12 @@ def write_report(runs: Sequence[Result], directory: Path) -> Path:
     try:
         directory.mkdir(parents=True, exist_ok=True)
         (directory / "junit.xml").write_bytes(_junit(runs, replays))
-        reported = [Reported.of(result, replay) for result, replay in zip(runs, replays, strict=True)]
+        reported = [
+            Reported.of(result, _replay(result, Path(f"{name}.toml")))
+            for result, name in zip(runs, names, strict=True)
+        ]
         _write(directory / "summary.md", summary(reported))
-        for run, name in zip(reported, names, strict=True):
+        for run, name, replay in zip(reported, names, replays, strict=True):
             result = run.result
             _write(directory / f"{name}.toml", dump(result.scenario))
             if _has_page(result):
@@ -73,7 +76,7 @@ def write_report(runs: Sequence[Result], directory: Path) -> Path:
                 _write(directory / f"{name}.jsonl", "".join(f"{line}\n" for line in lines))
                 shown = [*lines, *notes_on(result.history), *log_records(result.history.began, result.logs)]
                 title = printable(result.scenario.name)
-                _write(directory / f"{name}.html", one_file(shown, title, _verdicts(result, run.replay)))
+                _write(directory / f"{name}.html", one_file(shown, title, _verdicts(result, replay)))
             else:  # an earlier report in this folder may have them
                 (directory / f"{name}.jsonl").unlink(missing_ok=True)
                 (directory / f"{name}.html").unlink(missing_ok=True)
@@ -255,7 +258,7 @@ def _cases(result: Result, replay: str) -> Iterator[Xml.Element]:
         elif verdict.outcome in INCONCLUSIVE or result.is_failure(expect, verdict):
             lines = [f"expected: {expect.verdict}", *_evidence(verdict), f"replay: {replay}"]
             if problem := known_problem(result, expect, verdict):
-                lines.append(f"known problem: {problem.link}")
+                lines.append(f"similar symptom: {problem.link}")
             yield _case(name, "error" if verdict.outcome in INCONCLUSIVE else "failure", verdict.summary, lines)
         elif verdict.outcome is Outcome.VIOLATED:  # as pytest reports an expected failure
             yield _case(name, "skipped", f"violated as expected: {verdict.summary}", _evidence(verdict))

@@ -1,8 +1,10 @@
 """The facts that a bug report needs, and `summary.md`, which has them in Markdown."""
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby, pairwise
+from pathlib import PurePath
 from typing import Final, NamedTuple
 
 from moot import __version__
@@ -13,26 +15,35 @@ from moot.lab.model.builds import Build, build_labels
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, Life, LifeEvent, Seen
 from moot.lab.model.operations.keys import without_key
-from moot.lab.model.operations.syntax import format_operation
+from moot.lab.model.scenario import Scenario
+from moot.lab.model.spec import Group
 from moot.lab.model.symptoms import Claim
+from moot.lab.model.views import host_of
+from moot.lab.model.walk import final_roster
+from moot.lab.model.world import World
+from moot.lab.page.generated_files import excerpts
 from moot.lab.page.logs import LogLine, mentions, shortened
 from moot.lab.page.redaction import Redaction
-from moot.lab.programs.recipe.file import built_in_recipes
+from moot.lab.page.steps import instruction, listed
+from moot.lab.page.wrong_view import WrongView, role_of
+from moot.lab.programs.own_commands import MEMBERS, own_command
 from moot.lab.runs.headlines import format_tally, headline_of
 from moot.lab.runs.results import Conclusion, Result
 
-RUNS_MAX: Final = 5
+REPORTS_MAX: Final = 5
 OPERATIONS_MAX: Final = 30
 VIEW_CHANGES_MAX: Final = 5
 EXITS_MAX: Final = 3
 MEMBERS_MAX: Final = 10
 TEXT_MAX: Final = 1000
-_CODE_OR_MARKUP: Final = re.compile(r"(?P<code>(?<!`)`[^`]+`(?!`))|[\\`*_\[\]<>&|~]|^#")
-_WORST_FIRST: Final = (Conclusion.FAILED, Conclusion.VIOLATED_AS_EXPECTED, Conclusion.INCONCLUSIVE)
+TITLE_MAX: Final = 160
+FILE_LINES_MAX: Final = 100
+_CODE_OR_MARKUP: Final = re.compile(r"(?P<code>(?<!`)`[^`]+`(?!`))|[\\`*\[\]<>&|~]|(?<![^\W_])_|_(?![^\W_])|^#")
+_VIOLATIONS: Final = (Conclusion.FAILED, Conclusion.VIOLATED_AS_EXPECTED)
 
 
 class Reported(NamedTuple):
-    """A run in a report. `replay` is the command that repeats it, and `mentions` are as from `logs.mentions`."""
+    """A run in a report. `replay` repeats it in the report's folder, and `mentions` are as from `logs.mentions`."""
 
     result: Result
     replay: str
@@ -57,7 +68,7 @@ def setup_of(history: History) -> list[tuple[str, str]]:
         role = "client" if start.is_client else start.role or "member"
         program = f" ({start.coverage.program})" if len(programs) > 1 else ""
         groups.setdefault(f"{role.capitalize()}s{program}", []).append(start.agent)
-    described = ", ".join(f"{program} {history.versions.get(program, '')}".strip() for program in programs)
+    described = ", ".join(_programs(history))
     if history.source == "simulator":
         described += ", simulated"
     if history.speed != 1:
@@ -89,64 +100,189 @@ def command_lines(history: History) -> list[str]:
 
 
 def summary(runs: Sequence[Reported]) -> str:
-    """The text of `summary.md`. Of several runs, it describes only the first few that need attention."""
-    if len(runs) == 1:
-        return "\n\n".join(_paragraphs(runs[0], "#")) + "\n"
-    notable = [run for conclusion in _WORST_FIRST for run in runs if run.result.conclusion is conclusion]
-    paragraphs = [f"# {format_tally(run.result for run in runs)}"]
-    for run in notable[:RUNS_MAX]:
-        paragraphs += _paragraphs(run, "##")
-    if len(notable) > RUNS_MAX:
-        paragraphs.append(f"index.html lists {count(len(notable) - RUNS_MAX, 'more such run')}.")
-    return "\n\n".join(paragraphs) + "\n"
+    """The text of `summary.md`: a bug report for each of the first symptoms, or why runs were inconclusive."""
+    repeats: dict[tuple[Conclusion, str, str], list[Reported]] = {}
+    has_violation = any(run.result.conclusion in _VIOLATIONS for run in runs)
+    for conclusion in _VIOLATIONS if has_violation else (Conclusion.INCONCLUSIVE,):
+        for run in runs:
+            if run.result.conclusion is conclusion:
+                repeats.setdefault((conclusion, run.result.scenario.name, _symptom_name(run.result)), []).append(run)
+    reports = []
+    for (_, scenario, _), alike in list(repeats.items())[:REPORTS_MAX]:
+        tried = [run.result for run in runs if run.result.scenario.name == scenario]
+        reports.append("\n\n".join(_BugReport(alike[0]).paragraphs(_frequency(alike, tried))))
+    if len(repeats) > REPORTS_MAX:
+        reports.append(f"index.html lists the runs with {count(len(repeats) - REPORTS_MAX, 'more symptom')}.")
+    nothing = f"# Nothing to report\n\n{format_tally(run.result for run in runs)}."
+    return ("\n\n---\n\n".join(reports) or nothing) + "\n"
 
 
-def _paragraphs(run: Reported, heading: str) -> Iterator[str]:
-    """Any text from the run passes through `prose` or `block`, which hide its secrets."""
-
-    def prose(text: str) -> str:
-        return _escaped(run.redaction.hide(text))
-
-    def block(lines: Iterable[str]) -> str:
-        return _block(map(run.redaction.hide, lines))
-
-    result = run.result
-    headline = headline_of(result)
-    yield f"{heading} {prose(shortened(headline.reason, TEXT_MAX) or str(result))}"
-    facts = [("Run", f"{result}: {headline.conclusion}"), *setup_of(result.history)]
-    if headline.link:
-        facts.append(("Known problem", headline.link))
-    yield "\n".join(f"- {prose(label)}: {prose(value)}" for label, value in facts)
-    if result.scenario.story:
-        yield prose(result.scenario.story)
-    if events := _events(run):
-        yield "Timeline, with the log lines that name the member:" if run.mentions else "Timeline:"
-        yield block(events)
-    exits = [(life, life.output.lines) for life in result.history.of(Life) if life.output]
-    for life, lines in exits[:EXITS_MAX]:
-        yield prose(f"From the log of {life.agent}, which exited at {life.at:.1f}s:")
-        yield block(lines)
-    yield f"To repeat this run, you need the chaos lab moot ({__version__}) and the scenario file of this report:"
-    yield block([run.replay])
-    if commands := command_lines(result.history):
-        yield "The members' command lines:"
-        yield block(commands)
-    for program in sorted(set(result.scenario.cluster.programs).intersection(built_in_recipes())):
-        yield f"`moot cluster recipe {program}` prints how moot configures them."
+def _symptom_name(result: Result) -> str:
+    """A text that is equal for the repeats of one problem, whichever members it hits."""
+    evidence = headline_of(result).evidence
+    if evidence is None or evidence.symptom is None:
+        return " ".join(expect.name for expect, verdict in result.verdicts if result.is_failure(expect, verdict))
+    if evidence.symptom.claim is Claim.EXITED:  # crashes differ by their messages
+        return re.sub(r"0x[0-9a-f]+|\d+", "", evidence.text.removeprefix(evidence.symptom.subject))
+    return evidence.symptom.name
 
 
-def _events(run: Reported) -> list[str]:
-    """The operations and changes of view that led up to the evidence, the log lines, and the evidence."""
-    evidence = headline_of(run.result).evidence
-    commands = [each for each in run.result.history.of(Command) if evidence is None or each.began <= evidence.at]
-    events = [(command.began, _describe(command)) for command in commands[-OPERATIONS_MAX:]]
-    events += [(line.at, f"  {line.agent}: {line.text}") for line in run.mentions]
-    if evidence is not None:
-        events += _view_changes(run.result.history, evidence)[-VIEW_CHANGES_MAX:]
-        events.append((evidence.at, shortened(evidence.text, TEXT_MAX)))
-    lines = [f"{at:6.1f}s  {text}" for at, text in sorted(events)]
-    omitted = len(commands) - OPERATIONS_MAX
-    return [f"({count(omitted, 'earlier operation')})", *lines] if omitted > 0 else lines
+def _frequency(alike: Sequence[Reported], tried: Sequence[Result]) -> str:
+    """A text such as `2 of 3 runs; 1 passed`."""
+    shown = {id(run.result) for run in alike}
+    others = Counter(result.conclusion for result in tried if id(result) not in shown)
+    same = alike[0].result.conclusion
+    rest = [
+        f"{number} {conclusion}{' in another way' * (conclusion is same)}" for conclusion, number in others.items()
+    ]
+    return "; ".join([f"{len(alike)} of {count(len(tried), 'run')}", *rest])
+
+
+class _BugReport:
+    """Any text from the run passes through `_prose` or `_block`, which hide its secrets and paths."""
+
+    def __init__(self, run: Reported) -> None:
+        self._run = run
+        self._history = run.result.history
+        self._world = World.of(self._history)
+        self._headline = headline_of(run.result)
+        self._wrong_view = WrongView.of(self._world, self._headline.evidence)
+        self._groups = _groups_of(run.result.scenario)
+        evidence = self._headline.evidence
+        commands = sorted(self._history.of(Command), key=lambda command: command.began)
+        self._commands = [each for each in commands if evidence is None or each.began <= evidence.at]
+
+    def paragraphs(self, frequency: str) -> Iterator[str]:
+        yield f"# {self._prose(self._title())}"
+        yield "\n".join(f"- {self._prose(f'{label}: {value}')}" for label, value in self._facts(frequency))
+        if self._world.latest:
+            yield "## Steps"
+            yield "\n".join(f"{number}. {self._prose(step)}" for number, step in enumerate(self._steps(), start=1))
+        yield "## Result"
+        yield from self._result()
+        if events := self._events():
+            yield "## Timeline"
+            if self._run.mentions:
+                yield "The indented lines are from the logs. If a log has only whole seconds, they can appear early."
+            yield self._block(events)
+        yield from self._configuration()
+        yield f"Found with the chaos lab moot {__version__}. With the scenario file, moot can repeat the run:"
+        yield self._block([self._run.replay])
+
+    def _title(self) -> str:
+        programs = ", ".join(_programs(self._history)) or self._run.result.scenario.name
+        if self._headline.conclusion is Conclusion.INCONCLUSIVE:
+            return f"{programs}: the run was inconclusive"
+        if self._wrong_view is not None:
+            return f"{programs}: {self._wrong_view.title}"
+        problem = self._problem()
+        first, space, rest = problem.partition(" ")
+        if first in self._world.latest:
+            problem = f"a {role_of(self._world, first)}{space}{rest}"
+        return f"{programs}: {shortened(problem, TITLE_MAX)}"
+
+    def _problem(self) -> str:
+        evidence = self._headline.evidence
+        return shortened(evidence.text if evidence else self._headline.reason, TEXT_MAX)
+
+    def _facts(self, frequency: str) -> Iterator[tuple[str, str]]:
+        yield from setup_of(self._history)
+        if self._history.system:
+            yield "OS", self._history.system
+        yield "Seen in", frequency
+        if self._headline.link:
+            yield "Similar symptom", self._headline.link
+
+    def _steps(self) -> Iterator[str]:
+        how = ", as shown under Configuration" if command_lines(self._history) else ""
+        if self._world.formed_at is None:
+            yield f"At 0 s: Start the members{how}."
+        else:
+            yield f"At 0 s: Start the members{how}. They were ready after {self._world.formed_at:.1f} s."
+        for command in self._commands[:OPERATIONS_MAX]:
+            step = shortened(instruction(without_key(command.operation), self._world, self._groups), TEXT_MAX)
+            error = f" This failed: {shortened(command.error, TITLE_MAX)}" if command.error else ""
+            yield f"At {command.began:.1f} s: {step}.{error}"
+        if (omitted := len(self._commands) - OPERATIONS_MAX) > 0:
+            yield f"Continue with {count(omitted, 'more operation')}, which the run's .jsonl file lists."
+        if (view := self._wrong_view) is not None:
+            observer = view.symptom.observer
+            request = own_command(self._groups[observer], MEMBERS, {}) if observer in self._groups else ""
+            yield f"At {view.at:.1f} s: Ask {observer} for its members" + (f": `{request}`." if request else ".")
+
+    def _result(self) -> Iterator[str]:
+        if (view := self._wrong_view) is None:
+            yield self._prose(self._problem())
+        else:
+            when = f"At {view.at:.1f} s"
+            if self._commands:
+                when += f", {view.at - self._commands[-1].began:.0f} s after step {len(self._commands) + 1}"
+            yield self._prose(f"{when}, {view.sentence}. {view.outcome}")
+            heading, *rows = ([self._prose(cell) for cell in row] for row in view.table())
+            yield "\n".join(f"| {' | '.join(row)} |" for row in (heading, ["---"] * len(heading), *rows))
+        exits = [(life, life.output.lines) for life in self._history.of(Life) if life.output]
+        for life, lines in exits[:EXITS_MAX]:
+            yield self._prose(f"From the log of {life.agent}, which exited at {life.at:.1f} s:")
+            yield self._block(lines)
+
+    def _events(self) -> list[str]:
+        """The changes of view and the log lines that led up to the evidence, among the numbers of the steps."""
+        evidence = self._headline.evidence
+        events = [(line.at, f"  {line.agent}: {line.text}") for line in self._run.mentions]
+        events += _view_changes(self._history, evidence)[-VIEW_CHANGES_MAX:] if evidence else []
+        if not events:
+            return []
+        shown = enumerate(self._commands[:OPERATIONS_MAX], start=2)
+        events += [(command.began, f"step {number} ({command.operation.verb})") for number, command in shown]
+        return [f"{at:6.1f} s  {text}" for at, text in sorted(events)]
+
+    def _configuration(self) -> Iterator[str]:
+        starts = [life for life in self._history.of(Life) if life.command]
+        if not starts:
+            return
+        yield "## Configuration"
+        yield (
+            "Each member has its own folder, for whose absolute path `.` stands. "
+            "Other paths are cut to their last part, and `***` replaces secrets."
+        )
+        first_starts = _first_starts(self._history)
+        commands = {(start.agent, start.command) for start in first_starts}
+        later = [
+            f"{start.agent}, at {start.at:.1f} s on {host_of(start.address)}: {start.command}"
+            for start in starts
+            if (start.agent, start.command) not in commands
+        ]
+        yield self._block([*command_lines(self._history), *_at_most(later, MEMBERS_MAX)])
+        users: dict[str, list[str]] = {}
+        for name, group in self._groups.items():
+            if group.config is not None:
+                users.setdefault(group.config, []).append(name)
+        for path, names in users.items():
+            yield self._prose(
+                f"The reporter's own configuration `{PurePath(path).name}`, for {listed(names)}, is not shown."
+            )
+        for caption, lines in excerpts(first_starts[:MEMBERS_MAX]):
+            yield self._prose(caption)
+            yield self._block(_at_most(lines, FILE_LINES_MAX))
+
+    def _prose(self, text: str) -> str:
+        return _escaped(self._run.redaction.publishable(text))
+
+    def _block(self, lines: Iterable[str]) -> str:
+        """A code block. Unlike a fenced one, an indented one cannot be ended by its content."""
+        return "\n".join(f"    {printable(self._run.redaction.publishable(line))}" for line in lines)
+
+
+def _groups_of(scenario: Scenario) -> dict[str, Group]:
+    """The group with which each member first starts."""
+    agents = [*final_roster(scenario).agents.values(), *scenario.cluster.agents()]
+    return {agent.name: agent.group for agent in agents}
+
+
+def _programs(history: History) -> list[str]:
+    """Texts such as `consul 1.7.3`."""
+    programs = dict.fromkeys(start.coverage.program for start in _first_starts(history))
+    return [f"{program} {history.versions.get(program, '')}".strip() for program in programs]
 
 
 def _view_changes(history: History, evidence: Evidence) -> list[tuple[float, str]]:
@@ -160,11 +296,6 @@ def _view_changes(history: History, evidence: Evidence) -> list[tuple[float, str
         for before, after in pairwise(seen)
         if after.status is not before.status and after.at < evidence.at
     ]
-
-
-def _describe(command: Command) -> str:
-    operation = shortened(format_operation(without_key(command.operation)), TEXT_MAX)
-    return f"{operation} (failed)" if command.error else operation
 
 
 def _first_starts(history: History) -> list[Life]:
@@ -183,8 +314,3 @@ def _at_most(items: list[str], limit: int) -> list[str]:
 def _escaped(text: str) -> str:
     """One line that Markdown shows as it is, except that words between backticks become code."""
     return _CODE_OR_MARKUP.sub(lambda found: found["code"] or f"\\{found[0]}", printable(" ".join(text.split())))
-
-
-def _block(lines: Iterable[str]) -> str:
-    """A code block. Unlike a fenced one, an indented one cannot be ended by its content."""
-    return "\n".join(f"    {printable(line)}" for line in lines)

@@ -1,5 +1,6 @@
 """Runs scenarios on real agents. Each run starts its own cluster, and shuts it down at the end."""
 
+import platform
 import threading
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
@@ -89,6 +90,15 @@ def _play(scenario: Scenario, seed: int, session: ProcessSession, speed: float) 
 def _check_observed(cluster: Cluster) -> None:
     for name, reason in cluster.status().unobservable.items():
         raise ClusterError(f"{name} cannot be observed: {reason}")
+
+
+def _system() -> str:
+    """A text such as `Debian GNU/Linux 12 (bookworm), Linux 6.1.0, x86_64`."""
+    kernel = f"{platform.system()} {platform.release()}, {platform.machine()}"
+    try:
+        return f"{platform.freedesktop_os_release()['PRETTY_NAME']}, {kernel}"
+    except OSError:  # only Linux has distributions
+        return kernel
 
 
 def _versions(history: History) -> dict[str, str]:
@@ -189,7 +199,7 @@ def run_trial_on_agents(
             if options.keep and not result.error:
                 cluster.detach()
                 progress(f"the cluster keeps running; `moot cluster down --name {cluster.name}` ends it")
-        return replace(result, history=replace(result.history, versions=_versions(result.history)))
+        return replace(result, history=replace(result.history, versions=_versions(result.history), system=_system()))
     except Unsupported as error:
         return Result(scenario, history, skip_reason=str(error))
     except GossipError as error:

@@ -1,7 +1,7 @@
 """A test cluster of real agents. They are processes, which never outlive the test process."""
 
 import warnings
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, Unpack
 
@@ -12,21 +12,23 @@ from moot.http.client.environment import client_of
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.directory import HISTORY, Purpose
 from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.processes.diagnosis import log_tail
 from moot.lab.cluster.saved import SavedRun
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Life, LifeEvent
+from moot.lab.model.history.records import Command, Life, LifeEvent
+from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.selectors import parse_selector
+from moot.lab.model.waiting import describe_views
+from moot.lab.model.world import World
 from moot.lab.programs.description import config_warnings
 from moot.lab.session.processes import ProcessSession
 from moot.lab.testing.base import BaseCluster
 from moot.lab.testing.options import ClusterOptions, check_names, spec_of
 from moot.lab.testing.watchers import WATCHERS
 
-SHOWN_LOGS_MAX: Final = 10
-SHOWN_LINES: Final = 15
-"""The report of a failed test has this many lines of each log."""
+SHOWN_OPERATIONS: Final = 30
+SHOWN_EXITS: Final = 3
+"""The report of a failed test has this many of the last operations, and quotes this many unexpected exits."""
 
 
 class BlockingCluster(BaseCluster):
@@ -81,21 +83,17 @@ class BlockingCluster(BaseCluster):
     def save_run(self, folder: Path) -> str:
         """Copy the logs and the history so far into a folder, even if the cluster has died. Raises OSError.
 
-        Returns a text for a test's report, with the folder's path and the end of each log.
+        Returns a text for a test's report, with the operations, the final views and the folder's path.
         """
-        logs = self.cluster.copy_logs(folder)
-        lines = [f"The logs and the history of cluster {self.cluster.name} are in {folder}"]
+        self.cluster.copy_logs(folder)
         try:
             history = self._remaining_history()
         except (GossipError, OSError) as error:
-            lines.append(f"The history is missing: {error}")
+            lines = [f"The history is missing: {error}"]
         else:
             (folder / HISTORY).write_text("".join(f"{line}\n" for line in history.dump()))
-            exited = {life.agent for life in history.of(Life) if life.what is LifeEvent.ENDED or life.is_unasked}
-            logs = dict(sorted(logs.items(), key=lambda item: item[0] not in exited))  # a crash matters most
-        for name, log in list(logs.items())[:SHOWN_LOGS_MAX]:
-            lines += ["", f"{name}:", *(f"  {printable(line)}" for line in log_tail(log, SHOWN_LINES))]
-        return "\n".join(lines)
+            lines = [printable(line) for line in _describe_run(history)]
+        return "\n".join([*lines, f"The logs and the history of cluster {self.cluster.name} are in {folder}"])
 
     def _remaining_history(self) -> History:
         try:
@@ -127,3 +125,21 @@ class BlockingCluster(BaseCluster):
         return [
             f"{name} cannot be observed, so its view may be out of date: {why}" for name, why in unobservable.items()
         ]
+
+
+def _describe_run(history: History) -> Iterator[str]:
+    commands = history.of(Command)
+    yield "Operations:" if commands else "Operations: none"
+    if len(commands) > SHOWN_OPERATIONS:
+        yield f"  ({len(commands) - SHOWN_OPERATIONS} earlier ones)"
+    for command in commands[-SHOWN_OPERATIONS:]:
+        error = f" (failed: {command.error.splitlines()[0]})" if command.error else ""
+        yield f"  {command.began:5.1f} s  {format_operation(command.operation)}{error}"
+    world = World.of(history)
+    views = {name: world.claims.current(name) for name in world.by_agent if world.latest[name].exit is None}
+    yield "Final views:" if views else "Final views: none, because no member is running"
+    yield from (f"  {line}" for line in describe_views(views))
+    exits = [life for life in history.of(Life) if life.what is LifeEvent.ENDED or life.is_unasked]
+    for life in exits[:SHOWN_EXITS]:
+        yield f"{life.agent} exited unexpectedly at {life.at:.1f} s"
+        yield from (f"  {line}" for line in (life.output.lines if life.output else ()))

@@ -26,6 +26,7 @@ from moot.lab.cluster.processes.fork_server import (
 from moot.lab.model.backend import ProcessState, Scheduler, Signal
 from moot.lab.model.builds import Build
 from moot.lab.model.errors import ClusterError
+from moot.lab.model.history.records import GeneratedFile
 
 SIGNAL_TIMEOUT: Final = 30.0
 """How long to wait for a signal to take effect, in seconds."""
@@ -44,6 +45,7 @@ class Launch(NamedTuple):
     https: HttpsPort | None = None
     token: str = ""
     """The token that its API accepts, if its program has one of its own."""
+    files: tuple[GeneratedFile, ...] = ()
 
 
 class Processes:

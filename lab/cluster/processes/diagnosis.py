@@ -51,11 +51,6 @@ def log_excerpt(path: Path, after: int) -> list[str]:
     return ["...", *lines] if oldest.skipped else lines
 
 
-def log_tail(path: Path, count: int) -> list[str]:
-    """The last lines of a log. Raises OSError."""
-    return _lines(read_newest(path, 0, EXCERPT_SIZE).data)[-count:]
-
-
 def _lines(data: bytes) -> list[str]:
     return [line for line in data.decode(errors="replace").splitlines() if line.strip()]
 

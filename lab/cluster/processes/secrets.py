@@ -49,6 +49,11 @@ class Secrets:
         return hide_values(text, self.values)
 
 
+def settings_in(text: str) -> list[str]:
+    """The lines of a configuration file as words for `Secrets`, such as `token="X"`."""
+    return [re.sub(r"\s*=\s*", "=", line) for line in text.splitlines()]
+
+
 def hide_values(text: str, values: Iterable[str]) -> str:
     for value in sorted(values, key=len, reverse=True):
         pattern = re.escape(value)

@@ -23,7 +23,7 @@ from moot.lab.cluster.server.scheduler import TrioScheduler
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.crashes import LastOutput
 from moot.lab.model.errors import ClusterError
-from moot.lab.model.history.records import Record
+from moot.lab.model.history.records import GeneratedFile, Record
 
 READY_TIMEOUT: Final = 60.0
 """How long to wait for a new process to listen, in seconds, unless the cluster's start was given more time."""
@@ -37,7 +37,7 @@ _Stage: TypeAlias = Callable[[Program], Callable[[ClusterAgent], Awaitable[None]
 class Listener(Protocol):
     """Learns what happens to the processes."""
 
-    def on_starting(self, agent: ClusterAgent, role: str, command: str) -> None:
+    def on_starting(self, agent: ClusterAgent, role: str, command: str, files: tuple[GeneratedFile, ...]) -> None:
         """A process is about to start. `role` and `command` are as in `Life`."""
 
     def on_change(self, change: ProcessChange) -> None:
@@ -128,7 +128,7 @@ class Launcher:
             host = await self._host_for(agent, launch)
             agent.build, agent.https = launch.build, launch.https
             self.starts[agent.name] += 1
-            self._listener.on_starting(agent, program.traits.role or "", command)
+            self._listener.on_starting(agent, program.traits.role or "", command, launch.files)
             await self.processes.start(agent, on_clock, log, host)
             self._latest[agent.name] = _Process(agent, program, executed.command, secrets, launch.token, log_start)
             self._scheduler.spawn(partial(self._observe, self._latest[agent.name]))

@@ -47,7 +47,7 @@ from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startu
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.model.goals import Agreed, Goal, Groups
-from moot.lab.model.history.records import Command, Overload, Record, Sample, Sockets
+from moot.lab.model.history.records import Command, GeneratedFile, Overload, Record, Sample, Sockets
 from moot.lab.model.interpreter import Interpreter
 from moot.lab.model.operations import Operation, Reply, Request
 from moot.lab.model.operations.faults import ActiveFaults, fault_texts
@@ -383,8 +383,10 @@ class Supervisor:
 
     # for the launcher
 
-    def on_starting(self, agent: ClusterAgent, role: str, command: str) -> None:
-        self.interpreter.on_starting(agent.name, agent.gossip, role=role, command=command, build=agent.build)
+    def on_starting(self, agent: ClusterAgent, role: str, command: str, files: tuple[GeneratedFile, ...]) -> None:
+        self.interpreter.on_starting(
+            agent.name, agent.gossip, role=role, command=command, build=agent.build, files=files
+        )
 
     def on_record(self, record: Record) -> None:
         """Take a record whose time is on the machine's monotonic clock."""

@@ -40,7 +40,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
 
     For a run on real agents, `began` is the Unix start time, which is used to match records to log lines. The
     members' clocks ran `speed` times as fast as the machine's, and all records are on their time. `versions` has
-    the version of each program that tells it, by the program's short name.
+    the version of each program that tells it, by the program's short name. `system` is the operating system.
     """
 
     names: list[str] = []
@@ -51,6 +51,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
     records: list[Record] = []
     speed: Annotated[float, Meta(ge=1.0, le=1e6)] = 1.0
     versions: dict[str, str] = {}
+    system: str = ""
 
     def add(self, record: Record) -> None:
         self.records.append(record)
@@ -81,6 +82,8 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
             header["speed"] = self.speed
         if self.versions:
             header["versions"] = self.versions
+        if self.system:
+            header["system"] = self.system
         return header
 
     def dump(self) -> Iterator[str]:

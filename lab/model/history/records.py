@@ -95,6 +95,13 @@ class LifeEvent(enum.StrEnum):
 EXITS = (LifeEvent.LEFT, LifeEvent.KILLED, LifeEvent.ENDED)
 
 
+class GeneratedFile(Struct, frozen=True, forbid_unknown_fields=True):
+    """A file in a member's folder. `text` has no secrets, and its paths are relative to that folder."""
+
+    name: str
+    text: str
+
+
 class Life(_Record, frozen=True, tag="life"):
     """An agent's process changed state.
 
@@ -106,7 +113,8 @@ class Life(_Record, frozen=True, tag="life"):
     `is_client` marks an agent that is not a member, and so has no view. `coverage` says what can be observed.
     `peers` are the members whose pool it was started to join, and `pool_name` is its name there. `location` is its
     group's region and datacenter. `role` is empty if its program does not tell servers from clients. `command` is
-    its command line without secrets, or empty for moot's own agents, which have no `build` either.
+    its command line without secrets, or empty for moot's own agents, which have no `build` either. `files` are
+    those that its recipe has generated.
     """
 
     agent: str
@@ -124,6 +132,7 @@ class Life(_Record, frozen=True, tag="life"):
     exit_code: int | None = None
     build: Build | None = None
     output: LastOutput | None = None
+    files: tuple[GeneratedFile, ...] = ()
 
     @property
     def is_crash(self) -> bool:

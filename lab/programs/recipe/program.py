@@ -16,6 +16,7 @@ from typing import Final, Protocol
 
 import trio
 
+from moot.gossip.credentials import HIDDEN
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.directory import SHARED_HOST
 from moot.lab.cluster.model import AclTokens, ClusterAgent, HostNeeds, HttpsPort
@@ -24,11 +25,13 @@ from moot.lab.cluster.network.namespaces.http_tap import HttpExchange
 from moot.lab.cluster.network.namespaces.network import Namespaces
 from moot.lab.cluster.processes import Launch
 from moot.lab.cluster.processes.fork_server import Execute
+from moot.lab.cluster.processes.secrets import Secrets, settings_in
 from moot.lab.cluster.program import Report, Traits
 from moot.lab.model import operations as op
 from moot.lab.model.backend import ProcessState, Scheduler, Startup
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.errors import ClusterError, Unsupported, UnsupportedOption
+from moot.lab.model.history.records import GeneratedFile
 from moot.lab.model.selectors import original_of, select_one, with_agent_names
 from moot.lab.model.spec import AgentSpec, ClusterSpec, Group, Role
 from moot.lab.model.values import ID
@@ -69,6 +72,7 @@ from moot.lab.programs.recipe.requirements import (
 )
 from moot.lab.programs.recipe.user_config import UserConfig, user_config
 from moot.lab.programs.recipe.variables import (
+    TOKEN_VARIABLES,
     Variables,
     fill,
     fill_lines,
@@ -302,7 +306,9 @@ class RecipeProgram:
             paths += certificate_files(recipe.https, config)
         body = Execute(command, str(folder), dict(environment_of(recipe, variables)))
         token = str(variables["token"]) if recipe.token_variable else ""
-        return Launch(body, build=build, paths=paths, https=https, token=token)
+        return Launch(
+            body, build=build, paths=paths, https=https, token=token, files=_generated_files(recipe, variables)
+        )
 
     def _variables_of(self, spec: AgentSpec, peers: Sequence[str]) -> Variables:
         return variables_of(
@@ -647,6 +653,13 @@ def _https_of(
         return None, None
     https = https_port(recipe.https, config, http_port)
     return https, client_context(recipe.https, https) if https and https.number == http_port else None
+
+
+def _generated_files(recipe: Recipe, variables: Variables) -> tuple[GeneratedFile, ...]:
+    public = {**variables, **dict.fromkeys(TOKEN_VARIABLES, HIDDEN), "dir": "."}
+    texts = {name: fill_lines(text, public) for name, text in (recipe.initial_files | recipe.files).items()}
+    secrets = Secrets([word for text in texts.values() for word in settings_in(text)], {})
+    return tuple(GeneratedFile(name, secrets.hide(text)) for name, text in texts.items())
 
 
 def _prepare_folder(

@@ -251,7 +251,7 @@ def test_a_saved_history_is_judged_again() -> None:
     assert "sound (seed 1), simulator: passed" in lab_prints(0, "judge", str(history))
     failed = moot("lab", "judge", str(history), "--scenario", "violated.toml", "--report", "out")
     assert failed.returncode == 1
-    assert Path(failed.stderr.partition("text for a bug report: ")[2].strip()).is_file()
+    assert Path(failed.stderr.partition("before you publish it): ")[2].strip()).is_file()
     Path("sound.toml").unlink()
     assert "--scenario" in moot("lab", "judge", str(history)).stderr
     history.write_text("nonsense\n")

@@ -53,3 +53,19 @@ def test_harmless_text_stays(redaction: Redaction, line: str) -> None:
 def test_a_long_command_line_is_not_cut_within_a_key(redaction: Redaction) -> None:
     line = describe_command(["x" * (COMMAND_MAX - 20), KEY], Secrets([], {}))
     assert KEY[:6] not in redaction.hide(line)
+
+
+@pytest.mark.parametrize(
+    ("line", "shown"),
+    [
+        ("/opt/ring/bin/ring -config=/srv/ann/ring.hcl", "ring -config=ring.hcl"),
+        ('File "/home/Ann Lee/src/ring.py", line 3', 'File "ring.py", line 3'),
+        ("\t/build/ann/ring.go:12 +0x1d", "\tring.go:12 +0x1d"),
+        ("HOME=/home/Ann Lee", "HOME=."),
+        ("file:///srv/ann/a.db -cp /srv/a.jar:/srv/b.jar ~/work/c", "file://a.db -cp a.jar:b.jar c"),
+        *((line, line) for line in ("GET /ring/members", "url=/v1/agent/self", "https://a.org/b/c tcp/10.0.0.1/8")),
+    ],
+)
+def test_only_the_last_part_of_a_path_is_published(monkeypatch: pytest.MonkeyPatch, line: str, shown: str) -> None:
+    monkeypatch.setenv("HOME", "/home/Ann Lee")
+    assert Redaction().publishable(line) == shown

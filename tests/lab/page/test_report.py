@@ -55,7 +55,9 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
         replace(record, role="server", command=f"ring -n {record.agent}") if isinstance(record, Life) else record
         for record in result.history.records
     ]
-    result = replace(result, history=replace(result.history, records=records, versions={"moot": "1.2.3"}, speed=3))
+    result = replace(
+        result, history=replace(result.history, records=records, versions={"moot": "1.2.3"}, speed=3, system="Plan 9")
+    )
     both = "    1970-01-01T01:00:21.000+0100 removing c, attempt 1\n1970-01-01T00:00:22Z removing c, attempt 2\n"
     secrets = (
         '{"ts":"1970-01-01T00:00:23Z"} c pwd=hunter22 pUqJrVyVRj5jsiYEkM/tFQ== +pUqJrVyVRj5jsiYEkMtFQabcdefghi/\n'
@@ -63,11 +65,14 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     others = "1970-01-01T00:00:24Z c-1 is another member\n1970-01-01T00:00:59Z c is too late\n"
     write_report([with_logs(result, tmp_path, a=both + secrets + others, b=both)], tmp_path)
     text = (tmp_path / "summary.md").read_text()
-    assert text.startswith("# b sees c as alive although it is dead, 30s after the crash (detection)\n")
+    assert text.startswith("# moot 1.2.3: a server sees a dead server as alive\n")
+    assert "- OS: Plan 9\n" in text
+    assert "| Member | Wrong: the list of b | Right: the list of a |\n" in text
+    assert "| c (server) | alive (wrong) | failed |\n" in text
+    assert str(tmp_path) not in text
     assert "- Program: moot 1.2.3, at 3 times its speed" in text
     assert "- Servers: a, b, c\n" in text
-    assert r"and \<b\>no\</b\> `more`, \`\`not\` one." in text
-    assert "21.0s    a, b: removing c, attempt 1\n      23.0s    a: " in text
+    assert "21.0 s    a, b: removing c, attempt 1\n      23.0 s    a: " in text
     assert [word for word in ("hunter22", "pUqJ", "attempt 2", "another member", "too late") if word in text] == []
     assert "--seed 1 --speed 3\n" in text
     assert "    b: ring -n b\n" in text
@@ -76,11 +81,28 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     assert (tmp_path / "summary.md").read_text() == text
 
 
+def test_repeats_of_a_symptom_are_one_report(tmp_path: Path) -> None:
+    detection = Expect(check="detection", bounds={"within": 30.0})
+    runs = [
+        ran(history(crash(10, "c"), *(saw(15, observer, "c", "failed") for observer in observers)), detection)
+        for observers in ("a", "ab", "b")
+    ]
+    write_report(runs, tmp_path)
+    text = (tmp_path / "summary.md").read_text()
+    assert re.findall("(?m)^# .*", text) == ["# moot: a member sees a dead member as alive"]
+    assert "- Seen in: 2 of 3 runs; 1 passed\n" in text
+
+
+def test_the_summary_shows_no_markup_from_a_run(tmp_path: Path) -> None:
+    write_report([replace(violated(), verdicts=(), error="<b>no</b> `more`, ``not` _one_ x86_64")], tmp_path)
+    assert r"\<b\>no\</b\> `more`, \`\`not\` \_one\_ x86_64" in (tmp_path / "summary.md").read_text()
+
+
 def test_the_summary_says_when_the_wrong_view_began(tmp_path: Path) -> None:
     later = saw(16, "a", "c", "leaving"), saw(17, "b", "c", "alive")
     run = history(*fault(5, 15, "cut c"), saw(12, "a", "c", "failed"), saw(13, "b", "c", "failed"), *later)
     write_report([ran(run, Expect(check="convergence", bounds={"within": 30.0}))], tmp_path)
-    lines = re.findall(r"1[2-9]\.0s  (.*)", (tmp_path / "summary.md").read_text())
+    lines = re.findall(r"1[2-9]\.0 s  (a .*)", (tmp_path / "summary.md").read_text())
     assert lines == ["a sees c as failed", "a sees c as leaving"]
 
 
@@ -88,8 +110,8 @@ def test_a_log_line_is_not_given_to_another_member_or_time(tmp_path: Path) -> No
     a = "1970-01-01T00:00:21Z c is slow\n1970-01-01 00:00:22,500Z c has term 1\nc has no time\n"
     b = "1970-01-01 00:00:22,600Z c has term 2\n1970-01-01T00:00:28Z c is slow\n"
     write_report([with_logs(violated(), tmp_path, a=a, b=b)], tmp_path)
-    lines = re.findall(r"\S+s {4}.*", (tmp_path / "summary.md").read_text())
-    assert lines == ["21.0s    a: c is slow", "22.5s    a: c has term 1"]
+    lines = re.findall(r"\S+ s {4}.*", (tmp_path / "summary.md").read_text())
+    assert lines == ["21.0 s    a: c is slow", "22.5 s    a: c has term 1"]
 
 
 def test_a_huge_log_does_not_make_a_huge_report(tmp_path: Path) -> None:

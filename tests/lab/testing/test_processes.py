@@ -137,6 +137,7 @@ from moot.testing import BlockingCluster, LocalCluster
 
 @pytest.mark.moot(1)
 def test_fixture(moot_blocking_cluster):
+    moot_blocking_cluster.do("event deploy")
     moot_blocking_cluster.until("1 failed", within=0)
 
 def test_dead_cluster():
@@ -156,7 +157,7 @@ def test_that_passes(moot_blocking_cluster): ...
 """
 
 
-def test_the_report_of_a_failed_test_has_the_logs_and_the_path_of_the_run(
+def test_the_report_of_a_failed_test_has_the_operations_the_views_and_the_path_of_the_run(
     own_state_folder: Path, tmp_path: Path
 ) -> None:
     (tmp_path / "test_failing.py").write_text(FAILING_TESTS)
@@ -164,8 +165,11 @@ def test_the_report_of_a_failed_test_has_the_logs_and_the_path_of_the_run(
     report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
     assert "3 failed, 1 passed" in report
     runs = sorted(tmp_path.glob("runs/moot-run[0-9]"))
-    assert len(runs) == report.count("member joined: name=moot-1") == 3
+    assert len(runs) == report.count("\nFinal views:") == 3
+    assert " s  event deploy by moot-1\nFinal views:\n  view of moot-1: moot-1 alive\n" in report
+    assert "member joined" not in report
     for run in runs:
-        assert f"are in {run}\n\nmoot-1:\n" in report
+        assert f"are in {run}\n" in report
+        assert "member joined" in (run / "moot-1.log").read_text()
         assert load((run / "history.jsonl").read_text().splitlines()).records
     assert [folder.name for folder in own_state_folder.iterdir()] == ["testing"]  # the one that was killed
