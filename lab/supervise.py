@@ -37,22 +37,16 @@ from moot.lab.cluster.network.shared_host import PortAllocator
 from moot.lab.cluster.processes.fork_server import start_fork_server
 from moot.lab.cluster.processes.host import forget_machine_variables
 from moot.lab.cluster.processes.orphans import SHUTDOWN_SIGNALS
-from moot.lab.cluster.program import Program
 from moot.lab.cluster.saved import load_cluster
 from moot.lab.cluster.server.control_server import ControlServer
 from moot.lab.cluster.server.scheduler import TrioScheduler
 from moot.lab.cluster.server.shutdown import Shutdown
 from moot.lab.cluster.server.supervisor import Supervisor
-from moot.lab.model.spec import USE_NAMESPACES, Group, Role
+from moot.lab.model.spec import USE_NAMESPACES
 from moot.lab.page.live import LivePage
 from moot.lab.programs.files import ClusterFiles
-from moot.lab.programs.moot import MootProgram
+from moot.lab.programs.loading import ProgramLoader
 from moot.lab.programs.moot.group_file import with_group_files
-from moot.lab.programs.recipe.file import load_recipe
-from moot.lab.programs.recipe.model import Recipe
-from moot.lab.programs.recipe.program import RecipeProgram
-from moot.lab.programs.recipe.requirements import check_recipe, check_together, recipe_for
-from moot.lab.programs.serf import SerfProgram
 
 SETTINGS_PREFIX: Final = "MOOT_"
 """Environment variables with this prefix configure an agent. The agents of a cluster do not inherit them."""
@@ -70,35 +64,20 @@ def create_supervisor(
     token = _token_for(request)
     spec = request.spec if request.saved is None else request.saved.original
     network = _create_network(request, folder, access, scheduler)
-    files = ClusterFiles(folder.path, spec.keys)
-
-    loaded: dict[tuple[str, Role], Program] = {}
-    recipes: list[Recipe] = []
-
-    def programs(group: Group) -> Program:
-        key = group.program, group.role
-        if key not in loaded:
-            check_together([group.program], recipes)
-            loaded[key] = load_program(*key)
-        return loaded[key]
-
-    def load_program(name: str, role: Role) -> Program:
-        if name in ("moot", "client"):
-            return MootProgram(spec, files, network, token=token, measure_http=request.measure_http)
-        if name == "serf":
-            return SerfProgram(spec, files, network, scheduler, token=token, speed=request.speed)
-        recipe = load_recipe(name)
-        check_together([program for program, _ in loaded], [recipe])
-        check_recipe(recipe_for(recipe, role), spec)
-        recipes.append(recipe)
-        return RecipeProgram(
-            recipe, spec, files.folder, network, scheduler, lambda: supervisor, role=role, speed=request.speed
-        )
-
-    supervisor = Supervisor(
+    loader = ProgramLoader(
+        spec=spec,
+        files=ClusterFiles(folder.path, spec.keys),
+        network=network,
+        scheduler=scheduler,
+        supervisor=lambda: supervisor,
+        token=token,
+        speed=request.speed,
+        measure_http=request.measure_http,
+    )
+    supervisor: Supervisor = Supervisor(
         request,
         folder,
-        programs=programs,
+        programs=loader.program_of,
         network=network,
         fork_server=fork_server,
         scheduler=scheduler,

@@ -1,6 +1,8 @@
 """The agent that a command calls, if moot has started it. The supervisor can then act on any program."""
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import NamedTuple, get_args
 
 import click
@@ -10,7 +12,7 @@ from moot.cli.names import Target, agent_at, check_running, clusters_for, find_t
 from moot.cli.pool.serf import serf_members
 from moot.gossip.errors import ConfigError, GossipError
 from moot.gossip.text import natural
-from moot.http.client.api import Product
+from moot.http.client.api import ApiError, Product
 from moot.http.client.inspection import MemberList, member_list
 from moot.http.client.nomad import Member
 from moot.lab.cluster.client import Cluster, find
@@ -50,7 +52,7 @@ class LocalAgent(NamedTuple):
     def member_list(self) -> MemberList:
         """The members that the agent sees, including clients that do not gossip. Raises ClickException."""
         if self.has_agent_api:
-            with inspected(self.agent.url) as client:
+            with self.explaining_denial(), inspected(self.agent.url) as client:
                 listed = member_list(client)
             return listed._replace(members=[*listed.members, *self.clients_of(listed.observer)])
         if self.has_serf_rpc:
@@ -64,6 +66,19 @@ class LocalAgent(NamedTuple):
             )
         names = sorted(self.status.views[self.agent.name], key=natural)
         return MemberList(self.agent.member, "", "", [self._row(self.agent.name, name) for name in names])
+
+    @contextmanager
+    def explaining_denial(self) -> Iterator[None]:
+        """Replace the advice to set a token, because requests to a local cluster already carry the right one."""
+        try:
+            yield
+        except click.ClickException as error:
+            if not (isinstance(error.__cause__, ApiError) and error.__cause__.status == 403):
+                raise
+            raise click.ClickException(
+                f"{self.agent.name} denies access with the cluster's own token. It may be unable to check tokens "
+                "until the servers have a quorum; `moot cluster status` shows which are down or cut off"
+            ) from error
 
     def clients_of(self, server: str) -> list[Member]:
         """The clients that a server knows from their heartbeats. `server` is its name in the pool."""

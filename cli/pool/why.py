@@ -116,7 +116,8 @@ def _print(facts: Facts, problems: Sequence[Problem], faults: Sequence[str], unc
 def _ask_locally(local: LocalAgent, address: str | None) -> tuple[Facts, str]:
     """Like `_ask`, with what the supervisor knows. Raises ClickException or ClusterError."""
     if local.has_agent_api:
-        facts, _ = _ask(local.agent.url)
+        with local.explaining_denial():
+            facts, _ = _ask(local.agent.url)
         members = {**facts.members, **_by_name(local.clients_of(facts.observer))}
     else:
         members = _by_name(local.member_list().members)

@@ -135,8 +135,8 @@ class Supervisor:
             nursery.start_soon(run_part, self.store.run)
             if self._namespaces is not None:
                 nursery.start_soon(run_part, partial(self._namespaces.run, self._on_network_record))
-                if self._folder.purpose is not Purpose.EXPERIMENT:
-                    nursery.start_soon(self._namespaces.follow_ports)
+                is_experiment = self._folder.purpose is Purpose.EXPERIMENT
+                nursery.start_soon(partial(self._namespaces.follow_ports, only_with_https=is_experiment))
             nursery.start_soon(run_part, self._processes.follow)
 
     async def breakdown(self) -> str | None:
@@ -469,7 +469,7 @@ class Supervisor:
     async def start(self, startups: Sequence[Startup]) -> None:
         """Agents that others are going to join start first, so that these joins succeed at once.
 
-        So do all that get a list of each other. Clients that send heartbeats start last.
+        So do all that get a list of each other. Clients start last.
         """
         for startup in startups:
             self.agents[startup.name] = replace(self.agents[startup.name], state=ProcessState.NEW, pid=0)
@@ -478,7 +478,7 @@ class Supervisor:
         joining = [startup for startup in startups if self._program_of(startup.name).joins_peers]
         seeds = {peer for startup in joining for peer in startup.peers}
         seeds.update(startup.name for startup in startups if startup.introduced)
-        clients = [startup for startup in startups if self.coverage(startup.name).sends_heartbeats]
+        clients = [startup for startup in startups if self._program_of(startup.name).traits.role == "client"]
         others = [startup for startup in startups if startup not in clients]
         try:
             await self._start_together([startup for startup in others if startup.name in seeds])

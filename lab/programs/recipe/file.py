@@ -55,11 +55,11 @@ _TABLES: Final[dict[str, type[Struct]]] = {
     "when_denied": Action,
     "ready": Condition,
     "added": Added,
-    "serving": Condition,
     "web": Condition,
     "members": MemberList,
     "heartbeats": Heartbeats,
 }
+_REPEATABLE_TABLES: Final[dict[str, type[Struct]]] = {"setup": Setup, "serving": Condition}
 _NAMED_TABLES: Final[dict[str, type[Struct]]] = {
     "lists": AgentList,
     "values": ValueSource,
@@ -173,9 +173,9 @@ def _read_keys(document: TomlValue, *, without: Collection[str]) -> dict[str, An
             fields[key] = value
         elif key in _TABLES:
             fields[key] = _read_table(value, _TABLES[key])
-        elif key == "setup":
+        elif key in _REPEATABLE_TABLES:
             tables = value.items() if isinstance(value.raw, list) else [value]
-            fields[key] = [_read_table(table, Setup) for table in tables]
+            fields[key] = [_read_table(table, _REPEATABLE_TABLES[key]) for table in tables]
         elif key in _NAMED_TABLES:
             fields[key] = {name: _read_table(table, _NAMED_TABLES[key]) for name, table in value.table().items()}
         else:
@@ -267,6 +267,9 @@ def _check_actions(recipe: Recipe) -> None:
             _check_signal(f"{key}.signal", action.signal)
         if isinstance(action, OperationAction) and action.disturbs and key.partition(".")[2] in STANDARD_OPERATIONS:
             raise InvalidField(f"{key}.disturbs", "applies only to a recipe's own operations; omit it")
+        is_offline = isinstance(action, OperationAction) and action.offline
+        if is_offline and (not action.run or key.rpartition(".")[2] in STANDARD_OPERATIONS):
+            raise InvalidField(f"{key}.offline", "applies only to a recipe's own operations with `run`; omit it")
         if isinstance(action, Condition | ValueSource | OperationAction):
             _compile(f"{key}.pattern", action.pattern)
         if isinstance(action, MemberList):

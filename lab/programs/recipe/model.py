@@ -80,6 +80,8 @@ class OperationAction(Action, frozen=True, kw_only=True):
     """If the output does not contain this pattern, the operation has failed."""
     disturbs: bool = False
     """For a recipe's own operation: whether members need time to agree again afterwards, as after a failover."""
+    offline: bool = False
+    """For a recipe's own command: whether the member must be down, as for a repair of its files."""
 
 
 class MemberList(Action, frozen=True, kw_only=True):
@@ -183,7 +185,7 @@ class Recipe(Struct, frozen=True, kw_only=True):
     setup: list[Setup] = []
     """Of those that fit a pool, the one with the largest `from_size` runs."""
     added: Added = field(default_factory=Added)
-    serving: Condition | None = None
+    serving: list[Condition] = []
     members: MemberList | None = None
     values: dict[str, ValueSource] = {}
     operations: dict[str, OperationAction] = {}
@@ -252,14 +254,14 @@ class Recipe(Struct, frozen=True, kw_only=True):
         single = {
             "when_denied": self.when_denied,
             "ready": self.ready,
-            "serving": self.serving,
             "web": self.web,
             "members": self.members,
         }
         single |= {"added.before": self.added.before, "added.after": self.added.after}
         single["clients.heartbeats"] = self.clients.heartbeats if self.clients else None
         actions: dict[str, Action] = {key: action for key, action in single.items() if action is not None}
-        actions |= {f"setup.{index}" if index else "setup": action for index, action in enumerate(self.setup)}
+        for key, repeated in (("setup", self.setup), ("serving", self.serving)):
+            actions |= {f"{key}.{index}" if index else key: action for index, action in enumerate(repeated)}
         actions |= {f"values.{name}": action for name, action in self.values.items()}
         actions |= {f"operations.{name}": action for name, action in self.operations.items()}
         return actions

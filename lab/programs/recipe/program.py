@@ -366,8 +366,9 @@ class RecipeProgram:
         if not await self._is_marked(agent):
             await self._set_up(agent)
             await self._mark_as_member(agent)
-        if self._recipe.serving is not None and self._spec.join:  # separate members may be unable to elect a leader
-            await self._wait_until(agent, "serving", self._recipe.serving)
+        if self._spec.join:  # separate members may be unable to elect a leader
+            for condition in self._recipe.serving:
+                await self._wait_until(agent, "serving", condition)
         await self._observed(agent, self._processes[agent.name].pollers)
         if self._recipe.web is not None:
             agent.web_url = await self._find_web_interface(agent, self._recipe.web)
@@ -514,6 +515,8 @@ class RecipeProgram:
                 await self._perform(agent, operations["event"], event=name, payload=payload)
             case op.Custom(name, argument):
                 action = operations[name]
+                if action.offline and not agent.has_ended:
+                    raise ClusterError(f"`call {name}` needs a member that is down; kill {agent.name} first")
                 is_about_member = not variables_in(action).isdisjoint(MEMBER_VARIABLES)
                 more = self._member_variables(self._selected(argument), action) if is_about_member else {}
                 await self._perform(agent, action, argument=argument, **more)

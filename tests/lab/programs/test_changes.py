@@ -17,7 +17,7 @@ command = "daemon $config"
 version_argument = "--version"
 
 [operations]
-show = { run = "cp ran $here/ran" }
+show = { run = "cp ran $here/ran", offline = true }
 fail = { run = "false" }
 reload = { signal = "SIGHUP" }
 """
@@ -46,6 +46,8 @@ def test_a_member_keeps_its_files_and_its_new_binary() -> None:
         for mistake in ("binary typo", "binary daemon.toml", "config typo"):
             with pytest.raises(Refused):
                 cluster.do(f"restart 1 {mistake}")
+        with pytest.raises(ClusterError, match="kill moot-1 first"):
+            cluster.do("call show by 1")
         for operation in ("restart 1 binary new/daemon", "restart 1 config my%20file", "kill 1", "call show by 1"):
             cluster.do(operation)
         assert Path("ran").read_text().splitlines() == ["old", "new", "new changed"]

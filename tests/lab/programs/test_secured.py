@@ -1,5 +1,7 @@
 """Nomad and Consul run with ACLs and mutual TLS, and their tokens stay secret."""
 
+import json
+import socket
 import subprocess
 from pathlib import Path
 
@@ -9,6 +11,7 @@ from moot.gossip.errors import ConfigError
 from moot.lab.model.spec import Group, build_spec
 from moot.lab.programs.description import config_warnings
 from moot.lab.programs.recipe.file import load_recipe
+from moot.testing import BlockingCluster
 from tests.cli.commands import moot
 from tests.conftest import require_tool
 
@@ -24,7 +27,7 @@ tls {
 }
 """
 CONSUL = """{
-  "acl": {"enabled": true, "default_policy": "deny"},
+  "acl": {"enabled": true, "default_policy": "deny", "tokens": {"agent": "5f0c7a52-0000-4000-8000-000000000000"}},
   "ports": {"http": -1, "https": 8501},
   "verify_incoming": true,
   "verify_outgoing": true,
@@ -32,6 +35,11 @@ CONSUL = """{
   "cert_file": "HERE/dc1-server-consul-0.pem",
   "key_file": "HERE/dc1-server-consul-0-key.pem"
 }"""
+
+
+def create_certificates(program: str) -> None:
+    for arguments in (["ca", "create"], ["cert", "create", "-server"]):
+        subprocess.run([program, "tls", *arguments], check=True, capture_output=True)
 
 
 @pytest.mark.slow
@@ -47,8 +55,7 @@ def test_the_programs_own_commands_reach_a_secured_cluster(
 ) -> None:
     require_tool(program, f"conda-forge's package {program}")
     monkeypatch.chdir(tmp_path)
-    for arguments in (["ca", "create"], ["cert", "create", "-server"]):
-        subprocess.run([program, "tls", *arguments], check=True, capture_output=True)
+    create_certificates(program)
     Path("secured").write_text(config.replace("HERE", str(tmp_path)))
     script = f"""set -ex
         {program} acl token list > /dev/null
@@ -61,6 +68,29 @@ def test_the_programs_own_commands_reach_a_secured_cluster(
     options = ["--program", program, "--config=secured", "--timeout=120"]
     done = moot("cluster", "run", "1", *options, "--", "sh", "-c", script)
     assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("own_state_folder", "user_namespaces")
+def test_a_consul_client_gets_its_certificate_from_a_server_with_acls(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    require_tool("consul", "conda-forge's package consul")
+    monkeypatch.chdir(tmp_path)
+    create_certificates("consul")
+    server = json.loads(CONSUL.replace("HERE", str(tmp_path)))
+    client = {key: server[key] for key in ("acl", "verify_outgoing", "ca_file")}
+    Path("server.json").write_text(json.dumps(server | {"auto_encrypt": {"allow_tls": True}}))
+    Path("client.json").write_text(json.dumps(client | {"auto_encrypt": {"tls": True}}))
+    with BlockingCluster(
+        group=[
+            {"name": "server", "size": 1, "program": "consul", "config": "server.json"},
+            {"name": "app", "size": 1, "program": "consul", "config": "client.json", "role": "client"},
+        ]
+    ) as cluster:
+        cluster.do("call write hello by app-1")
+        socket.create_connection((cluster.agent("server-1").host, 8501)).close()
 
 
 def test_a_relative_path_to_a_certificate_gets_a_hint(tmp_path: Path) -> None:

@@ -186,11 +186,16 @@ class Namespaces:
             self._scheduler,
         )
 
-    async def follow_ports(self) -> None:
-        """Also forward the ports that members open besides those of their programs, until cancelled."""
+    async def follow_ports(self, *, only_with_https: bool) -> None:
+        """Also forward the ports that members open besides those of their programs, until cancelled.
+
+        `only_with_https` saves this work for all members but those whose configuration turns on HTTPS.
+        """
         while True:
             await trio.sleep(max(PORTS_INTERVAL_MIN, len(self._forwarded) / HOSTS_PER_SECOND))
             for name, forwarded in list(self._forwarded.items()):
+                if only_with_https and forwarded.agent.https is None:
+                    continue
                 host = self._host_of[name]
                 with suppress(OSError):  # too many files are open, so the next round tries again
                     kernel = await self._hosts.open_socket(host, socket.SOCK_RAW, AF_NETLINK, NETLINK_SOCK_DIAG)
