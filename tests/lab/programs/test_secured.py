@@ -73,6 +73,7 @@ def test_the_programs_own_commands_reach_a_secured_cluster(
 @pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder", "user_namespaces")
+@pytest.mark.filterwarnings("ignore:.*the cluster overrides these settings")
 def test_a_consul_client_gets_its_certificate_from_a_server_with_acls(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
