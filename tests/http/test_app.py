@@ -12,7 +12,7 @@ from moot.http.hosts import check_host, check_origin, host_pattern, own_names
 from moot.http.messages import HttpError, Parameters, Request
 from moot.http.routes import build_app
 from tests.http.fakes import FakeApiAgent, dev_agent, identity
-from tests.http.servers import RunningServer, serving_api
+from tests.http.servers import RunningServer, serving, serving_api
 
 TOKEN = "c69af909-9ad4-4dc1-a098-90e50bf82496"
 OPEN = {
@@ -82,6 +82,15 @@ async def test_the_checks_come_in_nomads_order() -> None:
             assert (response.status, response.text) == (status, text), target
     async with serving_api(FakeApiAgent(identity(is_server=False))) as live:
         assert (await live.request("PUT", "/v1/agent/force-leave", ELSEWHERE)).status == 501
+
+
+async def test_the_log_explains_a_501_once() -> None:
+    hints: list[str] = []
+    app = build_app(FakeApiAgent(identity(is_server=False)), warn=lambda _message, path, hint: hints.append(hint))
+    async with serving(app) as live:
+        for _ in range(2):
+            assert (await live.request("PUT", "/v1/agent/force-leave")).text == "Invalid method"
+    assert hints == ["only a server has this endpoint; ask one, or restart this agent with --server --client"]
 
 
 async def test_pages_of_other_sites_read_only_what_nomad_has() -> None:
