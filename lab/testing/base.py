@@ -71,7 +71,7 @@ class BaseCluster(ABC):
         try:
             self._started = self._open()
             if obstacles := self._started.start(self._timeout).obstacles:
-                raise ClusterError(self._report(f"the agents do not agree after {self._timeout:g} s", obstacles))
+                raise ClusterError(self._report(f"the members do not agree after {self._timeout:g} s", obstacles))
         except BaseException as error:  # leave no agents behind, even on Ctrl-C
             self.__exit__(type(error), error, None)
             raise

@@ -62,7 +62,7 @@ class BlockingCluster(BaseCluster):
         """Look up an agent by name, by its 1-based number, or by value, as in `leader`. Raises ConfigError."""
         agents = self.cluster.status().select(parse_selector(str(member)))
         if len(agents) != 1:
-            raise ConfigError(f"{member} must select exactly one agent")
+            raise ConfigError(f"{member} must select exactly one member")
         return agents[0]
 
     def client(self, member: str | int, *, timeout: float = 10.0) -> ApiClient:
