@@ -30,7 +30,8 @@ FINDINGS = Path(__file__).parents[3] / "docs" / "findings.md"
 @pytest.mark.parametrize("program", ["moot", *ALWAYS_FAILS])
 def test_the_findings_are_the_expected_ones(program: str) -> None:
     """Confirm a new violation in the program's own log before you add it above."""
-    failed = set(re.findall(rf"^### (\S+) on {program}$", FINDINGS.read_text(), re.MULTILINE | re.IGNORECASE))
+    row = rf"\| \[([\w-]+)\]\(\S+\) \| {program} \S+ \| \d+ of \d+ \|"
+    failed = set(re.findall(row, FINDINGS.read_text(), re.IGNORECASE))
     assert failed - MAY_FAIL.get(program, set()) == ALWAYS_FAILS.get(program, set())
 
 
