@@ -52,6 +52,11 @@ class Cast(NamedTuple):
         source, to = self.rng.sample(ends, 2)
         return Links(source, to, protocol=protocol)
 
+    def all_paths(self, protocol: op.Protocol | None = None) -> Links:
+        """From the target, to it, or between all members. Gossip would find its way around a single link."""
+        source, to = self.rng.choice([(self.target, ALL), (ALL, self.target), (ALL, ALL), (ALL, ALL)])
+        return Links(source, to, protocol=protocol)
+
 
 KINDS: Final[Mapping[str, Callable[[Cast], Operation]]] = {
     "kill": lambda cast: op.Kill(cast.target),
@@ -62,15 +67,15 @@ KINDS: Final[Mapping[str, Callable[[Cast], Operation]]] = {
     "cut": lambda cast: op.Cut(links=cast.links()),
     "cut-udp": lambda cast: op.Cut(links=cast.links("udp")),
     "cut-tcp": lambda cast: op.Cut(links=cast.links("tcp")),
-    "drop-intent": lambda cast: op.Drop(cast.rng.choice(INTENTS), links=cast.links()),
-    "drop": lambda cast: op.Drop(cast.rng.choice(DROPPED), links=cast.links()),
+    "drop-intent": lambda cast: op.Drop(cast.rng.choice(INTENTS), links=cast.all_paths()),
+    "drop": lambda cast: op.Drop(cast.rng.choice(DROPPED), links=cast.all_paths()),
     "reject": lambda cast: op.Reject(links=Links(ALL, cast.target)),
     "mtu": lambda cast: op.Mtu(cast.rng.randint(200, 1200)),
     "loss": lambda cast: op.Loss(cast.share()),
     "delay": lambda cast: op.Delay(cast.delay()),
     "duplicate": lambda cast: op.Duplicate(cast.share()),
     "reorder": lambda cast: op.Reorder(cast.share(), cast.delay()),
-    "straggle": lambda cast: op.Reorder(0.5, float(cast.rng.randint(1, 20)), links=cast.links("udp")),
+    "straggle": lambda cast: op.Reorder(0.5, float(cast.rng.randint(1, 20)), links=cast.all_paths("udp")),
     "slow": lambda cast: op.Slow(cast.target, cast.rng.randint(100, 2000) / 1000),
     "clock": lambda cast: op.SetClock(cast.target, Clock(offset=float(cast.rng.randint(1, 60)))),
     # these cannot be undone

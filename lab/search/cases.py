@@ -75,11 +75,15 @@ SIZE_MIN: Final = 3
 OPERATIONS: Final = (3, 6)
 FAULT_KINDS: Final = (0, 1, 1, 2)
 """A case has one of these numbers of kinds of faults."""
-FAULT_SHARE: Final = 0.35
+EARLY_FAULT_SHARE: Final = 0.6
+"""The chance that the network is faulty from the start, if the case has faults, so that operations meet them."""
+FAULT_SHARE: Final = 0.25
 HEAL_SHARE: Final = 0.2
 """The chances that an operation begins a fault, and that it ends one, if the case has any."""
 ABSENT_SHARE: Final = 0.6
 """The chance that the operator turns to a member that is down or paused, if there is one."""
+FAILOVER_SHARE: Final = 0.4
+"""The chance that a case begins by isolating the leader, if the program has one."""
 CLEANUP_SHARE: Final = 0.6
 """The chance that a member that is still down at the end is removed. Only such a removal is judged for long."""
 
@@ -94,6 +98,9 @@ GOSSIP_WAIT: Final = (1, 3)
 DETECTION_WAIT: Final = (8, 30)
 FORGETTING_WAIT: Final = (35, 60)
 """After this, members have stopped gossiping to a failed one."""
+CLEANUP_WAIT: Final = (45, 120)
+"""The members get time to deal with an incident by themselves before the operator cleans up."""
+FAILOVER_WAIT: Final = (15, 60)
 OUTAGE_WAIT: Final = (180, 360)
 WAIT_WEIGHTS: Final = {NO_WAIT: 2, GOSSIP_WAIT: 3, DETECTION_WAIT: 4, FORGETTING_WAIT: 2}
 """The ranges of the waits between operations."""
@@ -164,14 +171,17 @@ def generate(target: Target, seed: int) -> Scenario:
     size = rng.choice(target.sizes)
     cluster = target.cluster(size, snapshots=rng.choice([False, True]))
     operator = _Operator(rng, target, cluster.names)
-    operations = list(operator.operations())
+    failover = list(_failover(rng, target))
+    incident = list(operator.perform(operator.incident()))
+    cleanup = list(operator.perform(operator.cleanup()))
+    steps = (*failover, *_timed(rng, incident, IDLE_WAIT, target), *_timed(rng, cleanup, CLEANUP_WAIT, target))
     scenario = Scenario(
         name=f"case-{seed}",
         settle=(REPAIR_INTERVAL + 5) * target.pace,
         start_within=120.0 * max(1.0, target.pace),
         cluster=cluster,
-        steps=tuple(_timed(rng, operations, target.pace)),
-        expects=tuple(_expectations(target, operations, operator.outlook)),
+        steps=steps,
+        expects=tuple(_expectations(target, [*incident, *cleanup], operator.outlook)),
     )
     scenario = replace(scenario, timeout=round(scenario.least_seconds + 1200.0 * max(1.0, target.pace)))
     return renumber(scenario, {number: number for number in range(1, size + 1)})  # numbers are easier to read
@@ -190,17 +200,22 @@ class _Operator:
         self._faults = rng.choices(list(faults), list(faults.values()), k=count) if faults else []
         self._nemesis = Nemesis(rng, self._faults, self.outlook, members)
 
-    def operations(self) -> Iterator[Operation]:
-        for operation in self._plan():
+    def perform(self, plan: Iterator[Operation | None]) -> Iterator[Operation]:
+        """Apply each operation of a plan before the next one is drawn."""
+        for operation in plan:
             if operation is not None:
                 self.outlook.apply(operation)
                 yield operation
 
-    def _plan(self) -> Iterator[Operation | None]:
-        """An incident, its end, and the cleanup. Each operation is applied before the next one is drawn."""
+    def incident(self) -> Iterator[Operation | None]:
+        """Faults and operations on members. In the end, the network is healed."""
+        if self._faults and self._rng.random() < EARLY_FAULT_SHARE:
+            yield self._nemesis.draw()
         for _ in range(self._rng.randint(*OPERATIONS)):
             yield self._draw()
         yield from self.outlook.ending()
+
+    def cleanup(self) -> Iterator[Operation | None]:
         for member in self.outlook.members:
             absence = self.outlook.absence(member)
             if absence and not self._target.has_members:  # the leader is judged only if all members run
@@ -238,11 +253,23 @@ class _Operator:
         return op.Resume((member,)) if self.outlook.absence(member) is Fate.PAUSE else op.Start((member,))
 
 
-def _timed(rng: Random, operations: Sequence[Operation], pace: float) -> Iterator[Step]:
+def _failover(rng: Random, target: Target) -> Iterator[Step]:
+    """Isolate the leader for a while. This comes first, because an outlook cannot tell which member that is."""
+    if target.has_leader and "partition" in target.kinds and rng.random() < FAILOVER_SHARE:
+        isolation = op.Partition(((LEADER,),))
+        yield _step(rng, isolation, IDLE_WAIT, target)
+        yield _step(rng, op.Heal(), FAILOVER_WAIT, target)
+
+
+def _step(rng: Random, operation: Operation, wait: tuple[int, int], target: Target) -> Step:
     """A step is lenient, because a program may refuse a request, and a process may have exited by itself."""
-    wait = IDLE_WAIT
+    return Step(do=(operation,), after=round(rng.randint(*wait) * target.pace, 3), lenient=True)
+
+
+def _timed(rng: Random, operations: Sequence[Operation], wait: tuple[int, int], target: Target) -> Iterator[Step]:
+    """`wait` is the range of the wait before the first operation."""
     for operation in operations:
-        yield Step(do=(operation,), after=round(rng.randint(*wait) * pace, 3), lenient=True)
+        yield _step(rng, operation, wait, target)
         (wait,) = rng.choices(list(WAIT_WEIGHTS), list(WAIT_WEIGHTS.values()))
         if isinstance(operation, op.StartOperation):
             wait = max(wait, GOSSIP_WAIT)  # the new process must join first
