@@ -11,7 +11,7 @@ after `PATIENCE` intervals of repair.
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from random import Random
-from typing import Final
+from typing import Final, NamedTuple, TypeAlias
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -72,7 +72,6 @@ REPLACING_KINDS: Final = ("move", "fresh", "clone", "prune")
 """After these, a consensus protocol may no longer have the voters that it began with."""
 REMOVING_KINDS: Final = ("force-leave", "prune")
 SIZE_MIN: Final = 3
-OPERATIONS: Final = (3, 6)
 FAULT_KINDS: Final = (0, 1, 1, 2)
 """A case has one of these numbers of kinds of faults."""
 EARLY_FAULT_SHARE: Final = 0.6
@@ -102,10 +101,24 @@ CLEANUP_WAIT: Final = (45, 120)
 """The members get time to deal with an incident by themselves before the operator cleans up."""
 FAILOVER_WAIT: Final = (15, 60)
 OUTAGE_WAIT: Final = (180, 360)
-WAIT_WEIGHTS: Final = {NO_WAIT: 2, GOSSIP_WAIT: 3, DETECTION_WAIT: 4, FORGETTING_WAIT: 2}
-"""The ranges of the waits between operations."""
 OUTAGE_SHARE: Final = 0.05
 """The chance that a partition, a cut, a pause or a crash is followed by `OUTAGE_WAIT`."""
+
+Wait: TypeAlias = tuple[int, int]
+"""The least and the most seconds."""
+
+
+class Tempo(NamedTuple):
+    """The least and the most operations of an incident, and the weights of the waits between them."""
+
+    operations: tuple[int, int]
+    waits: Mapping[Wait, float]
+
+
+BY_HAND: Final = Tempo((3, 6), {NO_WAIT: 2, GOSSIP_WAIT: 3, DETECTION_WAIT: 4, FORGETTING_WAIT: 2})
+SCRIPTED: Final = Tempo((8, 14), {NO_WAIT: 4, GOSSIP_WAIT: 8, DETECTION_WAIT: 1})
+"""A script does not wait for the news of one operation to spread before it begins the next one."""
+SCRIPTED_SHARE: Final = 0.35
 
 
 class Target(Struct, frozen=True):
@@ -171,10 +184,14 @@ def generate(target: Target, seed: int) -> Scenario:
     size = rng.choice(target.sizes)
     cluster = target.cluster(size, snapshots=rng.choice([False, True]))
     operator = _Operator(rng, target, cluster.names)
-    failover = list(_failover(rng, target))
-    incident = list(operator.perform(operator.incident()))
+    tempo = SCRIPTED if rng.random() < SCRIPTED_SHARE else BY_HAND
+    incident = list(operator.perform(operator.incident(rng.randint(*tempo.operations))))
     cleanup = list(operator.perform(operator.cleanup()))
-    steps = (*failover, *_timed(rng, incident, IDLE_WAIT, target), *_timed(rng, cleanup, CLEANUP_WAIT, target))
+    steps = (
+        *_failover(rng, target),
+        *_timed(rng, incident, IDLE_WAIT, tempo, target.pace),
+        *_timed(rng, cleanup, CLEANUP_WAIT, tempo, target.pace),
+    )
     scenario = Scenario(
         name=f"case-{seed}",
         settle=(REPAIR_INTERVAL + 5) * target.pace,
@@ -207,11 +224,11 @@ class _Operator:
                 self.outlook.apply(operation)
                 yield operation
 
-    def incident(self) -> Iterator[Operation | None]:
+    def incident(self, length: int) -> Iterator[Operation | None]:
         """Faults and operations on members. In the end, the network is healed."""
         if self._faults and self._rng.random() < EARLY_FAULT_SHARE:
             yield self._nemesis.draw()
-        for _ in range(self._rng.randint(*OPERATIONS)):
+        for _ in range(length):
             yield self._draw()
         yield from self.outlook.ending()
 
@@ -256,21 +273,20 @@ class _Operator:
 def _failover(rng: Random, target: Target) -> Iterator[Step]:
     """Isolate the leader for a while. This comes first, because an outlook cannot tell which member that is."""
     if target.has_leader and "partition" in target.kinds and rng.random() < FAILOVER_SHARE:
-        isolation = op.Partition(((LEADER,),))
-        yield _step(rng, isolation, IDLE_WAIT, target)
-        yield _step(rng, op.Heal(), FAILOVER_WAIT, target)
+        yield _step(rng, op.Partition(((LEADER,),)), IDLE_WAIT, target.pace)
+        yield _step(rng, op.Heal(), FAILOVER_WAIT, target.pace)
 
 
-def _step(rng: Random, operation: Operation, wait: tuple[int, int], target: Target) -> Step:
+def _step(rng: Random, operation: Operation, wait: Wait, pace: float) -> Step:
     """A step is lenient, because a program may refuse a request, and a process may have exited by itself."""
-    return Step(do=(operation,), after=round(rng.randint(*wait) * target.pace, 3), lenient=True)
+    return Step(do=(operation,), after=round(rng.randint(*wait) * pace, 3), lenient=True)
 
 
-def _timed(rng: Random, operations: Sequence[Operation], wait: tuple[int, int], target: Target) -> Iterator[Step]:
-    """`wait` is the range of the wait before the first operation."""
+def _timed(rng: Random, operations: Sequence[Operation], wait: Wait, tempo: Tempo, pace: float) -> Iterator[Step]:
+    """`wait` comes before the first operation."""
     for operation in operations:
-        yield _step(rng, operation, wait, target)
-        (wait,) = rng.choices(list(WAIT_WEIGHTS), list(WAIT_WEIGHTS.values()))
+        yield _step(rng, operation, wait, pace)
+        (wait,) = rng.choices(list(tempo.waits), list(tempo.waits.values()))
         if isinstance(operation, op.StartOperation):
             wait = max(wait, GOSSIP_WAIT)  # the new process must join first
         elif isinstance(operation, op.Partition | op.Cut | op.Pause | op.Kill) and rng.random() < OUTAGE_SHARE:

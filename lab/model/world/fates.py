@@ -42,7 +42,7 @@ class Fate(enum.StrEnum):
 
 
 _LASTING_WHILE_UP: Final = (Fate.LIVE_PRUNE, Fate.MOVE)
-_LASTING_WHILE_DOWN: Final = (Fate.MISSED_PRUNE, Fate.PRUNE)
+_LASTING_WHILE_DOWN: Final = (Fate.PRUNE, Fate.MISSED_PRUNE)
 """These outweigh all that follows them, and the first outweighs the second."""
 
 

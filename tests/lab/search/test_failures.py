@@ -65,7 +65,14 @@ def test_a_symptom_that_also_hits_an_untouched_member_is_one_failure() -> None:
     assert names(pause(10, 20, "c"), saw(90, "a", "b", "none"), saw(90, "a", "c", "none")) == {"running-as-unlisted"}
 
 
-@pytest.mark.parametrize(("faults", "fate"), [([], "prune"), (fault(25, 40, "partition b"), "missed-prune")])
+@pytest.mark.parametrize(
+    ("faults", "fate"),
+    [
+        ([], "prune"),
+        (fault(25, 40, "partition b"), "missed-prune"),
+        ([*fault(16, 20, "partition b"), prune(17, "c")], "prune"),
+    ],
+)
 def test_a_prune_during_a_fault_differs_from_one_on_a_healthy_network(faults: list[Record], fate: str) -> None:
     found = names(crash(10, "c"), seen_by_both(15, "failed"), faults, prune(30, "c"), saw(31, "a", "c", "none"))
     assert found == {f"pruned-as-failed-after-{fate}"}
