@@ -1,14 +1,18 @@
 """Predicts the state of a cluster's processes and links, so that a plan has only operations that make sense."""
 
 from collections.abc import Sequence
+from typing import Final
 
 from moot.lab.model import operations as op
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.connectivity import Connectivity
 from moot.lab.model.operations import Operation
 from moot.lab.model.operations.faults import ActiveFaults, apply, changes_of, place_of
-from moot.lab.model.selectors import CLONE
+from moot.lab.model.selectors import CLONE, LEADER
 from moot.lab.model.world.fates import Fate
+
+ISOLATE_LEADER: Final = op.Partition(((LEADER,),))
+"""The only unresolved operation that an outlook accepts. It cannot tell which member is then cut off."""
 
 
 class Outlook:
@@ -34,7 +38,7 @@ class Outlook:
         """Whether an operation can run, would change something, and leaves the pool a way to recover."""
         running = set(self.in_state(ProcessState.RUNNING))
         paused = set(self.in_state(ProcessState.PAUSED))
-        if not self._states.keys() >= set(op.names_in(operation)):
+        if operation != ISOLATE_LEADER and not self._states.keys() >= set(op.names_in(operation)):
             return False
         match operation:
             case op.Kill(members) if members == (self._clone,):

@@ -22,7 +22,7 @@ from moot.lab.model import operations as op
 from moot.lab.model.abilities import abilities_of
 from moot.lab.model.errors import Unsupported
 from moot.lab.model.operations import Operation
-from moot.lab.model.outlook import Outlook
+from moot.lab.model.outlook import ISOLATE_LEADER, Outlook
 from moot.lab.model.scenario import Expect, Scenario, Step
 from moot.lab.model.selectors import LEADER
 from moot.lab.model.spec import ClusterSpec, build_spec, program_name
@@ -56,15 +56,15 @@ MEMBER_WEIGHTS: Final[Mapping[Fate | None, Mapping[str, float]]] = {
 }
 """For each reason why a member is absent, how often each kind of operation follows. None is a running member."""
 FAULT_WEIGHTS: Final = {
-    "partition": 6,
+    "partition": 5,
     "cut": 3,
     "cut-udp": 2,
     "cut-tcp": 1,
-    "drop": 2,
+    "drop": 3,
     "drop-intent": 3,
     "loss": 1,
     "duplicate": 1,
-    "straggle": 2,
+    "straggle": 3,
     "mtu": 1,
 }
 SEARCHED_KINDS: Final = (*MEMBER_WEIGHTS[None], *FAULT_WEIGHTS)
@@ -72,11 +72,11 @@ REPLACING_KINDS: Final = ("move", "fresh", "clone", "prune")
 """After these, a consensus protocol may no longer have the voters that it began with."""
 REMOVING_KINDS: Final = ("force-leave", "prune")
 SIZE_MIN: Final = 3
-FAULT_KINDS: Final = (0, 1, 1, 2)
+FAULT_KINDS: Final = (0, 1, 2, 2, 3)
 """A case has one of these numbers of kinds of faults."""
 EARLY_FAULT_SHARE: Final = 0.6
-"""The chance that the network is faulty from the start, if the case has faults, so that operations meet them."""
-FAULT_SHARE: Final = 0.25
+"""The chance that a fault of each of these kinds begins before the operations, so that they meet it."""
+FAULT_SHARE: Final = 0.2
 HEAL_SHARE: Final = 0.2
 """The chances that an operation begins a fault, and that it ends one, if the case has any."""
 ABSENT_SHARE: Final = 0.6
@@ -226,8 +226,9 @@ class _Operator:
 
     def incident(self, length: int) -> Iterator[Operation | None]:
         """Faults and operations on members. In the end, the network is healed."""
-        if self._faults and self._rng.random() < EARLY_FAULT_SHARE:
-            yield self._nemesis.draw()
+        for kind in self._faults:
+            if self._rng.random() < EARLY_FAULT_SHARE:
+                yield self._attempt(partial(self._draw_fault, kind))
         for _ in range(length):
             yield self._draw()
         yield from self.outlook.ending()
@@ -252,6 +253,9 @@ class _Operator:
             return self._nemesis.draw()
         return self._attempt(lambda: self._draw_for(self._member(), (RETURN, *SEARCHED_KINDS)))
 
+    def _draw_fault(self, kind: str) -> Operation:
+        return KINDS[kind](self._nemesis.cast(self._nemesis.target()))
+
     def _member(self) -> str:
         absent = [name for name in self.outlook.members if self.outlook.absence(name)]
         return self._rng.choice(absent) if absent and self._rng.random() < ABSENT_SHARE else self._nemesis.target()
@@ -273,7 +277,7 @@ class _Operator:
 def _failover(rng: Random, target: Target) -> Iterator[Step]:
     """Isolate the leader for a while. This comes first, because an outlook cannot tell which member that is."""
     if target.has_leader and "partition" in target.kinds and rng.random() < FAILOVER_SHARE:
-        yield _step(rng, op.Partition(((LEADER,),)), IDLE_WAIT, target.pace)
+        yield _step(rng, ISOLATE_LEADER, IDLE_WAIT, target.pace)
         yield _step(rng, op.Heal(), FAILOVER_WAIT, target.pace)
 
 

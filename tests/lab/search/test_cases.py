@@ -9,18 +9,23 @@ import pytest
 from moot.lab.checks.review import Review
 from moot.lab.model import operations as op
 from moot.lab.model.errors import Unsupported
-from moot.lab.model.outlook import Outlook
+from moot.lab.model.outlook import ISOLATE_LEADER, Outlook
 from moot.lab.model.roster import Roster
 from moot.lab.model.scenario import Scenario, Step
 from moot.lab.model.world.fates import Fate, fate_of
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulated import run
 from moot.lab.search.cases import Target, generate
+from moot.lab.search.shrink import reductions
 
 
 @cache
 def cases() -> list[Scenario]:
     return [generate(Target(), seed) for seed in range(200)]
+
+
+def operations_of(case: Scenario) -> list[op.Operation]:
+    return [step.do[0] for step in case.steps if isinstance(step, Step)]
 
 
 def followed(case: Scenario, outlook: Outlook) -> Iterator[op.Operation]:
@@ -61,15 +66,27 @@ def test_the_outlook_predicts_the_fates_of_a_run() -> None:
         outlook = Outlook(case.cluster.names)
         list(followed(case, outlook))
         review = Review(run(case, seed).history)
+        if any(command.error for command in review.world.commands):  # an outlook assumes that each one succeeds
+            continue
         for member in filter(outlook.absence, outlook.members):
             assert fate_of(review.world, review.epochs, member, review.world.end) is outlook.absence(member)
+
+
+def test_the_leader_is_often_isolated_and_shrinking_still_heals_the_network() -> None:
+    drawn = (generate(Target(has_leader=True), seed) for seed in range(50))
+    failovers = [case for case in drawn if ISOLATE_LEADER in operations_of(case)]
+    assert len(failovers) >= 10
+    smaller = [operations_of(case) for case in reductions(failovers[0], thorough=False)]
+    isolating = [operations for operations in smaller if ISOLATE_LEADER in operations]
+    assert isolating
+    assert all(any(isinstance(each, op.Heal) for each in operations) for operations in isolating)
 
 
 def test_kinds_and_sizes_can_be_limited() -> None:
     target = Target(sizes=[3, 5]).limited_to(["kill", "loss"])
     drawn = [generate(target, seed) for seed in range(20)]
     assert {case.cluster.size for case in drawn} == {3, 5}
-    verbs = {step.do[0].verb for case in drawn for step in case.steps if isinstance(step, Step)}
+    verbs = {operation.verb for case in drawn for operation in operations_of(case)}
     assert verbs == {"kill", "start", "loss", "heal"}
     with pytest.raises(Unsupported, match="cannot draw prune; choose from kill, loss"):
         target.limited_to(["prune"])

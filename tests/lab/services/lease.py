@@ -92,6 +92,9 @@ class Lease(Service):
             self.on_grant(now, name, message["sent"])
 
     def on_request(self, now: float, candidate: str, request: Message) -> None:
+        if candidate != self.name and self.has_lost(now):  # or two candidates could take turns blocking each other
+            self.grants.pop(self.name, None)
+            self.granted_until = now
         is_granted = candidate == self.granted_to or now >= self.granted_until
         if is_granted:
             self.granted_to, self.granted_until = candidate, now + GRANT
@@ -100,6 +103,10 @@ class Lease(Service):
             self.members = request["members"] | {self.name: True}
             self.hosts = request["hosts"] | self.hosts
         self.send(self.hosts[candidate], name=self.name, kind="response", sent=request["sent"], is_granted=is_granted)
+
+    def has_lost(self, now: float) -> bool:
+        is_overdue = now > self.grants.get(self.name, now) + self.interval
+        return self.granted_to == self.name != self.current_leader(now) and is_overdue
 
     def on_grant(self, now: float, voter: str, sent: float) -> None:
         self.grants[voter] = max(sent, self.grants.get(voter, sent))
