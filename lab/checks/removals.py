@@ -172,12 +172,21 @@ class PrunedIsUnlisted(_RemovalIsShown):
                     continue
                 until = min(span.ended, process.ended)
                 unlisted = self.shows(process)
-                removed_at = claims.first_time(observer, removal.member, unlisted, Span(span.began, until))
-                back_at = claims.first_time(observer, removal.member, set(Status) - unlisted, Span(removed_at, until))
+                listed = set(Status) - unlisted
+                # a new process has not removed a member of which it has yet to hear
+                known_at = claims.first_time(observer, removal.member, listed, Span(process.began, until))
+                since = max(span.began, known_at, self._last_news_at(removal))
+                removed_at = claims.first_time(observer, removal.member, unlisted, Span(since, until))
+                back_at = claims.first_time(observer, removal.member, listed, Span(removed_at, until))
                 if back_at < until:
                     seen = claims.at(observer, removal.member, back_at)
                     found[seen] = wrong_view(back_at, seen, Truth.PRUNED, "again after it was pruned")
         yield from found.values()
+
+    def _last_news_at(self, prune: Removal) -> float:
+        """Until when the last messages of a member that has exited before its prune can be on their way."""
+        exits = (each.ended for each in self.world.by_member.get(prune.member, ()) if each.ended <= prune.at)
+        return max(exits, default=-inf) + self.review.shortest
 
 
 class PrunedStaysOut(PrunedIsUnlisted):

@@ -348,6 +348,19 @@ def test_a_pruned_member_is_removed_and_does_not_return() -> None:
     assert outcome(restarted, "zombie") is outcome(restarted, "resurrection") is HOLDS
 
 
+@pytest.mark.parametrize(
+    "unlisted",
+    [
+        [crash(5, "c"), crash(8, "b"), life(9, "b", "started"), saw(9, "b", "c", "none")],
+        [crash(10, "c"), saw(10.1, "b", "c", "none")],
+    ],
+    ids=["new observer", "last message"],
+)
+def test_news_that_crosses_a_prune_does_not_make_a_zombie(unlisted: list[Record]) -> None:
+    crossing = [prune(10.05, "c"), saw(10.5, "b", "c", "alive"), saw(20, "a", "c", "none"), saw(20, "b", "c", "none")]
+    assert outcome(history(*unlisted, crossing), "zombie") is HOLDS
+
+
 def test_an_observer_that_starts_after_a_crash_may_believe_old_news_only_once() -> None:
     restart = [crash(30, "b"), life(31, "b", "started"), saw(31, "b", "c", "none")]
     learning = [saw(32, "b", "c", "failed"), saw(33, "b", "c", "alive"), saw(40, "b", "c", "failed")]
