@@ -173,8 +173,9 @@ class PrunedIsUnlisted(_RemovalIsShown):
                 until = min(span.ended, process.ended)
                 unlisted = self.shows(process)
                 listed = set(Status) - unlisted
-                # a new process has not removed a member of which it has yet to hear
-                known_at = claims.first_time(observer, removal.member, listed, Span(process.began, until))
+                # an observer has not removed a process of which it has yet to hear
+                both_began = max(process.began, self._last_start_at(removal))
+                known_at = claims.first_time(observer, removal.member, listed, Span(both_began, until))
                 since = max(span.began, known_at, self._last_news_at(removal))
                 removed_at = claims.first_time(observer, removal.member, unlisted, Span(since, until))
                 back_at = claims.first_time(observer, removal.member, listed, Span(removed_at, until))
@@ -182,6 +183,10 @@ class PrunedIsUnlisted(_RemovalIsShown):
                     seen = claims.at(observer, removal.member, back_at)
                     found[seen] = wrong_view(back_at, seen, Truth.PRUNED, "again after it was pruned")
         yield from found.values()
+
+    def _last_start_at(self, prune: Removal) -> float:
+        starts = (each.began for each in self.world.by_member.get(prune.member, ()) if each.began <= prune.at)
+        return max(starts, default=-inf)
 
     def _last_news_at(self, prune: Removal) -> float:
         """Until when the last messages of a member that has exited before its prune can be on their way."""
