@@ -10,6 +10,7 @@ from math import inf
 
 from moot.gossip.faults.model import MessageKind
 from moot.lab.checks.promises import Hindrance
+from moot.lab.checks.splits import sides_of
 from moot.lab.model.connectivity import is_block
 from moot.lab.model.history.records import RESOLUTION
 from moot.lab.model.views import Status
@@ -56,7 +57,9 @@ class News:
             together = links.connected_to(sources[:1], epoch.gossiping)
             if together.issuperset(sources):
                 reached |= together
-        return reached
+                holders += sources
+        sides = sides_of(self._world, epoch)  # no news crosses a split that nobody can repair
+        return {agent for side in sides.split(sorted(reached)) if not set(side).isdisjoint(holders) for agent in side}
 
     def _find_hindrance(self, epoch: Epoch) -> Hindrance:
         for source in self._sources:

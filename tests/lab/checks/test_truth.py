@@ -359,6 +359,13 @@ def test_a_prune_is_due_once_its_news_can_arrive() -> None:
     assert outcome(history(pruned, fault(10, 30, "partition a"), names="abcd"), "zombie") == "violated"
 
 
+def test_no_prune_is_due_across_a_split_that_nobody_can_repair() -> None:
+    apart = [saw(15, pair[0], pair[1], "none") for pair in ("ab", "ba", "ac", "ca")]
+    removals = [prune(14, member) for member in "abc"]
+    pruned = [crash(5, "d"), prune(20, "d"), saw(21, "a", "d", "none")]
+    assert outcome(history(removals, apart, pruned, names="abcd"), "zombie") == "holds"
+
+
 # the lab's own failures
 
 STALL = Overload(43, 25, "machine")
