@@ -227,10 +227,11 @@ def _evidence(world: World, seen: Seen, refutations: Iterable[Refuted]) -> Evide
         for refuted in refutations
         if refuted.agent == seen.subject and refuted.at >= seen.at and refuted.incarnation > (seen.incarnation or 0)
     ]
-    if refuted_at:
-        parts.append(f"refuted after {took(refuted_at[0] - seen.at)}")
-    elif seen.subject in world.coverage and Observable.INCARNATIONS in world.coverage[seen.subject].observables:
-        parts.append("never refuted")
     lasted = _lasted(world, seen)
+    coverage = world.coverage.get(seen.subject)
+    if refuted_at and refuted_at[0] - seen.at <= lasted:  # a later refutation is that of another accusation
+        parts.append(f"refuted after {took(refuted_at[0] - seen.at)}")
+    elif lasted == inf and coverage is not None and Observable.INCARNATIONS in coverage.observables:
+        parts.append("never refuted")
     parts.append(f"alive again after {took(lasted)}" if lasted < inf else "never alive again")
     return replace(evidence, text=", ".join(parts))

@@ -10,7 +10,7 @@ from typing import Final
 
 from moot.gossip.credentials import HIDDEN
 from moot.gossip.text import printable
-from moot.lab.cluster.processes.secrets import SHORT, Secrets, hide_values, settings_in
+from moot.lab.cluster.processes.secrets import SHORT, Secrets, hide_values, is_plain, settings_in
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import program_name
 from moot.lab.model.walk import final_roster
@@ -32,8 +32,8 @@ _LIKE_A_KEY: Final = re.compile(
 )
 _PATH: Final = re.compile(
     r"""
-    (?: (?<![\w/.:*~-]) | (?<=\w:)(?!//) | (?<=file://) )  # not within a URL or a relative path
-    (?<!GET\ ) (?<!PUT\ ) (?<!POST\ ) (?<!DELETE\ ) (?!/v\d+/)  # nor the path of a request
+    (?: (?<![\w/.:*~-]) | (?<=\w:)(?!//) | (?<=file://) | (?<=\s-\w) )  # not within a URL or a relative path
+    (?<!GET\ ) (?<!PUT\ ) (?<!POST\ ) (?<!PATCH\ ) (?<!HEAD\ ) (?<!DELETE\ ) (?!/v\d+/)  # nor a request's path
     ~? (?: /+ [^\s/"'`:;,=()<>\[\]]+ )+ (?=/[^\s/"'`:;,=()<>\[\]]) /
     """,
     re.VERBOSE,
@@ -61,8 +61,10 @@ class Redaction:
         for recipe in map(load_recipe, programs):
             for each in filter(None, (recipe, recipe.clients)):
                 self._values.update(_secrets_of(each))
+        for config in {group.config for group in groups if group.config}:
+            self._values.update(_long_strings_in(config))
         self._values -= {scenario.name, *scenario.cluster.names, *map(program_name, programs)}
-        self._values = {form for value in self._values for form in _forms_of(value)}
+        self._values = {form for value in self._values if not is_plain(value) for form in _forms_of(value)}
 
     def publishable(self, line: str) -> str:
         """Like `hide`, but also cut each absolute path to its last part."""
@@ -80,6 +82,15 @@ class Redaction:
                 for length in range(len(value), SHORT, -1):
                     line = line.replace(value[:length] + CUT, HIDDEN + CUT)
         return _LIKE_A_KEY.sub(HIDDEN, line)
+
+
+def _long_strings_in(config: str) -> list[str]:
+    """A program can quote the user's configuration in its log. Short strings, such as `INFO`, are too common."""
+    try:
+        with open(config, encoding="utf-8", errors="replace") as file:
+            return re.findall(r"""[=:\[,]\s*"([^"\n]{12,})"(?!\s*:)""", file.read())
+    except OSError:  # a history can be judged on a machine that lacks the file
+        return []
 
 
 def _forms_of(value: str) -> set[str]:

@@ -59,11 +59,20 @@ def instruction(operation: op.Operation, world: World, groups: Mapping[str, Grou
         case op.Start() | op.Restart() | op.Move() | op.Clone():
             return _start(operation)
         case op.Add():
-            new = count(operation.count, "new client" if operation.clients else "new member")
-            config = f", with the configuration {PurePath(operation.config).name}" if operation.config else ""
-            return f"Start {new}{config}{', without joining the others' * operation.alone}"
+            return _add(operation)
         case _:
             return _request(operation, world, groups)
+
+
+def _add(add: op.Add) -> str:
+    parts = [f"Start {count(add.count, 'new client' if add.clients else 'new member')}"]
+    parts += [f"of {PurePath(add.program).name}"] if add.program else []
+    parts += [f"in the region {add.region}"] if add.region else []
+    parts += [f"in the datacenter {add.datacenter}"] if add.datacenter else []
+    parts += [f"with the tag {name}={value}" for name, value in add.tags]
+    parts += [f"with the configuration {PurePath(add.config).name}"] if add.config else []
+    parts += ["without joining the others"] if add.alone else []
+    return ", ".join(parts)
 
 
 def _link_fault(fault: op.Loss | op.Delay | op.Duplicate | op.Reorder | op.Cut | op.Reject | op.Mtu | op.Drop) -> str:

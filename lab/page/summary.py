@@ -99,17 +99,33 @@ def command_lines(history: History) -> list[str]:
     return _at_most(lines, MEMBERS_MAX)
 
 
+class _Experiment(NamedTuple):
+    """Runs are repeats of each other only if all of this is equal."""
+
+    scenario: str
+    programs: tuple[str, ...]
+    source: str
+    speed: float
+
+    @classmethod
+    def of(cls, result: Result) -> "_Experiment":
+        history = result.history
+        return cls(result.scenario.name, tuple(_programs(history)), history.source, history.speed)
+
+
 def summary(runs: Sequence[Reported]) -> str:
     """The text of `summary.md`: a bug report for each of the first symptoms, or why runs were inconclusive."""
-    repeats: dict[tuple[Conclusion, str, str], list[Reported]] = {}
+    repeats: dict[tuple[Conclusion, _Experiment, str], list[Reported]] = {}
     has_violation = any(run.result.conclusion in _VIOLATIONS for run in runs)
     for conclusion in _VIOLATIONS if has_violation else (Conclusion.INCONCLUSIVE,):
         for run in runs:
             if run.result.conclusion is conclusion:
-                repeats.setdefault((conclusion, run.result.scenario.name, _symptom_name(run.result)), []).append(run)
+                repeats.setdefault((conclusion, _Experiment.of(run.result), _symptom_name(run.result)), []).append(
+                    run
+                )
     reports = []
-    for (_, scenario, _), alike in list(repeats.items())[:REPORTS_MAX]:
-        tried = [run.result for run in runs if run.result.scenario.name == scenario]
+    for (_, experiment, _), alike in list(repeats.items())[:REPORTS_MAX]:
+        tried = [run.result for run in runs if _Experiment.of(run.result) == experiment]
         reports.append("\n\n".join(_BugReport(alike[0]).paragraphs(_frequency(alike, tried))))
     if len(repeats) > REPORTS_MAX:
         reports.append(f"index.html lists the runs with {count(len(repeats) - REPORTS_MAX, 'more symptom')}.")
@@ -195,6 +211,11 @@ class _BugReport:
 
     def _steps(self) -> Iterator[str]:
         how = ", as shown under Configuration" if command_lines(self._history) else ""
+        cluster = self._run.result.scenario.cluster
+        if cluster.islands:
+            how += f", as {len(cluster.islands)} separate pools"
+        if cluster.settings:
+            how += f", with the settings {', '.join(f'{name} = {value}' for name, value in cluster.settings.items())}"
         if self._world.formed_at is None:
             yield f"At 0 s: Start the members{how}."
         else:

@@ -6,6 +6,7 @@ from typing import Final, Self
 
 from moot.gossip.text import natural
 from moot.lab.checks.verdicts import Evidence
+from moot.lab.model.history.records import Waited
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import GONE, Status
 from moot.lab.model.world import World
@@ -38,8 +39,8 @@ class WrongView:
 
     @classmethod
     def of(cls, world: World, evidence: Evidence | None) -> Self | None:
-        """None unless the evidence is about an entry in a member list."""
-        if evidence is None or (symptom := evidence.symptom) is None:
+        """None unless the evidence is about an entry in a member list. An entry that misses a goal can be right."""
+        if evidence is None or (symptom := evidence.symptom) is None or isinstance(evidence.record, Waited):
             return None
         is_entry = symptom.claim in _LIST_CLAIMS and symptom.truth in _SUBJECTS and symptom.observer in world.by_agent
         return cls(world, symptom, evidence.at) if is_entry else None

@@ -93,6 +93,8 @@ def _doubt(result: Result) -> str:
     for expect, verdict in result.verdicts:
         if verdict.outcome in INCONCLUSIVE:
             return f"{verdict.summary} ({expect.name})"
+    if result.open_end:
+        return result.open_end
     return (
         "no checker is applicable"
         if result.verdicts

@@ -50,8 +50,18 @@ class Secrets:
 
 
 def settings_in(text: str) -> list[str]:
-    """The lines of a configuration file as words for `Secrets`, such as `token="X"`."""
-    return [re.sub(r"\s*=\s*", "=", line) for line in text.splitlines()]
+    """The lines of a configuration file as words for `Secrets`, such as `token="X"`.
+
+    A value can also follow its name after a space, as in Valkey, or on the next line, as in YAML.
+    """
+    joined = re.sub(r":[ \t]*(?:[|>]-?)?\n\s++(?![\w-]+:(?:\s|$))(?:- )?", ": ", text)
+    lines = (re.sub(r"\s*=\s*", "=", line) for line in joined.splitlines())
+    return [re.sub(r"^\s*([\w.-]+)\s+(?=[^\s{\[])", r"\1=", line) for line in lines]
+
+
+def is_plain(value: str) -> bool:
+    """Whether a value, such as the `3` of `max_keys = 3`, is too common to hide wherever it appears."""
+    return re.fullmatch(r"\d{1,3}|true|false|yes|no", value) is not None
 
 
 def hide_values(text: str, values: Iterable[str]) -> str:

@@ -25,7 +25,7 @@ from moot.lab.cluster.network.namespaces.http_tap import HttpExchange
 from moot.lab.cluster.network.namespaces.network import Namespaces
 from moot.lab.cluster.processes import Launch
 from moot.lab.cluster.processes.fork_server import Execute
-from moot.lab.cluster.processes.secrets import Secrets, settings_in
+from moot.lab.cluster.processes.secrets import SHORT, Secrets, hide_values, is_plain, settings_in
 from moot.lab.cluster.program import Report, Traits
 from moot.lab.model import operations as op
 from moot.lab.model.backend import ProcessState, Scheduler, Startup
@@ -659,10 +659,14 @@ def _https_of(
 
 
 def _generated_files(recipe: Recipe, variables: Variables) -> tuple[GeneratedFile, ...]:
-    public = {**variables, **dict.fromkeys(TOKEN_VARIABLES, HIDDEN), "dir": "."}
+    """The recipe's files as a history may have them: without secrets, and without the paths of this machine."""
+    paths = {name: Path(str(variables[name])).name for name in ("here", "python", "config") if variables.get(name)}
+    public = {**variables, **paths, **dict.fromkeys(TOKEN_VARIABLES, HIDDEN), "dir": "."}
     texts = {name: fill_lines(text, public) for name, text in (recipe.initial_files | recipe.files).items()}
-    secrets = Secrets([word for text in texts.values() for word in settings_in(text)], {})
-    return tuple(GeneratedFile(name, secrets.hide(text)) for name, text in texts.items())
+    named = Secrets([word for text in texts.values() for word in settings_in(text)], {}).values
+    constants = (value for value in recipe.environment.values() if len(value) > SHORT and "$" not in value)
+    secrets = [value for value in (*named, *constants) if not is_plain(value)]
+    return tuple(GeneratedFile(name, hide_values(text, secrets)) for name, text in texts.items())
 
 
 def _prepare_folder(

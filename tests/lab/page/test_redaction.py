@@ -8,7 +8,7 @@ import pytest
 
 from moot.gossip.text import printable
 from moot.lab.cluster.processes.diagnosis import COMMAND_MAX, describe_command
-from moot.lab.cluster.processes.secrets import Secrets
+from moot.lab.cluster.processes.secrets import Secrets, settings_in
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import build_spec
 from moot.lab.page.logs import shortened
@@ -69,3 +69,15 @@ def test_a_long_command_line_is_not_cut_within_a_key(redaction: Redaction) -> No
 def test_only_the_last_part_of_a_path_is_published(monkeypatch: pytest.MonkeyPatch, line: str, shown: str) -> None:
     monkeypatch.setenv("HOME", "/home/Ann Lee")
     assert Redaction().publishable(line) == shown
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("requirepass hunter2redis\nport 6379", {"hunter2redis"}),
+        ("password:\n  hunter2yaml", {"hunter2yaml"}),
+        ("auth:\n  user: bob\nauto_encrypt {", set()),
+    ],
+)
+def test_a_secret_can_follow_its_name_after_a_space_or_a_line_break(text: str, expected: set[str]) -> None:
+    assert Secrets(settings_in(text), {}).values == expected
