@@ -31,7 +31,7 @@ TOOL_TEST = "import nomad\ndef test_pool(): assert len(nomad.Nomad().agent.get_m
 def run(script: str, documented: str) -> str:
     """Run a command, and repeat it until the pool has settled and it prints the first line that the page shows."""
     pattern = ".+".join(map(re.escape, VARIABLE.split(" ".join(documented.partition("\n")[0].split()))))
-    expected_code = 1 if re.search("^moot: |violated|and 1 problem", documented, re.MULTILINE) else 0
+    expected_code = 1 if re.search(r"^moot: |\), \w+: failed$|and 1 problem", documented, re.MULTILINE) else 0
     deadline = time.monotonic() + TIMEOUT
     while True:
         code, output = subprocess.getstatusoutput(script)

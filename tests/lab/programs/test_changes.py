@@ -10,6 +10,7 @@ from moot.lab.model.errors import ClusterError, Refused
 from moot.lab.page.summary import setup_of
 from moot.testing import BlockingCluster
 from tests.cli.commands import moot
+from tests.support.stopping import low_networks_taken
 
 pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder", "user_namespaces")]
 RECIPE = """
@@ -64,7 +65,7 @@ def test_a_member_keeps_its_files_and_its_new_binary() -> None:
 
 
 def test_stop_and_start_keep_what_each_member_ran(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    with monkeypatch.context() as patch:
+    with monkeypatch.context() as patch, low_networks_taken(120):  # no other test takes its addresses during the stop
         patch.setenv("PATH", str(tmp_path / "old"), prepend=":")
         assert moot("cluster", "up", "3", "--program=daemon.toml", "--detach").returncode == 0
     try:
@@ -72,7 +73,9 @@ def test_stop_and_start_keep_what_each_member_ran(tmp_path: Path, monkeypatch: p
         moot("chaos", "restart", "3", "binary", "patched/daemon")
         moot("cluster", "stop")
         monkeypatch.setenv("PATH", str(tmp_path / "new"), prepend=":")
-        started = json.loads(moot("cluster", "start", "--json").stdout)
+        done = moot("cluster", "start", "--json")
+        assert done.returncode == 0, done.stderr
+        started = json.loads(done.stdout)
         assert [agent["version"] for agent in started["agents"]] == ["1.0.0", "2.0.0", "2.0.0"]
         assert moot("cluster", "status").stdout.count("2.0.0 (build ") == 2
 

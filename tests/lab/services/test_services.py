@@ -22,7 +22,7 @@ pytestmark = [
 HERE = Path(__file__).parent
 SCENARIO = """
 name = "standing"
-cluster = {{ size = 3, program = "{recipe}" }}
+cluster = {{ size = 4, program = "{recipe}" }}
 step = [{{ at = "13s", do = "{operation}" }}]
 settle = "20s"
 expect = [{{ check = "convergence", off = true }}]  # its deadline would take long to miss
