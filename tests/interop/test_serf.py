@@ -122,11 +122,16 @@ def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool:
         lambda: all(agent.call("stats")[b"serf"][b"query_queue"] == b"0" for agent in pool.running),
         "the query is no longer passed on",
     )
-    forgetful.kill()
-    forgetful.start()  # without a keyring file it has forgotten the new key
-    forgetful.join(moot_agent)
-    pool.wait_for_view(pool.all_alive)
-    assert f"s1 lacks {NEW_ID}" in ask(moot_agent, "keys", "list")
+
+    def has_forgotten_after_a_restart() -> bool:
+        """Without a keyring file, it loses the new key, unless a late copy of the query installs that again."""
+        forgetful.kill()
+        forgetful.start()
+        forgetful.join(moot_agent)
+        pool.wait_for_view(pool.all_alive)
+        return f"s1 lacks {NEW_ID}" in ask(moot_agent, "keys", "list")
+
+    until(has_forgotten_after_a_restart, "a member without the new key")
     refused = ask(moot_agent, "keys", "use", NEW_ID, code=1)
     assert f"cannot use key {NEW_ID}, as it could cut off 1 of 4 members: s1 lacks {NEW_ID}\n" in refused
     assert f"install it first: moot keys install {NEW_ID}" in refused
