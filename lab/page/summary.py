@@ -149,7 +149,8 @@ def _frequency(alike: Sequence[Reported], tried: Sequence[Result]) -> str:
     others = Counter(result.conclusion for result in tried if id(result) not in shown)
     same = alike[0].result.conclusion
     rest = [
-        f"{number} {conclusion}{' in another way' * (conclusion is same)}" for conclusion, number in others.items()
+        f"{number} {conclusion} in another way" if conclusion is same else f"{number} {conclusion}"
+        for conclusion, number in others.items()
     ]
     return "; ".join([f"{len(alike)} of {count(len(tried), 'run')}", *rest])
 

@@ -1,4 +1,4 @@
-"""A wrong entry in a member list, in words and as a table."""
+"""Describes a wrong entry in a member list, with a sentence and a table."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -76,9 +76,13 @@ class WrongView:
         ]
         others = sorted(self.world.by_member.keys() - {subject}, key=natural)
         for member in sorted([subject, *others[: ROWS_MAX - 1]], key=natural):
-            right = self._entry(witness, member, self.at) if witness else self._expected() * (member == subject)
+            listed = self._entry(observer, member, self.at)
+            right = self._entry(witness, member, self.at) if witness else ""
+            if member == subject:
+                listed += " (wrong)"
+                right = right or self._expected()
             name = f"{member} ({role_of(self.world, member)})".removesuffix(" (member)")
-            rows.append([name, self._entry(observer, member, self.at) + " (wrong)" * (member == subject), right])
+            rows.append([name, listed, right])
         return rows
 
     def _witness(self) -> str | None:
@@ -105,7 +109,8 @@ class WrongView:
     def _entry(self, observer: str, member: str, at: float) -> str:
         seen = self.world.view(observer, member, at)
         address = f" at {seen.address}" if self.symptom.claim in _ADDRESS_CLAIMS and seen.address else ""
-        return f"{_word(seen.status)}{address}{', suspected' * seen.suspected}"
+        suspicion = ", suspected" if seen.suspected else ""
+        return f"{_word(seen.status)}{address}{suspicion}"
 
 
 def _word(status: Status) -> str:

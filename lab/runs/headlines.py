@@ -103,7 +103,7 @@ def _doubt(result: Result) -> str:
 
 
 def _kept(result: Result) -> str:
-    """Names the promises that a passed run has kept, and says so if its end was not judged."""
+    """A sentence with the promises that a passed run has kept. If its end was not judged, it adds the reason."""
     held = list(dict.fromkeys(expect.name for expect, verdict in result.verdicts if verdict))
     names = [name for name in held if name not in _ABOUT_STEPS] or held
     if len(names) == 1:
