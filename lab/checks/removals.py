@@ -119,14 +119,22 @@ class _RemovalIsShown(ViewPromise):
         return [_Ban(span, removal, self._news_of(removal)) for span, removal in spans if span and span.seconds > 0]
 
     def _news_of(self, removal: Removal) -> News:
-        sender = self.world.process_at(removal.sender, removal.at)
         return News(
             self.world,
             Disturbance(removal.at, "the prune" if removal.is_prune else "the force-leave"),
-            [sender] if sender else [],
+            self._sources_of(removal),
             shown_after(self.world, removal.member, self.shows, removal.at),
             MessageKind.LEAVE_INTENT if removal.is_prune else None,  # no push/pull carries a prune
         )
+
+    def _sources_of(self, removal: Removal) -> list[Process]:
+        """A sender that does not list the member has no entry in which it could keep the news."""
+        sender = self.world.process_at(removal.sender, removal.at)
+        if sender is None:
+            return []
+        entry = self.world.view(sender.agent, removal.member, removal.at - 2 * RESOLUTION)
+        has_no_entry = Observable.MEMBERS in sender.start.coverage.observables and entry.status is Status.NONE
+        return [] if has_no_entry else [sender]
 
     def subjects(self, observer: str) -> Iterable[str]:
         return dict.fromkeys(ban.removal.member for ban in self.bans)

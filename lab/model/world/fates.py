@@ -10,6 +10,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from moot.gossip.faults.model import MessageKind
+from moot.lab.model.views import Status
 from moot.lab.model.world import Removal, World
 from moot.lab.model.world.epochs import Epoch, Epochs
 from moot.lab.model.world.processes import Process, Span
@@ -30,7 +31,7 @@ class Fate(enum.StrEnum):
     PRUNE = "prune"
     """It was pruned while it was down or leaving."""
     MISSED_PRUNE = "missed-prune"
-    """The same, while a fault or a pause may have kept the news from a member."""
+    """The same, while a fault, a pause or a wrong view may have kept the news from a member."""
     LIVE_PRUNE = "live-prune"
     """It was pruned while it was running or paused."""
     RESTART = "restart"
@@ -111,7 +112,13 @@ def _removals(world: World, epochs: Epochs, member: str) -> Iterator[_Event]:
 
 def _may_be_missed(world: World, epochs: Epochs, prune: Removal) -> bool:
     spreading = epochs.during(Span(prune.at, prune.at + SPREAD_TIME * world.pace))
-    return not all(map(_carries_prunes, spreading))
+    return not all(map(_carries_prunes, spreading)) or _is_out_of_touch(world, spreading[0], prune)
+
+
+def _is_out_of_touch(world: World, epoch: Epoch, prune: Removal) -> bool:
+    """Whether a prune's sender still has a wrong entry for a running member, as it may long after a partition."""
+    others = (process.member for process in epoch.up.values() if process.member != prune.member)
+    return any(world.view(prune.sender, member, prune.at).status is not Status.ALIVE for member in others)
 
 
 def _carries_prunes(epoch: Epoch) -> bool:

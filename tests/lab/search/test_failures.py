@@ -71,6 +71,7 @@ def test_a_symptom_that_also_hits_an_untouched_member_is_one_failure() -> None:
         ([], "prune"),
         (fault(25, 40, "partition b"), "missed-prune"),
         ([*fault(16, 20, "partition b"), prune(17, "c")], "prune"),
+        ([*fault(16, 25, "partition b"), saw(22, "a", "b", "failed"), saw(45, "a", "b", "alive")], "missed-prune"),
     ],
 )
 def test_a_prune_during_a_fault_differs_from_one_on_a_healthy_network(faults: list[Record], fate: str) -> None:
