@@ -47,6 +47,15 @@ def _ends_with_all_alone(run: Run) -> bool:
     return all(alive_in(view) == {observer} for observer, view in run.at(run.end).views.items())
 
 
+def _ends_with_one_alone(run: Run) -> bool:
+    return any(set(view) == {observer} for observer, view in run.at(run.end).views.items())
+
+
+def _ends_with_left_member_in_some_views(run: Run) -> bool:
+    views = run.at(run.end).views
+    return 0 < sum(Status.LEFT in view.values() for view in views.values()) < len(views)
+
+
 def _ends_as_one_pool(run: Run) -> bool:
     views = run.at(run.end).views
     return bool(views) and all(alive_in(view) == set(map(original_of, views)) for view in views.values())
@@ -117,6 +126,12 @@ FINDINGS: Final = (
                 "after it was pruned and forced to leave while it was down",
                 _ends_with_running_member_leaving,
             ),
+            Symptom(
+                "leaving-after-force-leave",
+                "convergence",
+                "after a force-leave of which it has not heard",
+                _ends_with_running_member_leaving,
+            ),
         ),
     ),
     Finding(
@@ -152,6 +167,13 @@ FINDINGS: Final = (
         ),
     ),
     Finding(
+        "A member that has left can survive a prune",
+        "Let one of five members leave, and prune it a minute later, on a healthy network. It should disappear from "
+        "all views. But each push/pull raises the Lamport time of a member that has left, so some members take the "
+        "prune for old news.",
+        (Symptom("prune-after-leave", "zombie", "some views still list it", _ends_with_left_member_in_some_views),),
+    ),
+    Finding(
         "A quick replacement with the same name is not accepted",
         "Let the host of one of five members go dark. A second later, start a member with the same name at a new "
         "address, as Kubernetes does with a pod. The others should accept it, but do not list it as alive in time.",
@@ -170,6 +192,12 @@ FINDINGS: Final = (
                 "snapshot-in-outage", "convergence", "each member lists only itself as alive", _ends_with_all_alone
             ),
         ),
+    ),
+    Finding(
+        "A snapshot can lack the other members after a crash",
+        "Kill one of three members that have snapshots, force it out, and start it again without addresses to join. "
+        "It should find the others. But Serf buffers its snapshot until the next change, so the last joins are lost.",
+        (Symptom("alone-after-restart", "convergence", "the member lists only itself", _ends_with_one_alone),),
     ),
     Finding(
         "A force-leave after a leave keeps the gossip busy",

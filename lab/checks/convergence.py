@@ -13,13 +13,11 @@ from moot.lab.checks.detection import MarkedAsGone
 from moot.lab.checks.gaps import describe_outsiders
 from moot.lab.checks.promises import Hindrance, Mistake, Premise, Term, ViewPromise, kept
 from moot.lab.checks.review import Review
-from moot.lab.checks.splits import sides_of
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, wrong_view
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Seen
 from moot.lab.model.operations import Drop
-from moot.lab.model.pools import Pools
 from moot.lab.model.symptoms import Claim, Truth
 from moot.lab.model.views import GONE, Status
 from moot.lab.model.world.epochs import Disturbance, Epoch
@@ -64,7 +62,6 @@ class RunningIsAlive(ViewPromise):
         self._within = within
         self._excuses_splits = excuses_splits
         self._silences: Callable[[Epoch, str], list[Rumour]] = cache(self._find_silences)
-        self._sides: Callable[[Epoch], Pools] = cache(partial(sides_of, self.world))
         self._not_among: Callable[[frozenset[str]], set[str]] = cache(lambda members: self._listable - members)
         self._first_refutation: Callable[[Epoch], float] = cache(self._find_first_refutation)
 
@@ -102,7 +99,7 @@ class RunningIsAlive(ViewPromise):
         if epoch.is_isolated(observer.agent):
             return Hindrance(self.world.name_of(epoch.cut_of(observer.agent)))
         if self._excuses_splits and not any(
-            each.agent in self._sides(epoch).of(observer.agent) for each in processes
+            each.agent in self.review.sides(epoch).of(observer.agent) for each in processes
         ):
             return Hindrance("a split that no member can repair")
         return epoch.disturbance

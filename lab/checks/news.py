@@ -10,7 +10,7 @@ from math import inf
 
 from moot.gossip.faults.model import MessageKind
 from moot.lab.checks.promises import Hindrance
-from moot.lab.checks.splits import sides_of
+from moot.lab.checks.review import Review
 from moot.lab.model.connectivity import is_block
 from moot.lab.model.history.records import RESOLUTION
 from moot.lab.model.views import Status
@@ -27,14 +27,14 @@ class News:
 
     def __init__(
         self,
-        world: World,
+        review: Review,
         disturbance: Disturbance,
         sources: Collection[Process],
         shown_at: Mapping[Process, float],
         kind: MessageKind | None = None,
     ) -> None:
         self.disturbance = disturbance
-        self._world = world
+        self._review = review
         self._sources = sources
         self._shown_at = shown_at
         self._kind = kind
@@ -58,7 +58,7 @@ class News:
             if together.issuperset(sources):
                 reached |= together
                 holders += sources
-        sides = sides_of(self._world, epoch)  # no news crosses a split that nobody can repair
+        sides = self._review.sides(epoch)  # no news crosses a split that nobody can repair
         return {agent for side in sides.split(sorted(reached)) if not set(side).isdisjoint(holders) for agent in side}
 
     def _find_hindrance(self, epoch: Epoch) -> Hindrance:
@@ -68,7 +68,7 @@ class News:
             if source.agent not in epoch.awake:
                 return Hindrance(f"pause {source.agent}")
         blocking = (fault for fault in epoch.faults if is_block(fault) or fault in epoch.drops(self._kind))
-        return Hindrance(next(map(self._world.name_of, blocking), "news that no process has"))
+        return Hindrance(next(map(self._review.world.name_of, blocking), "news that no process has"))
 
 
 def shown_after(

@@ -120,7 +120,7 @@ class _RemovalIsShown(ViewPromise):
 
     def _news_of(self, removal: Removal) -> News:
         return News(
-            self.world,
+            self.review,
             Disturbance(removal.at, "the prune" if removal.is_prune else "the force-leave"),
             self._sources_of(removal),
             shown_after(self.world, removal.member, self.shows, removal.at),
@@ -269,7 +269,7 @@ class LeaveIsShown(LeftIsGone):
             lambda left: shown_after(self.world, left.member, lambda _: [Status.LEFT, Status.NONE], left.stopped_at)
         )
         self._news: Callable[[Process], News] = cache(
-            lambda left: News(self.world, _departure(left), self._witnesses(left), self._shown_at(left))
+            lambda left: News(review, _departure(left), self._witnesses(left), self._shown_at(left))
         )
 
     def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:

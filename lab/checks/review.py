@@ -2,18 +2,20 @@
 
 from collections.abc import Callable, Collection, Sequence, Set
 from copy import copy
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from math import inf
 from operator import attrgetter
 
 from msgspec.structs import replace
 
+from moot.lab.checks.splits import sides_of
 from moot.lab.checks.verdicts import NotApplicable
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Overload
+from moot.lab.model.pools import Pools
 from moot.lab.model.world import World
-from moot.lab.model.world.epochs import SHORTEST, Epochs
+from moot.lab.model.world.epochs import SHORTEST, Epoch, Epochs
 from moot.lab.model.world.processes import Span
 from moot.lab.model.world.rumours import ALWAYS_EXCUSING, Doubt, Rumours
 
@@ -38,6 +40,8 @@ class Review:
             each for each in self.overloads if each.dropped or each.clock_jump or each.seconds >= self.shortest
         ]
         """The failures of the lab that can have misled the members."""
+        self.sides: Callable[[Epoch], Pools] = cache(partial(sides_of, self.world))
+        """The sets of agents that can still find each other at the end of an epoch."""
         self._epochs: Callable[[float], Epochs] = cache(lambda shortest: Epochs(self.world, shortest))
         self._rumours: Callable[[Epochs], Rumours] = cache(
             lambda epochs: Rumours(self.world, epochs, self.serious_overloads)

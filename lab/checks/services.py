@@ -104,7 +104,7 @@ class EventArrives(Promise[_Due]):
 
     def _news_of(self, sent: EventSent, delivered_at: dict[Process, float]) -> News:
         sender = self.world.process_at(sent.agent, sent.at)
-        return News(self.world, Disturbance(sent.at, "it was sent"), [sender] if sender else [], delivered_at)
+        return News(self.review, Disturbance(sent.at, "it was sent"), [sender] if sender else [], delivered_at)
 
     def subjects(self, observer: str) -> Sequence[_Due]:
         return self._dues.get(observer, ())

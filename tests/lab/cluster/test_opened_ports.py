@@ -2,14 +2,12 @@
 
 import json
 import socket
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from tests.cli.commands import moot
-from tests.support.processes import TIMEOUT
+from tests.support.processes import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder", "user_namespaces")]
 ECHO = """
@@ -32,13 +30,6 @@ for listener in listeners:
 """
 
 
-def until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-
-
 def test_ports_are_forwarded_while_they_listen_and_refuse_web_pages(tmp_path: Path) -> None:
     (tmp_path / "echo.py").write_text(ECHO)
     recipe = tmp_path / "echo.toml"
@@ -56,7 +47,7 @@ def test_ports_are_forwarded_while_they_listen_and_refuse_web_pages(tmp_path: Pa
                 client.sendall(f"GET / HTTP/1.1\r\nHost: {host}:{port}\r\nOrigin: http://{origin}\r\n\r\n".encode())
                 return client.recv(1000).startswith(b"GET")
 
-        until(lambda: is_open(18081) and is_open(18082))
+        until(lambda: is_open(18081) and is_open(18082), "both ports are forwarded")
         assert not is_open(18083)
         assert not is_open(18084)
         assert admits(18081, f"{host}:18082")
@@ -66,7 +57,7 @@ def test_ports_are_forwarded_while_they_listen_and_refuse_web_pages(tmp_path: Pa
         with socket.create_connection((host, 18081), TIMEOUT) as client:
             client.sendall(b"close")
             assert client.recv(1000) == b"close"
-            until(lambda: not is_open(18081))
+            until(lambda: not is_open(18081), "the port is no longer forwarded")
             client.sendall(b"!")
             assert client.recv(1000) == b"!"
         moot("chaos", "kill", "1")

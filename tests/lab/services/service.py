@@ -7,6 +7,7 @@ import os
 import select
 import socket
 import time
+from abc import ABC, abstractmethod
 from contextlib import suppress
 from typing import Any, TypeAlias, TypeVar
 
@@ -22,7 +23,7 @@ def planted(bugs: type[Bug]) -> Bug | None:
     return bugs(name) if name else None
 
 
-class Service:
+class Service(ABC):
     """All members have the same ports, so a host is a whole address."""
 
     interval = 1.0
@@ -40,14 +41,17 @@ class Service:
         self._udp = socket.socket(type=socket.SOCK_DGRAM)
         self._udp.bind((self.host, PORT))
 
+    @abstractmethod
     def tick(self, now: float) -> None:
-        raise NotImplementedError
+        """Do the periodic work."""
 
+    @abstractmethod
     def receive(self, now: float, sender: str, message: Message) -> None:
-        raise NotImplementedError
+        """Handle a message from the host `sender`."""
 
+    @abstractmethod
     def status(self, now: float) -> Message:
-        raise NotImplementedError
+        """The response to `GET /status`."""
 
     def send(self, host: str, **message: object) -> None:
         with suppress(OSError):  # the host is unreachable
