@@ -64,7 +64,6 @@ EXAMPLES: Final = {
     "examples/serf/leaving-after-rejoin.toml": _SERF,
     "examples/serf/leaving-after-force-leave.toml": _SERF,
     "examples/serf/prune-after-leave.toml": _SERF,
-    "examples/serf/alone-after-restart.toml": _SERF,
     "examples/consul/leaving-after-move.toml": _CONSUL,
     "examples/consul/leaving-after-pause.toml": _CONSUL,
     "examples/valkey/forgotten-node.toml": _VALKEY,

@@ -47,10 +47,6 @@ def _ends_with_all_alone(run: Run) -> bool:
     return all(alive_in(view) == {observer} for observer, view in run.at(run.end).views.items())
 
 
-def _ends_with_one_alone(run: Run) -> bool:
-    return any(set(view) == {observer} for observer, view in run.at(run.end).views.items())
-
-
 def _ends_with_left_member_in_some_views(run: Run) -> bool:
     views = run.at(run.end).views
     return 0 < sum(Status.LEFT in view.values() for view in views.values()) < len(views)
@@ -192,12 +188,6 @@ FINDINGS: Final = (
                 "snapshot-in-outage", "convergence", "each member lists only itself as alive", _ends_with_all_alone
             ),
         ),
-    ),
-    Finding(
-        "A snapshot can lack the other members after a crash",
-        "Kill one of three members that have snapshots, force it out, and start it again without addresses to join. "
-        "It should find the others. But Serf buffers its snapshot until the next change, so the last joins are lost.",
-        (Symptom("alone-after-restart", "convergence", "the member lists only itself", _ends_with_one_alone),),
     ),
     Finding(
         "A force-leave after a leave keeps the gossip busy",
