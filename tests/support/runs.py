@@ -11,7 +11,7 @@ from moot.lab.checks.verdicts import Outcome, Verdict
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, Ended, FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen
-from moot.lab.model.operations import Fault, Prune
+from moot.lab.model.operations import Fault, ForceLeave, Prune
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.views import Status
 from moot.lab.model.waiting import GoalCheck
@@ -60,6 +60,10 @@ def fault(began: float, ended: float, text: str) -> list[Record]:
 
 def crash(at: float, name: str) -> Record:
     return life(at, name, "killed")
+
+
+def force_leave(at: float, name: str) -> Record:
+    return Command(at, ForceLeave((name,), by=("a",)))
 
 
 def prune(at: float, name: str) -> Record:

@@ -1,10 +1,22 @@
-"""What is promised after a removal."""
+"""The promises that apply after a force-leave or a prune."""
 
 import pytest
 
 from moot.lab.model.history.records import Command, Life, LifeEvent, Overload, Record
-from moot.lab.model.operations import ForceLeave, Join, Prune, Start
-from tests.support.runs import POLLED, covered, crash, fault, history, life, outcome, prune, saw, symptoms
+from moot.lab.model.operations import Join, Prune, Start
+from tests.support.runs import (
+    POLLED,
+    covered,
+    crash,
+    fault,
+    force_leave,
+    history,
+    life,
+    outcome,
+    prune,
+    saw,
+    symptoms,
+)
 
 DROPPED = [prune(10, "c"), saw(10.1, "a", "c", "none"), saw(11, "b", "c", "none")]
 STARTED_FRESH = [life(20, "c", "started"), Command(21, Start(("c",), fresh=True), seconds=1.5)]
@@ -61,15 +73,11 @@ def test_a_member_may_exit_when_it_learns_of_its_removal(records: list[Record], 
     assert outcome(history(records), "exits") == "violated"  # moot's agents never may
 
 
-def force_leave(at: float) -> Command:
-    return Command(at, ForceLeave(("c",), by=("a",)))
-
-
 @pytest.mark.parametrize(("status", "expected"), [("failed", ["b c left-as-failed"]), ("none", [])])
 def test_only_a_sender_that_lists_a_member_can_keep_the_news_of_its_removal(status: str, expected: list[str]) -> None:
     before = [crash(5, "c"), saw(8, "a", "c", status), saw(8, "b", "c", "failed")]
     shown = [saw(20.1, "a", "c", "left")] if status == "failed" else []
-    run = history(before, fault(15, 40, "partition b"), force_leave(20), shown)
+    run = history(before, fault(15, 40, "partition b"), force_leave(20, "c"), shown)
     assert symptoms(run, "left-stays-left", within=5.0) == expected
 
 
@@ -78,5 +86,5 @@ def test_a_member_has_to_refute_a_force_leave_only_once_intents_get_through(
     refuted_at: float, expected: list[str]
 ) -> None:
     leaving = [saw(20.1, "a", "c", "leaving"), saw(refuted_at, "a", "c", "alive")]
-    run = history(fault(15, 60, "drop leave-intent"), force_leave(20), leaving)
+    run = history(fault(15, 60, "drop leave-intent"), force_leave(20, "c"), leaving)
     assert symptoms(run, "convergence", within=5.0) == expected

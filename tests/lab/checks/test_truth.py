@@ -20,13 +20,14 @@ from moot.lab.model.history.records import (
     Sockets,
     Waited,
 )
-from moot.lab.model.operations import ForceLeave, Join, Joined
+from moot.lab.model.operations import Join, Joined
 from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
 from tests.support.runs import (
     POLLED,
     covered,
     crash,
     fault,
+    force_leave,
     history,
     life,
     outcome,
@@ -123,7 +124,7 @@ def test_a_removal_is_an_accusation_unless_an_operation_explains_it(status: str,
     assert outcome(polled(prune(5, "c"), removal), "accuracy") == "violated"
     assert outcome(polled(prune(43, "d"), removal), "accuracy") == "violated"
     clone = started(40, "c~2", member="c", address="clone:1")
-    for cause in (life(43, "c", "leaving"), Command(43, ForceLeave(("c",), by=("a",))), prune(43, "c"), clone):
+    for cause in (life(43, "c", "leaving"), force_leave(43, "c"), prune(43, "c"), clone):
         assert outcome(polled(cause, removal), "accuracy") == "holds"
     assert outcome(polled(prune(43, "c"), FALSE_FAILURE), "accuracy") == "violated"
 
@@ -285,7 +286,7 @@ def test_no_news_is_newer_than_a_leave_or_than_a_crash_in_the_dark() -> None:
 
 def test_a_dead_member_that_is_forced_to_leave_must_not_stay_failed() -> None:
     forced: list[Record] = [crash(10, "c"), saw(12, "a", "c", "failed"), saw(12, "b", "c", "failed")]
-    forced += [Command(20, ForceLeave(("c",), by=("a",))), saw(21, "a", "c", "left")]
+    forced += [force_leave(20, "c"), saw(21, "a", "c", "left")]
     assert symptoms(history(forced), "left-stays-left") == ["b c left-as-failed"]
     assert outcome(history(forced, saw(22, "b", "c", "left")), "left-stays-left") == "holds"
 
