@@ -7,7 +7,6 @@ from math import inf
 
 from msgspec.structs import replace
 
-from moot.gossip.faults.model import MessageKind
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.detection import MarkedAsGone
 from moot.lab.checks.gaps import describe_outsiders
@@ -17,7 +16,6 @@ from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, wrong_view
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Seen
-from moot.lab.model.operations import Drop
 from moot.lab.model.symptoms import Claim, Truth
 from moot.lab.model.views import GONE, Status
 from moot.lab.model.world.epochs import Disturbance, Epoch
@@ -94,8 +92,6 @@ class RunningIsAlive(ViewPromise):
         for rumour in self._silences(epoch, member):
             if self.review.rumours.has_heard(observer.agent, rumour, epoch.began):
                 return Hindrance(rumour.cause.text)
-        if drop := self._blocked_refutation(epoch, member):
-            return Hindrance(self.world.name_of(drop))
         if epoch.is_isolated(observer.agent):
             return Hindrance(self.world.name_of(epoch.cut_of(observer.agent)))
         if self._excuses_splits and not any(
@@ -103,13 +99,6 @@ class RunningIsAlive(ViewPromise):
         ):
             return Hindrance("a split that no member can repair")
         return epoch.disturbance
-
-    def _blocked_refutation(self, epoch: Epoch, member: str) -> Drop | None:
-        """A member that was forced out has to hear of that in one intent, and to refute it in another."""
-        drops = [*epoch.drops(MessageKind.LEAVE_INTENT), *epoch.drops(MessageKind.JOIN_INTENT)]
-        if drops and any(each.member == member and each.at <= epoch.began for each in self.world.removals):
-            return drops[0]
-        return None
 
     def _find_silences(self, epoch: Epoch, member: str) -> list[Rumour]:
         rumours = self.review.rumours.about(member)

@@ -11,7 +11,7 @@ from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Verdict, excused_by, holds, nothing_to_judge, violated, wrong_view
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
-from moot.lab.model.history.records import Life, LifeEvent, Refuted, Sample, Seen
+from moot.lab.model.history.records import RESOLUTION, Life, LifeEvent, Refuted, Sample, Seen
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import GONE, RUNNING, Status
 from moot.lab.model.world.processes import Process, Span
@@ -70,14 +70,15 @@ class Resurrection(Checker):
         """Why a view's return to `alive` can be news that the member sent before its exit, if it can."""
         claims = review.world.claims
         left_at = claims.first_time(back.observer, gone.member, [Status.LEFT], Span(gone.stopped_at, back.at))
-        if gone.leaves and gone.stopped_at < left_at < inf:  # the view knew of this very exit, so no news is newer
-            return None
+        has_clone = len([each for each in review.world.by_member[gone.member] if each.covers(gone.stopped_at)]) > 1
+        if gone.leaves and gone.stopped_at < left_at < inf and not has_clone:
+            return None  # the view knew of this very exit, so no news is newer
         recently = Span(back.at - self.grace, back.at)
         is_held_up = any(each.faults or each.up.keys() - each.awake for each in review.epochs.during(recently))
         if gone.ended < recently.began and not is_held_up:
             return None
-        for rumour in review.rumours.during(gone.member, gone.ended - self.grace, gone.ended + review.shortest):
-            # an observer that is paused just after the exit finds the member's last messages when it resumes
+        for rumour in review.rumours.during(gone.member, gone.ended - self.grace, _last_news_at(review, gone, back)):
+            # a process that is paused after the exit passes on its old news when it resumes
             is_reason = rumour.span.began < gone.stopped_at or rumour.doubt is Doubt.CONFUSION
             if (
                 is_reason
@@ -88,6 +89,17 @@ class Resurrection(Checker):
         if claims.at(back.observer, gone.member, gone.ended).status in GONE:
             return "news that was still on its way"
         return None
+
+
+def _last_news_at(review: Review, gone: Process, back: Seen) -> float:
+    """Until when a process can have got news of a member that looks new to an observer.
+
+    Usually that is the member's last message. But to a view that has forgotten the member, any news looks new.
+    """
+    claims, last_message_at = review.world.claims, gone.ended + review.shortest
+    if claims.at(back.observer, gone.member, back.at - 2 * RESOLUTION).status is not Status.NONE:
+        return last_message_at
+    return max(last_message_at, claims.first_time(back.observer, gone.member, GONE, Span(gone.ended, back.at)))
 
 
 def _views_while_down(review: Review, gone: Process) -> Iterator[list[Seen]]:

@@ -128,13 +128,14 @@ class _RemovalIsShown(ViewPromise):
         )
 
     def _sources_of(self, removal: Removal) -> list[Process]:
-        """A sender that does not list the member has no entry in which it could keep the news."""
+        """A list that has the status `left` keeps the news in the member's entry, so the sender needs one."""
         sender = self.world.process_at(removal.sender, removal.at)
         if sender is None:
             return []
+        coverage = self.world.as_shown(sender.start.coverage)
+        needs_entry = Observable.MEMBERS in coverage.observables and coverage.has_left
         entry = self.world.view(sender.agent, removal.member, removal.at - 2 * RESOLUTION)
-        has_no_entry = Observable.MEMBERS in sender.start.coverage.observables and entry.status is Status.NONE
-        return [] if has_no_entry else [sender]
+        return [] if needs_entry and entry.status is Status.NONE else [sender]
 
     def subjects(self, observer: str) -> Iterable[str]:
         return dict.fromkeys(ban.removal.member for ban in self.bans)
@@ -224,7 +225,7 @@ def _as_left(world: World, observer: Process) -> Set[Status]:
 
 
 class ForcedLeaveIsShown(_RemovalIsShown):
-    """A dead member that is forced to leave is left or unlisted until it restarts."""
+    """A dead member that is forced to leave is left or unlisted until it restarts, or a prune takes over."""
 
     def shows(self, observer: Process) -> Set[Status]:
         return _as_left(self.world, observer)
@@ -235,7 +236,9 @@ class ForcedLeaveIsShown(_RemovalIsShown):
     def in_force(self, removal: Removal) -> Span | None:
         if removal.is_prune or self.review.epochs.at(removal.at).truth(removal.member) is not Truth.DEAD:
             return None
-        return Span(removal.at, self.world.next_start(removal.member, removal.at))
+        prunes = (each for each in self.world.removals if each.is_prune and each.member == removal.member)
+        pruned_at = min((prune.at for prune in prunes if prune.at >= removal.at), default=inf)
+        return Span(removal.at, min(pruned_at, self.world.next_start(removal.member, removal.at)))
 
 
 class LeftIsGone(MarkedAsGone):

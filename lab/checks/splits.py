@@ -4,7 +4,7 @@ A member can contact only those whose current addresses it has learned, and it h
 left. So a pool stays split if, for example, both sides of a partition force each other out.
 """
 
-from moot.lab.model.operations import ForceLeave, Join, Leave, Prune, StartOperation
+from moot.lab.model.operations import ForceLeave, Join, Leave, Prune
 from moot.lab.model.pools import Pools
 from moot.lab.model.views import Status
 from moot.lab.model.world import World
@@ -17,7 +17,7 @@ def sides_of(world: World, epoch: Epoch) -> Pools:
     until = epoch.ended
     removed = _removed_members(world, until)
     sides = Pools(())
-    processes = [process for process in epoch.up.values() if not _is_turned_away(world, process, until)]
+    processes = [process for process in epoch.up.values() if not world.is_turned_away(process, until)]
     for pool in {epoch.pool_of(process.agent) for process in processes}:
         members = [process for process in processes if process.agent in pool]
         for observer in members:
@@ -31,16 +31,6 @@ def sides_of(world: World, epoch: Epoch) -> Pools:
                 if should_join or (_knows_address(world, observer, subject, until) and not is_dismissed):
                     sides.merge(observer.agent, subject.agent)
     return sides
-
-
-def _is_turned_away(world: World, process: Process, until: float) -> bool:
-    """Whether a process is alone because its start has failed, as when the command that adds it is refused."""
-    for command in world.commands:
-        match command.operation:
-            case StartOperation(members) if command.error and process.member in members:
-                if command.began <= process.began <= command.at:
-                    return not _has_joined(world, process, until)
-    return False
 
 
 def _removed_members(world: World, until: float) -> set[str]:
@@ -59,7 +49,7 @@ def _has_moved(world: World, process: Process) -> bool:
 def _is_joining(world: World, process: Process, until: float) -> bool:
     """Whether a process is still alone, but should find the others. One that has moved needs their address."""
     has_address = bool(process.start.peers) or not _has_moved(world, process)
-    return has_address and not _has_joined(world, process, until)
+    return has_address and not world.has_joined(process, until)
 
 
 def _lists_as_left(world: World, observer: Process, subject: Process, until: float) -> bool:
@@ -77,11 +67,3 @@ def _knows_address(world: World, observer: Process, subject: Process, until: flo
     course = world.claims.course(observer.agent, subject.member, Span(observer.began, until))
     addresses = [seen.address for _, seen in course if seen.status is not Status.NONE]
     return bool(addresses) and not world.is_old_address(subject.member, addresses[-1], subject.began)
-
-
-def _has_joined(world: World, observer: Process, until: float) -> bool:
-    return any(
-        world.claims.first_time(observer.agent, member, [Status.ALIVE], Span(observer.began, until)) < until
-        for member in world.by_member
-        if member != observer.member
-    )

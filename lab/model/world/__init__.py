@@ -63,9 +63,10 @@ AFTERMATH: Final = 30.0
 
 
 class Removal(NamedTuple):
-    """A force-leave or a prune that `sender` has carried out. `at` is when it was asked to."""
+    """A force-leave or a prune that `sender` has carried out. It was asked to at `at`, and answered at `done_at`."""
 
     at: float
+    done_at: float
     member: str
     sender: str
     is_prune: bool
@@ -200,8 +201,10 @@ class World:
         self.commands.append(command)
         request = command.operation
         if isinstance(request, op.ForceLeave | op.Prune) and not command.error:
-            is_prune = isinstance(request, op.Prune)
-            self.removals += [Removal(sent_at(command), name, request.by[0], is_prune) for name in request.member]
+            at, is_prune = sent_at(command), isinstance(request, op.Prune)
+            self.removals += [
+                Removal(at, max(at, command.at), name, request.by[0], is_prune) for name in request.member
+            ]
 
     def _change_pools(self, pools: Pools, record: Record) -> bool:
         """Apply a record to pools, and return whether it may have changed them."""
@@ -290,6 +293,21 @@ class World:
         return format_operation(op.map_selectors(operation, by_number) if is_numbered else operation)
 
     # claims
+
+    def has_joined(self, process: Process, until: float) -> bool:
+        """Whether a process has listed another member as alive before a time."""
+        others = (member for member in self.by_member if member != process.member)
+        so_far = Span(process.began, until)
+        return any(self.claims.first_time(process.agent, each, [Status.ALIVE], so_far) < until for each in others)
+
+    def is_turned_away(self, process: Process, until: float) -> bool:
+        """Whether a process is alone because its start has failed, as when the command that adds it is refused."""
+        for command in self.commands:
+            match command.operation:
+                case op.StartOperation(members) if command.error and process.member in members:
+                    if command.began <= process.began <= command.at:
+                        return not self.has_joined(process, until)
+        return False
 
     def view(self, observer: str, member: str, at: float) -> Seen:
         """An observer's entry for a member at a time. An observer that is down lists no member."""

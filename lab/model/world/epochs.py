@@ -253,7 +253,8 @@ class Epoch:
         counted = [process for process in sorted(servers, key=attrgetter("ended")) if not self._is_retired(process)]
         size = len({process.member for process in counted})
         staying = (each for each in counted if each.covers(self.began) and not each.is_leaving(self.began))
-        voters = frozenset(process.agent for process in staying) & self.awake
+        admitted = (each for each in staying if not self._world.is_turned_away(each, self.ended))
+        voters = frozenset(process.agent for process in admitted) & self.awake
         clique = self.intact_links.clique(voters)
         deciding = {process.agent for process in counted if self._decides(process)}
         has_clone = len({*map(original_of, voters)}) < len(voters)  # elections assume that names are unique

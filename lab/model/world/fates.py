@@ -10,6 +10,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from moot.gossip.faults.model import MessageKind
+from moot.lab.model.coverage import Observable
 from moot.lab.model.views import Status
 from moot.lab.model.world import Removal, World
 from moot.lab.model.world.epochs import Epoch, Epochs
@@ -33,7 +34,7 @@ class Fate(enum.StrEnum):
     MISSED_PRUNE = "missed-prune"
     """The same, while a fault, a pause or a wrong view may have kept the news from a member."""
     LIVE_PRUNE = "live-prune"
-    """It was pruned while it was running or paused."""
+    """It was pruned while it was running or paused, or it started before the prune was done."""
     RESTART = "restart"
     """It has started again after a crash."""
     REJOIN = "rejoin"
@@ -101,10 +102,11 @@ def _return(world: World, before: Process, process: Process) -> Fate:
 
 
 def _removals(world: World, epochs: Epochs, member: str) -> Iterator[_Event]:
+    processes = world.by_member.get(member, ())
     for removal in (each for each in world.removals if each.member == member):
         if not removal.is_prune:
             yield _Event(removal.at, Fate.FORCE_LEAVE)
-        elif any(process.began <= removal.at < process.stopped_at for process in world.by_member.get(member, ())):
+        elif any(process.began <= removal.done_at and removal.at < process.stopped_at for process in processes):
             yield _Event(removal.at, Fate.LIVE_PRUNE)
         else:
             yield _Event(removal.at, Fate.MISSED_PRUNE if _may_be_missed(world, epochs, removal) else Fate.PRUNE)
@@ -117,8 +119,10 @@ def _may_be_missed(world: World, epochs: Epochs, prune: Removal) -> bool:
 
 def _is_out_of_touch(world: World, epoch: Epoch, prune: Removal) -> bool:
     """Whether a prune's sender still has a wrong entry for a running member, as it may long after a partition."""
-    others = (process.member for process in epoch.up.values() if process.member != prune.member)
-    return any(world.view(prune.sender, member, prune.at).status is not Status.ALIVE for member in others)
+    if prune.sender not in epoch.up or Observable.MEMBERS not in world.coverage[prune.sender].observables:
+        return False
+    peers = {epoch.up[agent].member for agent in epoch.peers_of(prune.sender)} - {prune.member}
+    return any(world.view(prune.sender, peer, prune.at).status is not Status.ALIVE for peer in peers)
 
 
 def _carries_prunes(epoch: Epoch) -> bool:

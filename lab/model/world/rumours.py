@@ -73,6 +73,16 @@ class Rumour:
     """The agents that can have heard it, for each epoch from its first on. `Rumours.has_heard` extends this."""
 
 
+class _Dispute(NamedTuple):
+    """The kinds of messages in which a member hears of an accusation, and in which it refutes it."""
+
+    accusation: MessageKind
+    refutation: MessageKind
+
+
+_SUSPICION: Final = _Dispute(MessageKind.SUSPECT, MessageKind.ALIVE)
+_REMOVAL: Final = _Dispute(MessageKind.LEAVE_INTENT, MessageKind.JOIN_INTENT)
+
 _Reasons: TypeAlias = Mapping[Cause, frozenset[str]]
 """The causes of doubts during one epoch, each with the agents that it affects."""
 
@@ -172,7 +182,8 @@ class Rumours:
                 yield self._throughout(Doubt.SILENCE, Cause(text, down, agent))
             yield from self._while(Doubt.SILENCE, partial(self._cut_off, process))
             if self._has_drops:
-                yield from self._while(Doubt.LOST_REFUTATION, partial(self._unable_to_refute, process))
+                yield from self._while(Doubt.LOST_REFUTATION, partial(self._unable_to_refute, _SUSPICION, process))
+                yield from self._while(Doubt.SILENCE, partial(self._unable_to_refute_removal, process))
             if process.start.coverage.sends_heartbeats:
                 yield from self._lost_heartbeats(process)
         for clone in clones_among(processes):
@@ -182,7 +193,7 @@ class Rumours:
             match command.operation:
                 case op.ForceLeave(removed) | op.Prune(removed) if member in removed:
                     if not command.error or span.lasts(shortest):  # a request that timed out can have had an effect
-                        yield self._throughout(Doubt.REMOVAL, _request(f"{command.operation.verb} {member}", command))
+                        yield self._removal(member, command.operation, span)
                 case op.StartOperation() | op.Add() if any(span.covers(process.began) for process in processes):
                     yield self._throughout(Doubt.CONFUSION, _request(f"the start of {member}", command))
         for span, fault in world.faults:
@@ -243,18 +254,35 @@ class Rumours:
         others = epoch.links.cuts(agent).either_way & epoch.pool_of(agent) & epoch.agents_up
         return {self._fault(fault, epoch): agents for fault, agents in epoch.links.causes(agent, others).items()}
 
-    def _unable_to_refute(self, process: Process, epoch: Epoch) -> _Reasons:
-        """A drop leaves a suspicion no path to the member, or its refutation no path back."""
-        drops = [*epoch.drops(MessageKind.SUSPECT), *epoch.drops(MessageKind.ALIVE)]
+    def _removal(self, member: str, request: op.ForceLeave | op.Prune, span: Span) -> Rumour:
+        """The sender of a removal can pass it on for as long as its own list shows it."""
+        claims, until = self._world.claims, span.ended
+        if sender := self._world.process_at(request.by[0], span.began):
+            shown_by = Span(span.began, span.ended + self._epochs.shortest)
+            shown_at = claims.first_time(sender.agent, member, set(Status) - {Status.ALIVE}, shown_by)
+            if shown_at < inf:
+                refuted_at = claims.first_time(sender.agent, member, [Status.ALIVE], Span(shown_at, sender.ended))
+                until = max(until, min(refuted_at, sender.ended))
+        cause = Cause(f"{request.verb} {member}", span, request)
+        return Rumour(Doubt.REMOVAL, cause, Span(span.began, until), self._everyone)
+
+    def _unable_to_refute(self, dispute: _Dispute, process: Process, epoch: Epoch) -> _Reasons:
+        """A drop leaves an accusation no path to the member, or its refutation no path back."""
+        drops = [*epoch.drops(dispute.accusation), *epoch.drops(dispute.refutation)]
         if not (drops and process.covers(epoch.began)):
             return {}
         agent, peers = process.agent, epoch.peers_of(process.agent)
-        refuted = epoch.links_for(MessageKind.ALIVE).reached_from([agent], peers)
-        suspicions = epoch.links_for(MessageKind.SUSPECT)
+        refuted = epoch.links_for(dispute.refutation).reached_from([agent], peers)
+        accusations = epoch.links_for(dispute.accusation)
         others = frozenset(
-            each for each in peers if each not in refuted or agent not in suspicions.reached_from([each], peers)
+            each for each in peers if each not in refuted or agent not in accusations.reached_from([each], peers)
         )
         return {self._fault(drops[0], epoch): others} if others else {}
+
+    def _unable_to_refute_removal(self, process: Process, epoch: Epoch) -> _Reasons:
+        """Unlike a suspicion, a removal is not refuted in a push/pull. So it stays for as long as the drop does."""
+        is_removed = any(each.member == process.member and each.at <= epoch.began for each in self._world.removals)
+        return self._unable_to_refute(_REMOVAL, process, epoch) if is_removed else {}
 
     def _lost_heartbeats(self, client: Process) -> Iterator[Rumour]:
         """A client sends its heartbeats to any server, which passes them on to the leader."""

@@ -25,7 +25,7 @@ from moot.lab.model.history.records import (
     Value,
     Waited,
 )
-from moot.lab.model.operations import Join, Leave
+from moot.lab.model.operations import Join, Leave, Start
 from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
 from tests.support.runs import (
     POLLED,
@@ -151,6 +151,13 @@ def test_a_majority_needs_most_of_the_voters(masters: str, is_judged: bool) -> N
     coverage = replace(POLLED, needs_majority=True, voters=(("role", "master"),))
     run = covered(history(roles, crash(10, "d"), crash(10, "e"), names="abcde"), coverage, "abcde")
     assert bool(symptoms(run, "detection")) is is_judged
+
+
+@pytest.mark.parametrize(("error", "is_judged"), [("", True), ("the pool did not take b", False)])
+def test_a_process_that_was_turned_away_does_not_count_for_a_majority(error: str, is_judged: bool) -> None:
+    restart = [crash(5, "b"), life(6, "b", "started"), Command(7, Start(("b",)), seconds=2, error=error)]
+    run = covered(history(restart, crash(10, "c")), replace(POLLED, needs_majority=True))
+    assert ("a c dead-as-alive" in symptoms(run, "detection")) is is_judged
 
 
 def test_detection_measures_the_first_and_the_last_member() -> None:

@@ -1,6 +1,7 @@
 """The promises that apply after a force-leave or a prune."""
 
 import pytest
+from msgspec.structs import replace
 
 from moot.lab.model.history.records import Command, Life, LifeEvent, Overload, Record
 from moot.lab.model.operations import Join, Prune, Start
@@ -88,3 +89,30 @@ def test_a_member_has_to_refute_a_force_leave_only_once_intents_get_through(
     leaving = [saw(20.1, "a", "c", "leaving"), saw(refuted_at, "a", "c", "alive")]
     run = history(fault(15, 60, "drop leave-intent"), force_leave(20, "c"), leaving)
     assert symptoms(run, "convergence", within=5.0) == expected
+
+
+def test_a_drop_that_leaves_the_intents_another_path_excuses_nothing() -> None:
+    run = history(
+        fault(15, 60, "drop leave-intent a>c"), force_leave(20, "c"), saw(20.1, "a", "c", "leaving"), end=59
+    )
+    assert symptoms(run, "convergence", within=5.0) == ["a c running-as-leaving"]
+
+
+@pytest.mark.parametrize(("refuted_at", "expected"), [(80, []), (25, ["b c running-as-leaving"])])
+def test_a_removal_can_spread_for_as_long_as_its_sender_shows_it(refuted_at: float, expected: list[str]) -> None:
+    at_sender = [saw(20.1, "a", "c", "none"), saw(refuted_at, "a", "c", "alive")]
+    late = [saw(79, "b", "c", "leaving"), saw(80, "b", "c", "alive")]
+    assert symptoms(history(prune(20, "c"), at_sender, late), "accuracy") == expected
+
+
+def test_a_prune_takes_the_place_of_a_force_leave() -> None:
+    failed = [crash(5, "c"), saw(8, "a", "c", "failed"), saw(8, "b", "c", "failed")]
+    removed = [force_leave(20, "c"), saw(20.1, "a", "c", "left"), prune(30, "c"), saw(30.1, "a", "c", "none")]
+    run = history(failed, fault(15, 40, "partition b"), removed)
+    assert symptoms(run, "left-stays-left", within=5.0) == []
+    assert symptoms(run, "zombie", within=5.0) == ["b c pruned-as-failed"]
+
+
+def test_a_prune_is_judged_in_a_list_that_has_dropped_the_member_already() -> None:
+    run = history(crash(5, "c"), saw(8, "a", "c", "none"), saw(8, "b", "c", "none"), prune(20, "c"))
+    assert outcome(covered(run, replace(POLLED, has_left=False)), "zombie") == "holds"

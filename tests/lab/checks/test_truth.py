@@ -280,6 +280,8 @@ def test_no_news_is_newer_than_a_leave_or_than_a_crash_in_the_dark() -> None:
     back = saw(30, "a", "c", "alive")
     leave = [*pause(5, 8, "c"), life(10, "c", "leaving"), saw(11, "a", "c", "left"), life(12, "c", "left")]
     assert outcome(history(leave, back), "resurrection") == "violated"
+    clone = [started(6, "c~2", member="c"), crash(11.5, "c~2")]
+    assert outcome(history(leave, clone, back), "resurrection") == "holds"  # it has refuted the leave
     dark = [lasting(10, "cut c"), crash(10.01, "c"), saw(15, "a", "c", "failed")]
     assert outcome(history(dark, back), "resurrection") == "violated"
 
@@ -344,6 +346,16 @@ def test_a_paused_observer_may_find_the_last_messages_of_a_member_that_has_crash
     views = [saw(30.1, "b", "c", "failed"), saw(30.6, "b", "c", "alive"), saw(36, "b", "c", "failed")]
     assert outcome(history(crash(10, "c"), pause(10.01, 30, "b"), views), "resurrection") == "holds"
     assert outcome(history(crash(10, "c"), pause(20, 30, "b"), views), "resurrection") == "violated"
+
+
+@pytest.mark.parametrize(
+    ("status", "paused_at", "expected"), [("none", 12, "holds"), ("failed", 12, "violated"), ("none", 20, "violated")]
+)
+def test_a_view_that_has_forgotten_a_member_may_believe_one_that_slept_through_its_crash(
+    status: str, paused_at: float, expected: str
+) -> None:
+    views = [saw(15, "a", "c", "failed"), saw(30, "a", "c", status), saw(41, "a", "c", "alive")]
+    assert outcome(history(crash(10, "c"), pause(paused_at, 40, "b"), views), "resurrection") == expected
 
 
 def test_a_member_whose_leave_was_refused_is_judged_like_any_other() -> None:

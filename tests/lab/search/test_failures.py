@@ -8,7 +8,7 @@ from moot.lab.model.crashes import last_output
 from moot.lab.model.goals import parse_goal
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, Life, LifeEvent, Record, Value, Waited
-from moot.lab.model.operations import Custom
+from moot.lab.model.operations import Custom, Prune
 from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
 from moot.lab.page.report import write_report
@@ -54,6 +54,7 @@ def returns(at: float, address: str = "c:1") -> list[Record]:
         ([crash(10, "c"), *returns(20)], "restart"),
         ([life(9, "c", "leaving"), life(10, "c", "left"), *returns(20)], "rejoin"),
         ([prune(10, "c"), *pause(12, 20, "c")], "live-prune"),
+        ([crash(9, "c"), Command(20.5, Prune(("c",), by=("a",)), seconds=6), *returns(20)], "live-prune"),
     ],
 )
 def test_a_name_says_what_happened_to_the_member_before_the_entry_went_wrong(before: list[Record], fate: str) -> None:
