@@ -79,7 +79,9 @@ class Quiet(Checker):
             growth = max(1.0, (len(epoch.up) - 1) / idle_peers)  # some programs send to every peer
             deadline = at + self.within + self.window
             for end in sorted({min(deadline, until), until}):
-                rate = traffic.rate(end - self.window, end) if end - self.window >= at else None
+                # an overload makes members suspect each other, often just before the lab notices it
+                is_judged = end - self.window >= at and not review.excusing_overloads(end - self.window, end)
+                rate = traffic.rate(end - self.window, end) if is_judged else None
                 if rate is not None and rate <= self.factor * growth * max(idle, IDLE_MIN):
                     rates.append(rate)
                 elif rate is not None and end >= deadline:

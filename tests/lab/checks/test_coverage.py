@@ -7,7 +7,7 @@ from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.verdicts import Outcome, Verdict
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Life, LifeEvent, Record, Sample
+from moot.lab.model.history.records import Life, LifeEvent, Overload, Record, Sample
 from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.runs.results import Result, judge
 from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, life, outcome, prune, saw, verdict
@@ -115,6 +115,12 @@ def test_traffic_may_grow_with_the_pool(added: str, expected: str) -> None:
 def test_busy_tcp_does_not_hide_a_storm_of_gossip() -> None:
     samples = [Sample(at, "a", messages=100 * at, datagrams=2 * at + 15 * max(0, at - 10)) for at in range(1, 100)]
     assert "17.0 datagrams/s" in verdict(history(samples, prune(10, "c")), "quiet").in_full
+
+
+@pytest.mark.parametrize(("loud_until", "expected"), [(90, "unknown"), (200, "violated")])
+def test_traffic_during_an_overload_is_no_storm(loud_until: int, expected: str) -> None:
+    samples = [Sample(at, "a", messages=2 * at + 15 * max(0, min(at, loud_until) - 35)) for at in range(1, 200)]
+    assert outcome(history(samples, prune(15, "c"), Overload(90, 45.0, "machine"), end=200), "quiet") == expected
 
 
 def test_traffic_that_the_lab_could_not_measure_leaves_the_run_inconclusive() -> None:
