@@ -334,8 +334,10 @@ class Exits(Checker):
 def _describe_exit(life: Life) -> str:
     if life.output is None:
         return _how_it_ended(life)
+    if life.last_words:
+        return f"{_how_it_ended(life)}: {life.last_words}"
     if life.output.message:
-        return f"{_how_it_ended(life)}: {life.output.message}"
+        return f"{_how_it_ended(life)}; it had logged: {life.output.message}"
     return f"{_how_it_ended(life)}; its log ends with: {life.output.lines[-1].strip()}"
 
 

@@ -28,7 +28,7 @@ def sides_of(world: World, epoch: Epoch) -> Pools:
                 is_dismissed = subject.member in removed and _lists_as_left(world, observer, subject, until)
                 # a new process has addresses to join, but those in a snapshot can be out of date
                 should_join = is_joining and not _has_moved(world, subject)
-                if should_join or (_knows_address(world, observer, subject, until) and not is_dismissed):
+                if should_join or (_knows_address(world, observer, subject, epoch) and not is_dismissed):
                     sides.merge(observer.agent, subject.agent)
     return sides
 
@@ -57,8 +57,9 @@ def _lists_as_left(world: World, observer: Process, subject: Process, until: flo
     return latest.status in world.coverage[observer.agent].equivalents(Status.LEFT) | {Status.NONE}
 
 
-def _knows_address(world: World, observer: Process, subject: Process, until: float) -> bool:
+def _knows_address(world: World, observer: Process, subject: Process, epoch: Epoch) -> bool:
     """Whether the last address at which a process has listed a member is the current one, or a join has named it."""
+    until = epoch.ended
     for command in world.commands:
         match command.operation:
             case Join(members, targets) if observer.agent in members and subject.agent in targets:
@@ -66,4 +67,4 @@ def _knows_address(world: World, observer: Process, subject: Process, until: flo
                     return True
     course = world.claims.course(observer.agent, subject.member, Span(observer.began, until))
     addresses = [seen.address for _, seen in course if seen.status is not Status.NONE]
-    return bool(addresses) and not world.is_old_address(subject.member, addresses[-1], subject.began)
+    return bool(addresses) and not world.is_old_address(subject.member, addresses[-1], epoch.began)

@@ -1,10 +1,12 @@
 """Finds the panic, the failed assertion or the traceback in the last output of a process."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from itertools import takewhile
 from typing import Annotated, Final
 
 from msgspec import Meta, Struct
+from msgspec.structs import replace
 
 QUOTED_MAX: Final = 12
 """How many lines of a crash report are kept."""
@@ -27,17 +29,25 @@ _FATAL: Final = re.compile(
     re.VERBOSE,
 )
 """Only a dying process writes these lines. Thousands of lines of stacks can follow them."""
-_ERROR: Final = re.compile(
+_EXCEPTION: Final = re.compile(
     r"""
-    \bpanicked\ at\ .*                                # Rust
+    ^Traceback\ \(most\ recent\ call\ last\):$      # Python
+    | \bpanicked\ at\ .*                              # Rust
     | ^Exception\ in\ thread\ .*                      # Java
-    | ^[\w.]*(?:Error|Exception)(?::\ .*|$)           # Python and JavaScript
-    | \b(?:FATAL|[Ff]atal)\b[]:].*
+    | ^[\w.]*(?:Error|Exception)                      # JavaScript, perhaps with a code
+      (?:\ \[\w+\])?(?::\ .*|$)
     """,
     re.VERBOSE,
 )
 """A process can survive these, so they count only among its `RECENT_LINES`."""
+_FATAL_LOG_LINE: Final = re.compile(r"\b(?:FATAL|[Ff]atal)\b[]:].*")
+"""This is how many programs announce a deliberate exit."""
+EPILOGUE_MAX: Final = 4
+"""How many lines without indentation may follow an exception that has ended a process, such as Node's version."""
 _TRACEBACK: Final = "Traceback (most recent call last):"
+_GROUP_BORDER: Final = re.compile(r"^ +(?:\| ?|\+-[-+ \d]*$)")
+"""Python draws these around the tracebacks of an exception group."""
+_PYTHON_FRAME: Final = re.compile(r' +File ".*", line \d+, in (\w+)')
 _GO_FRAME: Final = re.compile(r"(?:[\w.-]+/)*(?!runtime\.)([\w-]+\.[\w.()*]+)\([^()]*\)")
 
 
@@ -46,6 +56,8 @@ class LastOutput(Struct, frozen=True, forbid_unknown_fields=True):
 
     lines: Annotated[tuple[str, ...], Meta(min_length=1)]
     message: str = ""
+    ends_in_exception: bool = False
+    """Whether the lines report an exception, and the log ends with that."""
 
     @property
     def is_fatal(self) -> bool:
@@ -55,27 +67,45 @@ class LastOutput(Struct, frozen=True, forbid_unknown_fields=True):
 
 def last_output(text: str) -> LastOutput | None:
     """The crash report in the end of a log, or else its last lines. None if it is empty."""
-    lines = [_shortened(line.rstrip()) for line in text.splitlines() if line.strip()]
-    for pattern, first in ((_FATAL, 0), (_ERROR, max(0, len(lines) - RECENT_LINES))):
+    unframed = (_GROUP_BORDER.sub("", line.rstrip()) for line in text.splitlines())
+    lines = [_shortened(line) for line in unframed if line.strip()]
+    recent = max(0, len(lines) - RECENT_LINES)
+    for pattern, first in ((_FATAL, 0), (_EXCEPTION, recent), (_FATAL_LOG_LINE, recent)):
         for index in reversed(range(first, len(lines))):
             if found := pattern.search(lines[index]):
-                return _report(lines, index, found[0])
+                following = sum(not line[0].isspace() for line in lines[index + 1 :])
+                is_last = pattern is _EXCEPTION and following <= EPILOGUE_MAX
+                return replace(_report(lines, index, found[0]), ends_in_exception=is_last)
     return LastOutput(tuple(lines[-TAIL_LINES:])) if lines else None
 
 
 def _report(lines: Sequence[str], index: int, message: str) -> LastOutput:
+    """`message` is what a pattern has found in the line with that index."""
     first = index
     while first and lines[first - 1].startswith(" "):
         first -= 1
-    if first and lines[first - 1] == _TRACEBACK:  # Python's stack comes before the message
-        return LastOutput(tuple(lines[first - 1 : index + 1][-QUOTED_MAX:]), message)
+    if message == _TRACEBACK:
+        return _python_report(lines[index:])
+    if first and lines[first - 1] == _TRACEBACK:
+        return _python_report(lines[first - 1 :])
     quoted = tuple(lines[index : index + QUOTED_MAX])
     if message.endswith(":"):  # Rust's message is on the next line
         message = " ".join([message, *quoted[1:2]])
-    # Go has the same few messages for all bugs with pointers and indexes
-    elif "runtime error" in message and (frame := next(filter(None, map(_GO_FRAME.fullmatch, quoted)), None)):
-        message += f" in {frame[1]}"
-    return LastOutput(quoted, message)
+    return LastOutput(quoted, _with_function(message, _GO_FRAME, quoted))
+
+
+def _python_report(lines: Sequence[str]) -> LastOutput:
+    """The header is followed by the indented stack, with the innermost call last, and then by the message."""
+    length = 2 + len(list(takewhile(lambda line: line.startswith(" "), lines[1:])))
+    traceback = lines[:length]
+    message = _with_function(traceback[-1].strip(), _PYTHON_FRAME, reversed(traceback))
+    return LastOutput(tuple(traceback[-QUOTED_MAX:]), message)
+
+
+def _with_function(message: str, frame: re.Pattern[str], innermost_first: Iterable[str]) -> str:
+    """Many bugs have the same few messages, such as `AssertionError`."""
+    found = next(filter(None, map(frame.fullmatch, innermost_first)), None)
+    return f"{message} in {found[1]}" if found else message
 
 
 def _shortened(line: str) -> str:

@@ -37,7 +37,7 @@ SUFFIX: Final = ".toml"
 QUICK_SETTLE: Final = 5.0
 QUICK_RANDOM: Final = 24.0
 QUICK_OUTAGE: Final = 60.0
-FILE_NAME_MAX: Final = 80
+FILE_NAME_MAX: Final = 120
 
 
 def names() -> list[str]:

@@ -83,6 +83,8 @@ ABSENT_SHARE: Final = 0.6
 """The chance that the operator turns to a member that is down or paused, if there is one."""
 FAILOVER_SHARE: Final = 0.4
 """The chance that a case begins by isolating the leader, if the program has one."""
+LEADER_SHARE: Final = 0.25
+"""The chance that a case is made so that the leader can be judged, if the program also has a member list."""
 CLEANUP_SHARE: Final = 0.6
 """The chance that a member that is still down at the end is removed. Only such a removal is judged for long."""
 
@@ -136,6 +138,10 @@ class Target(Struct, frozen=True):
             return build_spec(size=size, program=self.program, profile="lan", snapshots=snapshots)
         return build_spec(size=size, program=self.program)
 
+    def keeping_voters(self) -> "Target":
+        """A target without the `REPLACING_KINDS`, after which the leader could not be judged."""
+        return replace(self, kinds=tuple(kind for kind in self.kinds if kind not in REPLACING_KINDS))
+
     def limited_to(self, kinds: Collection[str]) -> "Target":
         """A target that draws only these kinds. Raises Unsupported if the program lacks one."""
         if lacking := [kind for kind in kinds if kind not in self.kinds]:
@@ -162,10 +168,8 @@ def examine(program: str) -> Target:
     if spec.size < 2:
         raise Unsupported(f"a search needs at least 2 members; add a size to the recipe of {program_name(program)}")
     with Cluster.start(spec, "lab", Purpose.EXPERIMENT, numbered=True) as cluster:
-        kinds = tuple(kind for kind in target.kinds if _supports(cluster, spec, kind))
-    if not target.has_members:  # after these, the leader would not be judged, and so nothing would
-        kinds = tuple(kind for kind in kinds if kind not in REPLACING_KINDS)
-    return replace(target, kinds=kinds)
+        target = replace(target, kinds=tuple(kind for kind in target.kinds if _supports(cluster, spec, kind)))
+    return target if target.has_members else target.keeping_voters()
 
 
 def _supports(cluster: Cluster, spec: ClusterSpec, kind: str) -> bool:
@@ -183,10 +187,13 @@ def generate(target: Target, seed: int) -> Scenario:
     rng = Random(f"case/{seed}")
     size = rng.choice(target.sizes)
     cluster = target.cluster(size, snapshots=rng.choice([False, True]))
+    is_about_leader = not target.has_members or (target.has_leader and rng.random() < LEADER_SHARE)
+    if is_about_leader and target.keeping_voters().kinds:
+        target = target.keeping_voters()
     operator = _Operator(rng, target, cluster.names)
     tempo = SCRIPTED if rng.random() < SCRIPTED_SHARE else BY_HAND
     incident = list(operator.perform(operator.incident(rng.randint(*tempo.operations))))
-    cleanup = list(operator.perform(operator.cleanup()))
+    cleanup = list(operator.perform(operator.returns() if is_about_leader else operator.cleanup()))
     steps = (
         *_failover(rng, target),
         *_timed(rng, incident, IDLE_WAIT, tempo, target.pace),
@@ -213,7 +220,7 @@ class _Operator:
         self._target = target
         faults = {kind: weight for kind, weight in FAULT_WEIGHTS.items() if kind in target.kinds}
         self._has_only_faults = len(faults) == len(target.kinds)
-        count = max(rng.choice(FAULT_KINDS), self._has_only_faults)
+        count = max(rng.choice(FAULT_KINDS), 1 if self._has_only_faults else 0)
         self._faults = rng.choices(list(faults), list(faults.values()), k=count) if faults else []
         self._nemesis = Nemesis(rng, self._faults, self.outlook, members)
 
@@ -236,10 +243,12 @@ class _Operator:
     def cleanup(self) -> Iterator[Operation | None]:
         for member in self.outlook.members:
             absence = self.outlook.absence(member)
-            if absence and not self._target.has_members:  # the leader is judged only if all members run
-                yield self._return_of(member)
-            elif absence in (Fate.CRASH, Fate.LEAVE, Fate.FORCE_LEAVE) and self._rng.random() < CLEANUP_SHARE:
+            if absence in (Fate.CRASH, Fate.LEAVE, Fate.FORCE_LEAVE) and self._rng.random() < CLEANUP_SHARE:
                 yield self._attempt(partial(self._draw_for, member, REMOVING_KINDS))
+
+    def returns(self) -> Iterator[Operation]:
+        """The leader is judged only if all members run."""
+        return (self._return_of(member) for member in self.outlook.members if self.outlook.absence(member))
 
     def _attempt(self, draw: Callable[[], Operation | None]) -> Operation | None:
         drawn = (draw() for _ in range(ATTEMPTS))

@@ -24,9 +24,17 @@ from moot.lab.model.world.fates import fate_of, latest_fate
 from moot.lab.runs.library import file_name
 from moot.lab.runs.results import Result
 
-CRASH_NAME_MAX: Final = 120
 _UNDOS: Final = (op.Heal, op.Clear, op.Resume)
-_VARYING: Final = re.compile(r"\b0x[0-9a-f]+|\b(?=[a-f]*\d)[0-9a-f]{7,}\b|\d+|\bruntime error\b")
+_VARYING: Final = re.compile(
+    r"""
+    \b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b   # a UUID
+    | \b0x[0-9a-f]+ | \b(?=[a-f]*\d)[0-9a-f]{7,}\b    # an address or a hash
+    | \d+
+    | (?<![\w.])/(?:[^\s/]+/)+                        # the folders of an absolute path
+    | \bruntime\ error\b
+    """,
+    re.VERBOSE,
+)
 """The parts of a crash's message that differ between runs, or that say nothing."""
 
 
@@ -56,6 +64,10 @@ class Failure(Struct, frozen=True):
     def family(self) -> str:
         """The name without the member's fate."""
         return self.symptom.name if self.symptom and self.name.startswith(self.symptom.name) else self.name
+
+    @property
+    def is_crash(self) -> bool:
+        return self.name.startswith("crash-")
 
     def is_like(self, other: "Failure") -> bool:
         """Whether another run went wrong in the same way, and not just because more faults were active."""
@@ -114,7 +126,9 @@ def _name_of(review: Review, evidence: Evidence) -> str:
         return ""
     if isinstance(record, Life) and (crash := _crash_name(record)):
         return crash
-    since = _since(review, evidence) + (0.0 if isinstance(record, Life) else RESOLUTION)
+    since = _since(review, evidence)
+    if not isinstance(record, Life):  # what happened at that very time counts, but an exit is not its own cause
+        since += RESOLUTION
     if symptom.subject in review.world.by_agent:
         fate = fate_of(review.world, review.epochs, review.world.latest[symptom.subject].member, since)
     else:  # a value, an event or traffic
@@ -124,9 +138,9 @@ def _name_of(review: Review, evidence: Evidence) -> str:
 
 def _crash_name(end: Life) -> str:
     """Empty if a process may have exited on purpose."""
-    if end.output is not None and end.output.message:
-        words = re.findall(r"[a-z_]+", _VARYING.sub("", end.output.message.lower()))
-        return f"crash-{'-'.join(words)}"[:CRASH_NAME_MAX]
+    if end.last_words:
+        words = re.findall(r"[a-z_]+", _VARYING.sub("", end.last_words.lower()))
+        return file_name(f"crash-{'-'.join(words)}")
     if end.is_unasked:
         return f"crash-signal{end.exit_code or ''}"
     return ""

@@ -11,7 +11,7 @@ from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.results import Result, Trial
 from moot.lab.search.categories import Category, category_of, was_overloaded
 from moot.lab.search.failures import Failure, failures_of
-from moot.lab.search.findings import Example, Finding
+from moot.lab.search.findings import Case, Example, Finding
 from moot.lab.search.runners import Runner
 
 Source: TypeAlias = Callable[[Sequence[Finding]], Trial | None]
@@ -87,7 +87,7 @@ class Search:
         for finding in sorted(findings, key=lambda finding: (finding.running, finding.runs)):
             if (planned := finding.next_run()) is not None:
                 case, trial = planned
-                self._pending[self._runner.submit(trial)] = partial(finding.record, case)
+                self._pending[self._runner.submit(trial)] = partial(self._record_shrinking, finding, case)
                 self.shrinking_runs += 1
                 return True
         return False
@@ -110,11 +110,20 @@ class Search:
             if finding := next((finding for finding in self.findings if finding.name == name), None):
                 finding.add(Example(result, failure))
             else:
-                is_variant = failure.family in [each.example.failure.family for each in self.findings if each.shrinks]
-                self.findings.append(
-                    Finding(Example(result, failure), shrinks=self._shrinks(name), is_variant=is_variant)
-                )
+                self._add_finding(Example(result, failure))
         category = Category.FAILED if failures else category_of(result)
         self.categories[category] += 1
         if category in (Category.INCONCLUSIVE, Category.INVALID):
             self.doubts.setdefault(category, f"{result}: {headline_of(result).reason}")
+
+    def _record_shrinking(self, finding: Finding, case: Case, result: Result) -> None:
+        """A smaller case often shows the same bug under another name. So only a crash counts as a new finding."""
+        finding.record(case, result)
+        for failure in failures_of(result):
+            if failure.is_crash and all(each.name != failure.name for each in self.findings):
+                self._add_finding(Example(result, failure))
+
+    def _add_finding(self, example: Example) -> None:
+        failure = example.failure
+        is_variant = failure.family in [each.example.failure.family for each in self.findings if each.shrinks]
+        self.findings.append(Finding(example, shrinks=self._shrinks(failure.name), is_variant=is_variant))

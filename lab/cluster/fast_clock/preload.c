@@ -11,6 +11,7 @@
 #undef _FORTIFY_SOURCE /* it would define some of these functions in the headers */
 #include <dlfcn.h>
 #include <linux/futex.h>
+#include <mqueue.h>
 #include <poll.h>
 #include <pthread.h>
 #include <semaphore.h>
@@ -26,6 +27,7 @@
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <sys/timerfd.h>
+#include <threads.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -167,6 +169,12 @@ int nanosleep(const struct timespec *span, struct timespec *left) {
     return error;
 }
 
+int thrd_sleep(const struct timespec *span, struct timespec *left) {
+    int error = REAL(thrd_sleep)(SPAN(span), left);
+    if (error && left) *left = fast_span(left);
+    return error;
+}
+
 int usleep(useconds_t microseconds) { return REAL(usleep)(shorter(microseconds)); }
 
 unsigned sleep(unsigned seconds) {
@@ -221,6 +229,14 @@ int sigtimedwait(const sigset_t *signals, siginfo_t *details, const struct times
     return REAL(sigtimedwait)(signals, details, SPAN(span));
 }
 
+int mq_timedsend(mqd_t queue, const char *message, size_t size, unsigned priority, const struct timespec *until) {
+    return REAL(mq_timedsend)(queue, message, size, priority, MOMENT(until));
+}
+
+ssize_t mq_timedreceive(mqd_t queue, char *message, size_t size, unsigned *priority, const struct timespec *until) {
+    return REAL(mq_timedreceive)(queue, message, size, priority, MOMENT(until));
+}
+
 static bool is_socket_timeout(int level, int option, socklen_t size) {
     return level == SOL_SOCKET && (option == SO_RCVTIMEO || option == SO_SNDTIMEO) && size == sizeof(struct timeval);
 }
@@ -266,6 +282,32 @@ int pthread_mutex_clocklock(pthread_mutex_t *mutex, clockid_t clock, const struc
 int pthread_timedjoin_np(pthread_t thread, void **result, const struct timespec *until) {
     return REAL(pthread_timedjoin_np)(thread, result, MOMENT(until));
 }
+
+int pthread_clockjoin_np(pthread_t thread, void **result, clockid_t clock, const struct timespec *until) {
+    return REAL(pthread_clockjoin_np)(thread, result, clock, MOMENT(until));
+}
+
+int pthread_rwlock_timedrdlock(pthread_rwlock_t *lock, const struct timespec *until) {
+    return REAL(pthread_rwlock_timedrdlock)(lock, MOMENT(until));
+}
+
+int pthread_rwlock_timedwrlock(pthread_rwlock_t *lock, const struct timespec *until) {
+    return REAL(pthread_rwlock_timedwrlock)(lock, MOMENT(until));
+}
+
+int pthread_rwlock_clockrdlock(pthread_rwlock_t *lock, clockid_t clock, const struct timespec *until) {
+    return REAL(pthread_rwlock_clockrdlock)(lock, clock, MOMENT(until));
+}
+
+int pthread_rwlock_clockwrlock(pthread_rwlock_t *lock, clockid_t clock, const struct timespec *until) {
+    return REAL(pthread_rwlock_clockwrlock)(lock, clock, MOMENT(until));
+}
+
+int cnd_timedwait(cnd_t *condition, mtx_t *mutex, const struct timespec *until) {
+    return REAL(cnd_timedwait)(condition, mutex, MOMENT(until));
+}
+
+int mtx_timedlock(mtx_t *mutex, const struct timespec *until) { return REAL(mtx_timedlock)(mutex, MOMENT(until)); }
 
 /* Timers */
 

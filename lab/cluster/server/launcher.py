@@ -21,7 +21,6 @@ from moot.lab.cluster.processes.secrets import Secrets
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.server.scheduler import TrioScheduler
 from moot.lab.model.backend import ProcessState
-from moot.lab.model.crashes import LastOutput
 from moot.lab.model.errors import ClusterError
 from moot.lab.model.history.records import GeneratedFile, Record
 
@@ -164,7 +163,7 @@ class Launcher:
             process.exit_code = change.exit_code
             if output := change.output:
                 hide = process.secrets.hide
-                change.output = LastOutput(tuple(map(hide, output.lines)), hide(output.message))
+                change.output = replace(output, lines=tuple(map(hide, output.lines)), message=hide(output.message))
         self._listener.on_change(change)
 
     # observing

@@ -136,8 +136,19 @@ class Life(_Record, frozen=True, tag="life"):
 
     @property
     def is_crash(self) -> bool:
-        """Whether the process has died of a signal that no operation sent, or has reported a crash."""
-        return self.is_unasked or (self.output is not None and self.output.is_fatal)
+        """Whether the process has died of a signal that no operation sent, of a panic or of an exception."""
+        return self.is_unasked or self._has_crash_report
+
+    @property
+    def last_words(self) -> str:
+        """The message that explains the exit, if there is one. An earlier error does not explain a signal."""
+        is_explained = self._has_crash_report or not self.is_unasked
+        return self.output.message if self.output is not None and is_explained else ""
+
+    @property
+    def _has_crash_report(self) -> bool:
+        output = self.output
+        return output is not None and (output.is_fatal or (output.ends_in_exception and self.exit_code != 0))
 
 
 class FaultBegan(_Record, frozen=True, tag="fault-began"):

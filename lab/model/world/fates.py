@@ -4,13 +4,14 @@ A search draws the operations that suit a member's fate, and tells failures with
 """
 
 import enum
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from math import inf
 from typing import Final, NamedTuple
 
 from moot.gossip.faults.model import MessageKind
 from moot.lab.model.coverage import Observable
+from moot.lab.model.history.records import RESOLUTION
 from moot.lab.model.views import Status
 from moot.lab.model.world import Removal, World
 from moot.lab.model.world.epochs import Epoch, Epochs
@@ -32,7 +33,7 @@ class Fate(enum.StrEnum):
     PRUNE = "prune"
     """It was pruned while it was down or leaving."""
     MISSED_PRUNE = "missed-prune"
-    """The same, while a fault, a pause or a wrong view may have kept the news from a member."""
+    """The same, but a fault, a pause or a wrong view has kept the news from a member."""
     LIVE_PRUNE = "live-prune"
     """It was pruned while it was running or paused, or it started before the prune was done."""
     RESTART = "restart"
@@ -43,9 +44,12 @@ class Fate(enum.StrEnum):
     """It has started at another address, or has got a clone there."""
 
 
-_LASTING_WHILE_UP: Final = (Fate.LIVE_PRUNE, Fate.MOVE)
 _LASTING_WHILE_DOWN: Final = (Fate.PRUNE, Fate.MISSED_PRUNE)
-"""These outweigh all that follows them, and the first outweighs the second."""
+"""A member that is down stays pruned, so these outweigh all that follows them. The first outweighs the second."""
+_LASTING_WHILE_UP: Final = (Fate.LIVE_PRUNE, Fate.MOVE)
+"""The same for a member that is up, which may never recover from these."""
+_ONCE_RECOVERED: Final = {Fate.LIVE_PRUNE: Fate.REJOIN, Fate.MOVE: Fate.RESTART}
+"""If it does recover, these are no more special than any other return."""
 
 
 class _Event(NamedTuple):
@@ -54,17 +58,40 @@ class _Event(NamedTuple):
 
 
 def fate_of(world: World, epochs: Epochs, member: str, at: float) -> Fate | None:
-    """What had last happened to a member before a time, or None if nothing had.
-
-    A member that is down stays pruned. One that is up may never recover from a prune of its running process, or from
-    having had two addresses.
-    """
+    """What had last happened to a member before a time, or None if nothing had. Some fates outlast later ones."""
+    events = sorted(event for event in _events(world, epochs, member) if event.at < at)
     processes = [process for process in world.by_member.get(member, ()) if process.began < at]
     stopped_at = max((process.stopped_at for process in processes), default=inf)
-    since, lasting = (stopped_at, _LASTING_WHILE_DOWN) if stopped_at < at else (-inf, _LASTING_WHILE_UP)
-    events = sorted(event for event in _events(world, epochs, member) if event.at < at)
-    recent = {event.fate for event in events if event.at >= since}
-    return next((fate for fate in lasting if fate in recent), events[-1].fate if events else None)
+    if stopped_at < at:
+        return _decisive([event.fate for event in events if event.at >= stopped_at], _LASTING_WHILE_DOWN)
+    fates = [
+        _ONCE_RECOVERED[fate]
+        if fate in _ONCE_RECOVERED and _has_recovered(world, epochs, member, Span(since, at))
+        else fate
+        for since, fate in events
+    ]
+    return _decisive(fates, _LASTING_WHILE_UP)
+
+
+def _decisive(fates: Sequence[Fate], lasting: Sequence[Fate]) -> Fate | None:
+    return next((fate for fate in lasting if fate in fates), fates[-1] if fates else None)
+
+
+def _has_recovered(world: World, epochs: Epochs, member: str, span: Span) -> bool:
+    """Whether all views were right about a running member at some time well inside an interval."""
+    inside = Span(span.began + world.aftermath, span.ended - world.aftermath)
+    for epoch in epochs.during(inside) if inside.seconds > 0 else ():
+        at = min(epoch.ended - RESOLUTION, inside.ended)
+        if len(processes := epoch.processes_of(member)) == 1:
+            peers = epoch.pool_of(processes[0].agent) & epoch.agents_up
+            entries = [world.view(peer, member, at) for peer in peers if _has_list(world, peer)]
+            if all(seen.status is Status.ALIVE and not world.misplacement(seen, at) for seen in entries):
+                return True
+    return False
+
+
+def _has_list(world: World, agent: str) -> bool:
+    return Observable.MEMBERS in world.coverage[agent].observables
 
 
 def latest_fate(world: World, epochs: Epochs, at: float) -> Fate | None:
@@ -109,24 +136,33 @@ def _removals(world: World, epochs: Epochs, member: str) -> Iterator[_Event]:
         elif any(process.began <= removal.done_at and removal.at < process.stopped_at for process in processes):
             yield _Event(removal.at, Fate.LIVE_PRUNE)
         else:
-            yield _Event(removal.at, Fate.MISSED_PRUNE if _may_be_missed(world, epochs, removal) else Fate.PRUNE)
+            yield _Event(removal.at, Fate.MISSED_PRUNE if _was_missed(world, epochs, removal) else Fate.PRUNE)
 
 
-def _may_be_missed(world: World, epochs: Epochs, prune: Removal) -> bool:
+def _was_missed(world: World, epochs: Epochs, prune: Removal) -> bool:
+    """Whether some processes have kept a pruned member, and each of them may never have heard of the prune."""
     spreading = epochs.during(Span(prune.at, prune.at + SPREAD_TIME * world.pace))
-    return not all(map(_carries_prunes, spreading)) or _is_out_of_touch(world, spreading[0], prune)
+    keepers = [process for process in spreading[0].up.values() if _has_kept(world, process, prune)]
+    return bool(keepers) and all(_may_not_hear(world, spreading, process, prune) for process in keepers)
 
 
-def _is_out_of_touch(world: World, epoch: Epoch, prune: Removal) -> bool:
-    """Whether a prune's sender still has a wrong entry for a running member, as it may long after a partition."""
-    if prune.sender not in epoch.up or Observable.MEMBERS not in world.coverage[prune.sender].observables:
+def _has_kept(world: World, observer: Process, prune: Removal) -> bool:
+    if observer.member == prune.member:
         return False
-    peers = {epoch.up[agent].member for agent in epoch.peers_of(prune.sender)} - {prune.member}
-    return any(world.view(prune.sender, peer, prune.at).status is not Status.ALIVE for peer in peers)
+    afterwards = Span(prune.at, observer.ended)
+    return world.claims.first_time(observer.agent, prune.member, observer.start.coverage.unlisted, afterwards) == inf
 
 
-def _carries_prunes(epoch: Epoch) -> bool:
-    """Whether gossip reliably gets to every process. No push/pull carries a prune."""
-    links = epoch.links_for(MessageKind.LEAVE_INTENT)
-    is_cut = any(not links.cuts(agent).either_way.isdisjoint(epoch.up) for agent in epoch.up)
-    return not is_cut and not epoch.noise and epoch.awake == epoch.up.keys()
+def _may_not_hear(world: World, spreading: Sequence[Epoch], observer: Process, prune: Removal) -> bool:
+    """Only gossip carries a prune, so a process has to be within its reach while it spreads."""
+    if observer.agent == prune.sender:
+        return False
+    # a sender gossips only to those that it takes to be alive, which it may not do until long after a partition
+    entry = world.view(prune.sender, observer.member, prune.at)
+    if _has_list(world, prune.sender) and (entry.status is not Status.ALIVE or world.misplacement(entry, prune.at)):
+        return True
+    for epoch in spreading:
+        cut_off = epoch.links_for(MessageKind.LEAVE_INTENT).cuts(observer.agent).either_way & epoch.agents_up
+        if cut_off or epoch.noise or not epoch.awake >= {observer.agent, prune.sender}:
+            return True
+    return False

@@ -280,7 +280,7 @@ class Rumours:
         return {self._fault(drops[0], epoch): others} if others else {}
 
     def _unable_to_refute_removal(self, process: Process, epoch: Epoch) -> _Reasons:
-        """Unlike a suspicion, a removal is not refuted in a push/pull. So it stays for as long as the drop does."""
+        """Unlike a suspicion, a removal is not refuted in a push/pull. So no view can be corrected: a SILENCE."""
         is_removed = any(each.member == process.member and each.at <= epoch.began for each in self._world.removals)
         return self._unable_to_refute(_REMOVAL, process, epoch) if is_removed else {}
 

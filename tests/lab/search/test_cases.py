@@ -82,6 +82,11 @@ def test_the_leader_is_often_isolated_and_shrinking_still_heals_the_network() ->
     assert all(any(isinstance(each, op.Heal) for each in operations) for operations in isolating)
 
 
+def test_the_leader_is_often_judged_although_the_program_lists_members() -> None:
+    drawn = [generate(Target(has_leader=True), seed) for seed in range(100)]
+    assert sum(any(expect.check == "same-value" for expect in case.expects) for case in drawn) >= 15
+
+
 def test_kinds_and_sizes_can_be_limited() -> None:
     target = Target(sizes=[3, 5]).limited_to(["kill", "loss"])
     drawn = [generate(target, seed) for seed in range(20)]

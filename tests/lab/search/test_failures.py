@@ -14,7 +14,20 @@ from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
 from moot.lab.page.report import write_report
 from moot.lab.runs.results import Result, judge
 from moot.lab.search.failures import failures_of
-from tests.support.runs import NAMES, crash, fault, history, life, pause, prune, saw, started
+from tests.support.runs import (
+    NAMES,
+    POLLED,
+    covered,
+    crash,
+    fault,
+    history,
+    life,
+    outcome,
+    pause,
+    prune,
+    saw,
+    started,
+)
 
 GO = """[INFO] serf: EventMemberJoin: c
 panic: runtime error: index out of range [7] with length 3
@@ -24,6 +37,23 @@ github.com/hashicorp/memberlist.(*Memberlist).probe(0xc0001a2000)
 \t/src/state.go:213 +0x1d
 """
 PYTHON = 'Traceback (most recent call last):\n  File "ring.py", line 3, in <module>\n    peers[name]\nKeyError: 7\n'
+GROUP = """  + Exception Group Traceback (most recent call last):
+  |   File "ring.py", line 9, in main
+  | ExceptionGroup: Exceptions from Trio nursery (1 sub-exception)
+  +-+---------------- 1 ----------------
+    | Traceback (most recent call last):
+    |   File "ring.py", line 5, in serve
+    |   File "ring.py", line 2, in decode
+    | struct.error: too short
+    +------------------------------------
+"""
+NODE = """RangeError [ERR_OUT_OF_RANGE]: too large
+    at boundsError (node:internal/buffer:88:9) {
+  code: 'ERR_OUT_OF_RANGE'
+}
+
+Node.js v20.20.2
+"""
 RUST = "thread 'main' panicked at src/ring.rs:10:5:\nring is empty\n"
 C = "corosync: totemsrp.c:2871: orf_token_rtr: Assertion `range < 16384' failed.\n"
 VALKEY = "7:M # === ASSERTION FAILED ===\n7:M # ==> cluster.c:95 'n != NULL' is not true\n" + "stack\n" * 500
@@ -81,6 +111,20 @@ def test_a_prune_during_a_fault_differs_from_one_on_a_healthy_network(faults: li
 
 
 @pytest.mark.parametrize(
+    "views", [[], [*seen_by_both(31, "none"), *seen_by_both(130, "failed")]], ids=["ignored", "undone"]
+)
+def test_a_fault_does_not_explain_a_prune_that_was_heard(views: list[Record]) -> None:
+    found = names(crash(10, "c"), seen_by_both(15, "failed"), fault(25, 45, "loss 1%"), prune(30, "c"), views)
+    assert "pruned-as-failed-after-prune" in found
+
+
+@pytest.mark.parametrize(("back", "fate"), [("ab", "rejoin"), ("b", "live-prune")])
+def test_a_prune_of_a_running_member_explains_nothing_once_all_list_it_again(back: str, fate: str) -> None:
+    views = [*seen_by_both(11, "none"), *(saw(20, observer, "c", "alive") for observer in back)]
+    assert f"running-as-leaving-after-{fate}" in names(prune(10, "c"), views, saw(200, "b", "c", "leaving"))
+
+
+@pytest.mark.parametrize(
     ("log", "name"),
     [
         (GO, "crash-panic-index-out-of-range-with-length-in-memberlist-memberlist-probe"),
@@ -88,13 +132,28 @@ def test_a_prune_during_a_fault_differs_from_one_on_a_healthy_network(faults: li
         (RUST, "crash-panicked-at-src-ring-rs-ring-is-empty"),
         (C, "crash-totemsrp-c-orf_token_rtr-assertion-range-failed"),
         (VALKEY, "crash-cluster-c-n-null-is-not-true"),
-        (PYTHON + "all is well\n" * 100, "crash-signal-6"),
+        (PYTHON + "all is well\n" * 10, "crash-signal-6"),
+        (GROUP, "crash-struct-error-too-short-in-decode"),
+        (NODE, "crash-rangeerror-err_out_of_range-too-large"),
+        (
+            "panic: 8f3a1c2e-ab4f-4cde-b1fa-12ab34cd56ef is not in /tmp/moot-k_xwabz/run-1/raft.db",
+            "crash-panic-is-not-in-raft-db",
+        ),
     ],
-    ids=["go", "python", "rust", "c", "valkey", "silent"],
+    ids=["go", "python", "rust", "c", "valkey", "survived", "group", "node", "varying"],
 )
 def test_a_crash_is_named_after_its_message(log: str, name: str) -> None:
     end = Life(10, "c", LifeEvent.KILLED, is_unasked=True, exit_code=-6, output=last_output(log))
     assert names(end, seen_by_both(15, "failed")) == {name}
+
+
+@pytest.mark.parametrize(
+    ("log", "expected"),
+    [(PYTHON, "violated"), (RUST, "violated"), ("FATAL: removed\n", "holds"), (PYTHON + "going on\n" * 9, "holds")],
+)
+def test_a_member_that_was_removed_may_exit_but_not_crash(log: str, expected: str) -> None:
+    end = Life(12, "c", LifeEvent.ENDED, exit_code=1, output=last_output(log))
+    assert outcome(covered(history(prune(10, "c"), end), POLLED), "exits") == expected
 
 
 def test_the_summary_quotes_a_crash(tmp_path: Path) -> None:
