@@ -149,7 +149,7 @@ class Swim(SwimState):
     def leave(self, now: float, timeout: float, done: OnBroadcastEnd) -> None:
         """Broadcast that we are leaving. Calls `done` when the broadcast is complete, or after `timeout` seconds.
 
-        From now on we do not refute messages about us, but still answer pings until the driver stops.
+        From now on we do not refute messages about us, but still answer UDP pings until the driver stops.
         """
         self.leaving = True
         me = self.me
@@ -239,7 +239,8 @@ class Swim(SwimState):
             self._unreachable_ports.on_heard(now, message.source)
             # our own ping arrives here if an address that we advertised earlier still leads to us
             is_own = message.seq == self._stream_ping_seq or self.address_changes.is_own(message)
-            if message.node in ("", self.name) and not is_own:
+            # Deviation: memberlist also answers after it has left. But a peer would then take us for a new process.
+            if message.node in ("", self.name) and not is_own and not self.leaving:
                 self.effects.reply_stream(ticket, Ack(message.seq))
         elif isinstance(message, User):
             self.delegate.on_user(now, message)

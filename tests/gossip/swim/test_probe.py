@@ -41,6 +41,13 @@ def test_a_direct_ack_improves_health_and_yields_a_round_trip_time() -> None:
     assert node.streams == []
 
 
+def test_a_member_that_has_left_answers_no_tcp_ping() -> None:
+    node = SwimDriver("b")
+    assert node.request(Ping(1, "me")) == Ack(1)
+    node.swim.leave(node.now, 5.0, lambda *result: None)
+    assert node.request(Ping(2, "me")) is None
+
+
 def test_indirect_and_tcp_pings_follow_at_the_probe_timeout() -> None:
     node = SwimDriver(*"bcdef")
     ping = node.next_probe()

@@ -44,3 +44,18 @@ def test_a_member_may_stay_alone_only_if_its_start_has_failed(error: str, outcom
     start = started(11, "c"), saw(11, "c", "c", "alive"), Command(12, Start(("c",), fresh=True), 2, error)
     alone = history(crash(5, "c"), *noticed, *start)
     assert verdict(alone, "convergence", excuse_splits=True).outcome is outcome
+
+
+def test_the_address_of_a_clone_that_has_exited_leads_nowhere() -> None:
+    restart = crash(6, "c"), started(7, "c"), *(saw(8, "c", each, "alive") for each in "abc")
+    clone = started(5, "c~2", member="c", address="clone:1"), crash(20, "c~2")
+    at_clone = [
+        saw(at, each, "c", status, address="clone:1")
+        for each in "ab"
+        for at, status in [(12, "alive"), (25, "failed")]
+    ]
+    moved = [record for each in "ab" for record in (crash(10, each), started(11, each, address=f"{each}:2"))]
+    together = [saw(12, one, other, "alive", address=f"{other}:2") for one in "ab" for other in "ab"]
+    lost = [saw(15, "c", each, "failed") for each in "ab"]
+    run = history(clone, restart, at_clone, moved, together, lost)
+    assert verdict(run, "convergence", excuse_splits=True).outcome is Outcome.HOLDS

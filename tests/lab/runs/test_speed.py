@@ -106,7 +106,7 @@ def test_a_process_on_the_machines_clock_is_an_error(tmp_path: Path, script: str
 
 
 WAITS = """
-import asyncio, contextlib, select, signal, socket, struct, threading, time
+import asyncio, contextlib, ctypes, select, signal, socket, struct, threading, time
 
 def receive():
     with socket.socket(type=socket.SOCK_DGRAM) as udp, contextlib.suppress(BlockingIOError):
@@ -117,6 +117,11 @@ def wait_for_timer():
     signal.setitimer(signal.ITIMER_REAL, 20)
     signal.sigwait([signal.SIGALRM])
 
+def wait_for_c11_mutex():
+    libc, mutex = ctypes.CDLL(None), ctypes.create_string_buffer(64)
+    libc.mtx_lock(mutex)
+    libc.mtx_timedlock(mutex, struct.pack("ll", int(time.time()) + 21, 0))
+
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGALRM])
 for wait in [
     lambda: time.sleep(20),
@@ -126,6 +131,7 @@ for wait in [
     lambda: asyncio.run(asyncio.sleep(20)),
     receive,
     wait_for_timer,
+    wait_for_c11_mutex,
 ]:
     began, began_at = time.monotonic(), time.time()
     wait()

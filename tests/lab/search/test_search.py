@@ -9,15 +9,16 @@ from msgspec.structs import replace
 
 from moot.lab.checks.verdicts import Evidence, holds, unknown, violated
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Overload
+from moot.lab.model.history.records import Life, LifeEvent, Overload
 from moot.lab.model.scenario import Expect, Scenario, Step
 from moot.lab.model.symptoms import Claim, Symptom, Truth
-from moot.lab.runs.results import Result, Trial
+from moot.lab.runs.results import Result, Trial, judge
 from moot.lab.search.cases import Target, generate
 from moot.lab.search.categories import Category
 from moot.lab.search.runners import Runner
 from moot.lab.search.search import Search
 from moot.lab.search.shrink import Size
+from tests.support.runs import history
 
 SYMPTOM = Symptom("moot-1", "moot-2", Truth.RUNNING, Claim.LEAVING)
 
@@ -115,6 +116,17 @@ def test_failures_with_one_symptom_are_one_finding_with_the_smallest_case() -> N
     (finding,) = search.findings
     assert (finding.name, finding.hits) == ("running-as-leaving", 5)
     assert finding.smallest.scenario == min(cases, key=Size.of)
+
+
+def test_a_crash_in_a_run_for_shrinking_is_a_finding() -> None:
+    def run(trial: Trial) -> Result:
+        if trial.scenario == case:
+            return result_of(trial, fails=True)
+        crashed = history(Life(10, "c", LifeEvent.KILLED, is_unasked=True, exit_code=-11))
+        return Result(trial.scenario, crashed, judge(Scenario(name="crash"), crashed))
+
+    case = long_case()
+    assert [finding.name for finding in searched(run, case).findings] == ["running-as-leaving", "crash-signal-11"]
 
 
 def test_an_overloaded_lab_gets_fewer_runs_at_a_time() -> None:
