@@ -48,11 +48,12 @@ class Program:
 
 
 _CONSUL: Final = Program("consul", "Consul", 0.016, ("consul version",))
+_NOMAD: Final = Program("nomad", "Nomad", 0.025, ("nomad version",))
 _SERF: Final = Program("serf", "Serf", 0.009, ("serf version",))
 PROGRAMS: Final = (
     Program("moot", "moot", 0.009, ("moot --version",)),
     _SERF,
-    Program("nomad", "Nomad", 0.025, ("nomad version",)),
+    _NOMAD,
     _CONSUL,
     Program("alertmanager", "Alertmanager", 0.009, ("alertmanager --version", "prometheus-alertmanager --version")),
 )
@@ -64,6 +65,8 @@ EXAMPLES: Final = {
     "examples/serf/leaving-after-rejoin.toml": _SERF,
     "examples/serf/leaving-after-force-leave.toml": _SERF,
     "examples/serf/prune-after-leave.toml": _SERF,
+    "examples/serf/alone-after-restart.toml": _SERF,
+    "examples/nomad/prune-after-cleanup.toml": _NOMAD,
     "examples/consul/leaving-after-move.toml": _CONSUL,
     "examples/consul/leaving-after-pause.toml": _CONSUL,
     "examples/valkey/forgotten-node.toml": _VALKEY,

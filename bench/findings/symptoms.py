@@ -167,7 +167,15 @@ FINDINGS: Final = (
         "Let one of five members leave, and prune it a minute later, on a healthy network. It should disappear from "
         "all views. But each push/pull raises the Lamport time of a member that has left, so some members take the "
         "prune for old news.",
-        (Symptom("prune-after-leave", "zombie", "some views still list it", _ends_with_left_member_in_some_views),),
+        (
+            Symptom("prune-after-leave", "zombie", "after a leave", _ends_with_left_member_in_some_views),
+            Symptom(
+                "prune-after-cleanup",
+                "zombie",
+                "after Nomad has cleaned up a dead server",
+                _ends_with_left_member_in_some_views,
+            ),
+        ),
     ),
     Finding(
         "A quick replacement with the same name is not accepted",
@@ -186,6 +194,12 @@ FINDINGS: Final = (
         (
             Symptom(
                 "snapshot-in-outage", "convergence", "each member lists only itself as alive", _ends_with_all_alone
+            ),
+            Symptom(
+                "alone-after-restart",
+                "convergence",
+                "a member that was forced out tries its snapshot only once",
+                lambda run: alive_in(run.at(run.end).views["moot-3"]) == {"moot-3"},
             ),
         ),
     ),

@@ -149,7 +149,7 @@ class Swim(SwimState):
     def leave(self, now: float, timeout: float, done: OnBroadcastEnd) -> None:
         """Broadcast that we are leaving. Calls `done` when the broadcast is complete, or after `timeout` seconds.
 
-        From now on we do not refute messages about us, but still answer UDP pings until the driver stops.
+        From now on we do not refute messages about us, but answer probes over UDP until the driver stops.
         """
         self.leaving = True
         me = self.me
@@ -213,7 +213,7 @@ class Swim(SwimState):
             match message:
                 case Ping() if not has_ping:  # answer only one ping per datagram, to prevent amplification
                     has_ping = True
-                    if not self.address_changes.is_own(message):
+                    if not (self.address_changes.is_own(message) or self._is_check_after_leave(messages)):
                         self.prober.on_ping(source, message)
                 case IndirectPing() if not has_ping:
                     has_ping = True
@@ -232,6 +232,13 @@ class Swim(SwimState):
             case (Ping(), Suspect(node=self.name, source=accuser) | Dead(node=self.name, source=accuser)):
                 self._refute_directly(now, accuser)
 
+    def _is_check_after_leave(self, messages: Sequence[PacketMessage]) -> bool:
+        """Whether we have left, and a peer's `AddressChanges` pings us to see if we are back.
+
+        Deviation: memberlist answers all pings after a leave. The peer would list us as alive, and then as failed.
+        """
+        return self.leaving and any(isinstance(each, Dead) and each.node == self.name for each in messages)
+
     def _on_stream_message(self, now: float, source: Address, ticket: Ticket, message: StreamMessage) -> None:
         if isinstance(message, PushPull):
             self.push_pulls.on_request(now, source, ticket, message)
@@ -239,7 +246,7 @@ class Swim(SwimState):
             self._unreachable_ports.on_heard(now, message.source)
             # our own ping arrives here if an address that we advertised earlier still leads to us
             is_own = message.seq == self._stream_ping_seq or self.address_changes.is_own(message)
-            # Deviation: memberlist also answers after it has left. But a peer would then take us for a new process.
+            # peers also use TCP pings to see if we are back, so we do not answer after a leave
             if message.node in ("", self.name) and not is_own and not self.leaving:
                 self.effects.reply_stream(ticket, Ack(message.seq))
         elif isinstance(message, User):

@@ -111,7 +111,8 @@ def _views_while_down(review: Review, gone: Process) -> Iterator[list[Seen]]:
             down = Span(max(gone.ended, process.began), min(back_at, process.ended))
             if down.seconds > 0 and world.claims.changes(observer, gone.member):
                 course = [seen for _, seen in world.claims.course(observer, gone.member, down)]
-                if process.began > gone.ended:  # it knows nothing yet, and may first hear that the member is running
+                if world.claims.first_time(observer, gone.member, RUNNING, Span(process.began, down.began)) == inf:
+                    # it has only just started, and may first hear that the member is running
                     course = list(dropwhile(lambda seen: seen.status not in RUNNING, course))
                 yield course
 

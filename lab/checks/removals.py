@@ -3,6 +3,7 @@
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Set
 from functools import cache, cached_property
+from itertools import filterfalse
 from math import inf
 from typing import NamedTuple
 
@@ -115,8 +116,20 @@ class _RemovalIsShown(ViewPromise):
 
     @cached_property
     def bans(self) -> list[_Ban]:
-        spans = ((self.in_force(removal), removal) for removal in self.world.removals)
+        removals = filterfalse(self._misses_restart, self.world.removals)
+        spans = ((self.in_force(removal), removal) for removal in removals)
         return [_Ban(span, removal, self._news_of(removal)) for span, removal in spans if span and span.seconds > 0]
+
+    def _misses_restart(self, removal: Removal) -> bool:
+        """Whether the sender has been cut off since the member's last start. It then removes an earlier process."""
+        started = [each for each in self.world.by_member.get(removal.member, ()) if each.began <= removal.at]
+        if len(started) < 2:
+            return False
+        last = started[-1]
+        return not any(
+            removal.sender in epoch.links.reached_from([last.agent], epoch.gossiping)
+            for epoch in self.review.epochs.during(Span(last.began, removal.at))
+        )
 
     def _news_of(self, removal: Removal) -> News:
         return News(

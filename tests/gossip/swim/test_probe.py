@@ -41,11 +41,14 @@ def test_a_direct_ack_improves_health_and_yields_a_round_trip_time() -> None:
     assert node.streams == []
 
 
-def test_a_member_that_has_left_answers_no_tcp_ping() -> None:
+def test_a_member_that_has_left_answers_probes_but_no_check_for_its_return() -> None:
     node = SwimDriver("b")
     assert node.request(Ping(1, "me")) == Ack(1)
     node.swim.leave(node.now, 5.0, lambda *result: None)
     assert node.request(Ping(2, "me")) is None
+    node.receive(Ping(3, "me"), Dead(1, "me", "b"))
+    node.receive(Ping(4, "me"))
+    assert [ack for _, ack in node.sent(Ack)] == [Ack(4)]
 
 
 def test_indirect_and_tcp_pings_follow_at_the_probe_timeout() -> None:

@@ -368,8 +368,9 @@ def test_news_that_crosses_a_prune_does_not_make_a_zombie(unlisted: list[Record]
     assert outcome(history(*unlisted, crossing), "zombie") is HOLDS
 
 
-def test_an_observer_that_starts_after_a_crash_may_believe_old_news_only_once() -> None:
-    restart = [crash(30, "b"), life(31, "b", "started"), saw(31, "b", "c", "none")]
+@pytest.mark.parametrize("started_at", [9.9, 31])
+def test_an_observer_that_has_not_met_a_dead_member_may_believe_old_news_only_once(started_at: float) -> None:
+    restart = [crash(started_at - 1, "b"), life(started_at, "b", "started"), saw(started_at, "b", "c", "none")]
     learning = [saw(32, "b", "c", "failed"), saw(33, "b", "c", "alive"), saw(40, "b", "c", "failed")]
     assert outcome(history(FAILED, restart, learning), "resurrection") is HOLDS
     assert symptoms(history(FAILED, restart, learning, saw(80, "b", "c", "alive")), "resurrection") == [

@@ -116,3 +116,10 @@ def test_a_prune_takes_the_place_of_a_force_leave() -> None:
 def test_a_prune_is_judged_in_a_list_that_has_dropped_the_member_already() -> None:
     run = history(crash(5, "c"), saw(8, "a", "c", "none"), saw(8, "b", "c", "none"), prune(20, "c"))
     assert outcome(covered(run, replace(POLLED, has_left=False)), "zombie") == "holds"
+
+
+@pytest.mark.parametrize(("healed_at", "expected"), [(30, "unknown"), (15, "violated")])
+def test_a_sender_that_was_cut_off_since_a_restart_prunes_an_earlier_process(healed_at: float, expected: str) -> None:
+    restart = [crash(6, "c"), life(10, "c", "started"), crash(12, "c")]
+    views = [saw(21, "a", "c", "none"), saw(31, "b", "c", "none"), saw(32, "a", "c", "alive")]
+    assert outcome(history(fault(5, healed_at, "partition a"), restart, prune(20, "c"), views), "zombie") == expected

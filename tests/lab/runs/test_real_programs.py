@@ -19,8 +19,8 @@ ALWAYS_FAILS = {
     "nats": {"lost-route"},
 }
 MAY_FAIL = {
-    "serf": {"leaving-after-rejoin", "leaving-after-force-leave", "prune-after-leave"},
-    "nomad": {"servers-return", "replaced-pod"},
+    "serf": {"leaving-after-rejoin", "leaving-after-force-leave", "prune-after-leave", "alone-after-restart"},
+    "nomad": {"servers-return", "replaced-pod", "prune-after-cleanup"},
     # versions after 1.7.3 pass leave-twice
     "consul": {"servers-return", "leaving-after-move", "leaving-after-pause", "leave-twice"},
 }
