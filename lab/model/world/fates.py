@@ -18,7 +18,7 @@ from moot.lab.model.world.epochs import Epoch, Epochs
 from moot.lab.model.world.processes import Process, Span
 
 SPREAD_TIME: Final = 10.0
-"""For how many seconds gossip spreads a prune, at the pace 1."""
+"""For how many seconds gossip spreads a removal, at the pace 1."""
 
 
 class Fate(enum.StrEnum):
@@ -30,10 +30,14 @@ class Fate(enum.StrEnum):
     CRASH = "crash"
     LEAVE = "leave"
     FORCE_LEAVE = "force-leave"
+    MISSED_FORCE_LEAVE = "missed-force-leave"
+    """It was forced out while it was up, but it may not have heard of that, or not have been able to refute it."""
     PRUNE = "prune"
     """It was pruned while it was down or leaving."""
     MISSED_PRUNE = "missed-prune"
     """The same, but a fault, a pause or a wrong view has kept the news from a member."""
+    IGNORED_PRUNE = "ignored-prune"
+    """The same, but even the member that carried it out has kept the entry."""
     LIVE_PRUNE = "live-prune"
     """It was pruned while it was running or paused, or it started before the prune was done."""
     RESTART = "restart"
@@ -44,8 +48,8 @@ class Fate(enum.StrEnum):
     """It has started at another address, or has got a clone there."""
 
 
-_LASTING_WHILE_DOWN: Final = (Fate.PRUNE, Fate.MISSED_PRUNE)
-"""A member that is down stays pruned, so these outweigh all that follows them. The first outweighs the second."""
+_LASTING_WHILE_DOWN: Final = (Fate.IGNORED_PRUNE, Fate.PRUNE, Fate.MISSED_PRUNE)
+"""A member that is down stays pruned, so these outweigh all that follows them, and each outweighs the next."""
 _LASTING_WHILE_UP: Final = (Fate.LIVE_PRUNE, Fate.MOVE)
 """The same for a member that is up, which may never recover from these."""
 _ONCE_RECOVERED: Final = {Fate.LIVE_PRUNE: Fate.REJOIN, Fate.MOVE: Fate.RESTART}
@@ -113,7 +117,7 @@ def _events(world: World, epochs: Epochs, member: str) -> Iterator[_Event]:
     for earlier, epoch in zip([None, *epochs], epochs, strict=False):
         if _cut_off_from(epoch, member) - _cut_off_from(earlier, member):
             yield _Event(epoch.began, Fate.CUT)
-    yield from _removals(world, epochs, member)
+    yield from (_Event(each.at, _fate_after(world, epochs, each)) for each in world.removals if each.member == member)
 
 
 def _cut_off_from(epoch: Epoch | None, member: str) -> frozenset[str]:
@@ -128,22 +132,25 @@ def _return(world: World, before: Process, process: Process) -> Fate:
     return Fate.REJOIN if before.has_left or was_removed else Fate.RESTART
 
 
-def _removals(world: World, epochs: Epochs, member: str) -> Iterator[_Event]:
-    processes = world.by_member.get(member, ())
-    for removal in (each for each in world.removals if each.member == member):
-        if not removal.is_prune:
-            yield _Event(removal.at, Fate.FORCE_LEAVE)
-        elif any(process.began <= removal.done_at and removal.at < process.stopped_at for process in processes):
-            yield _Event(removal.at, Fate.LIVE_PRUNE)
-        else:
-            yield _Event(removal.at, Fate.MISSED_PRUNE if _was_missed(world, epochs, removal) else Fate.PRUNE)
-
-
-def _was_missed(world: World, epochs: Epochs, prune: Removal) -> bool:
-    """Whether some processes have kept a pruned member, and each of them may never have heard of the prune."""
-    spreading = epochs.during(Span(prune.at, prune.at + SPREAD_TIME * world.pace))
-    keepers = [process for process in spreading[0].up.values() if _has_kept(world, process, prune)]
-    return bool(keepers) and all(_may_not_hear(world, spreading, process, prune) for process in keepers)
+def _fate_after(world: World, epochs: Epochs, removal: Removal) -> Fate:
+    """A removal that gets lost in a fault has other causes than one that fails on a healthy network."""
+    spreading = epochs.during(Span(removal.at, removal.at + SPREAD_TIME * world.pace))
+    processes = world.by_member.get(removal.member, ())
+    running = [each for each in processes if each.began <= removal.done_at and removal.at < each.stopped_at]
+    if not removal.is_prune:
+        is_missed = any(
+            _may_not_hear(world, spreading, process, removal)
+            or any(_is_cut_off(epoch, process, MessageKind.JOIN_INTENT) for epoch in spreading)
+            for process in running
+        )
+        return Fate.MISSED_FORCE_LEAVE if is_missed else Fate.FORCE_LEAVE
+    if running:
+        return Fate.LIVE_PRUNE
+    keepers = [process for process in spreading[0].up.values() if _has_kept(world, process, removal)]
+    if any(process.agent == removal.sender for process in keepers):
+        return Fate.IGNORED_PRUNE
+    is_missed = bool(keepers) and all(_may_not_hear(world, spreading, process, removal) for process in keepers)
+    return Fate.MISSED_PRUNE if is_missed else Fate.PRUNE
 
 
 def _has_kept(world: World, observer: Process, prune: Removal) -> bool:
@@ -153,16 +160,18 @@ def _has_kept(world: World, observer: Process, prune: Removal) -> bool:
     return world.claims.first_time(observer.agent, prune.member, observer.start.coverage.unlisted, afterwards) == inf
 
 
-def _may_not_hear(world: World, spreading: Sequence[Epoch], observer: Process, prune: Removal) -> bool:
-    """Only gossip carries a prune, so a process has to be within its reach while it spreads."""
-    if observer.agent == prune.sender:
-        return False
+def _may_not_hear(world: World, spreading: Sequence[Epoch], listener: Process, removal: Removal) -> bool:
     # a sender gossips only to those that it takes to be alive, which it may not do until long after a partition
-    entry = world.view(prune.sender, observer.member, prune.at)
-    if _has_list(world, prune.sender) and (entry.status is not Status.ALIVE or world.misplacement(entry, prune.at)):
-        return True
-    for epoch in spreading:
-        cut_off = epoch.links_for(MessageKind.LEAVE_INTENT).cuts(observer.agent).either_way & epoch.agents_up
-        if cut_off or epoch.noise or not epoch.awake >= {observer.agent, prune.sender}:
-            return True
-    return False
+    entry = world.view(removal.sender, listener.member, removal.at - 2 * RESOLUTION)
+    is_wrong = entry.status is not Status.ALIVE or world.misplacement(entry, removal.at) is not None
+    return (is_wrong and _has_list(world, removal.sender)) or any(
+        epoch.noise
+        or not epoch.awake >= {listener.agent, removal.sender}
+        or _is_cut_off(epoch, listener, MessageKind.LEAVE_INTENT)
+        for epoch in spreading
+    )
+
+
+def _is_cut_off(epoch: Epoch, process: Process, kind: MessageKind) -> bool:
+    """Whether a kind of message is blocked on any link between a process and another one."""
+    return not epoch.links_for(kind).cuts(process.agent).either_way.isdisjoint(epoch.up)

@@ -20,6 +20,7 @@ from tests.support.runs import (
     covered,
     crash,
     fault,
+    force_leave,
     history,
     life,
     outcome,
@@ -83,6 +84,8 @@ def returns(at: float, address: str = "c:1") -> list[Record]:
         (fault(10, 20, "cut a>c"), "cut"),
         ([crash(10, "c"), *returns(20)], "restart"),
         ([life(9, "c", "leaving"), life(10, "c", "left"), *returns(20)], "rejoin"),
+        ([force_leave(20, "c")], "force-leave"),
+        ([force_leave(20, "c"), *fault(15, 25, "drop leave-intent all>c")], "missed-force-leave"),
         ([prune(10, "c"), *pause(12, 20, "c")], "live-prune"),
         ([crash(9, "c"), Command(20.5, Prune(("c",), by=("a",)), seconds=6), *returns(20)], "live-prune"),
     ],
@@ -111,11 +114,11 @@ def test_a_prune_during_a_fault_differs_from_one_on_a_healthy_network(faults: li
 
 
 @pytest.mark.parametrize(
-    "views", [[], [*seen_by_both(31, "none"), *seen_by_both(130, "failed")]], ids=["ignored", "undone"]
+    ("views", "fate"), [([], "ignored-prune"), ([*seen_by_both(31, "none"), *seen_by_both(130, "failed")], "prune")]
 )
-def test_a_fault_does_not_explain_a_prune_that_was_heard(views: list[Record]) -> None:
+def test_a_fault_does_not_explain_a_prune_that_was_heard(views: list[Record], fate: str) -> None:
     found = names(crash(10, "c"), seen_by_both(15, "failed"), fault(25, 45, "loss 1%"), prune(30, "c"), views)
-    assert "pruned-as-failed-after-prune" in found
+    assert f"pruned-as-failed-after-{fate}" in found
 
 
 @pytest.mark.parametrize(("back", "fate"), [("ab", "rejoin"), ("b", "live-prune")])
