@@ -79,6 +79,7 @@ def shown_after(
     for process in world.processes:
         if process.covers(at):
             wanted = statuses(process)
-            if world.claims.at(process.agent, member, at - 2 * RESOLUTION).status not in wanted:
+            before = max(at - 2 * RESOLUTION, process.began)  # the empty list of a new process shows nothing
+            if world.claims.at(process.agent, member, before).status not in wanted:
                 found[process] = world.claims.first_time(process.agent, member, wanted, Span(at, process.ended))
     return {process: shown_at for process, shown_at in found.items() if shown_at < inf}

@@ -312,6 +312,8 @@ class LeaveIsShown(LeftIsGone):
         agents = set(epochs[0].pool_of(left.agent)) - {left.agent}
         for epoch in epochs:
             cut_off = epoch.links_for(MessageKind.LEAVE_INTENT).cuts(left.agent).either_way
+            if len(cut_off & agents) > 1:  # gossip picks a few peers at random, and may reach none of the others
+                return set()
             agents -= cut_off | (epoch.up.keys() - epoch.gossiping)
         processes = (epochs[0].up[agent] for agent in agents & epochs[0].up.keys())
         before = left.stopped_at - 2 * RESOLUTION

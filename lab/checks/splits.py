@@ -13,11 +13,11 @@ from moot.lab.model.world.processes import Process, Span
 
 
 def sides_of(world: World, epoch: Epoch) -> Pools:
-    """Divide the agents that are up into the sets that can still find each other at the end of an epoch."""
+    """Divide the agents that are awake into the sets that can still find each other at the end of an epoch."""
     until = epoch.ended
     removed = _removed_members(world, until)
     sides = Pools(())
-    processes = [process for process in epoch.up.values() if not world.is_turned_away(process, until)]
+    processes = [epoch.up[agent] for agent in sorted(epoch.awake) if not world.is_turned_away(epoch.up[agent], until)]
     for pool in {epoch.pool_of(process.agent) for process in processes}:
         members = [process for process in processes if process.agent in pool]
         for observer in members:

@@ -35,12 +35,13 @@ class SameValue(Checker):
 
     Servers are compared if they run the same program in the same pool, region and datacenter. While any port is
     blocked between some of them, one majority whose members all reach each other must agree. Without a majority,
-    nothing is promised.
+    nothing is promised. With `calm-only`, nothing is promised while a server is down, or a fault or a pause lasts.
     """
 
     within: Seconds = 60.0
     name: str = "leader"
     equals: str | None = None
+    calm_only: bool = False
 
     def needs(self) -> list[Observable]:
         return [Observable.VALUES]
@@ -69,6 +70,8 @@ class MajorityAgrees(Promise[str]):
     def __init__(self, review: Review, checker: SameValue) -> None:
         super().__init__(review)
         self._name = checker.name
+        self._calm_only = checker.calm_only
+        self._servers = {process.member for process in self.world.processes if process.votes}
         self._reporters = {process.agent for process in reporters(review, checker.name)}
         self._dissent: Callable[[Epoch, Electorate], dict[str, list[Mistake]]] = cache(
             lambda epoch, electorate: _Vote(checker, review, epoch, electorate).dissent()
@@ -79,6 +82,8 @@ class MajorityAgrees(Promise[str]):
 
     def premise(self, epoch: Epoch, observer: Process, subject: str) -> Premise:
         electorate = epoch.electorate_of(observer.agent)
+        if self._calm_only and not (epoch.is_calm and self._servers <= epoch.agents_up):
+            return Hindrance("a fault or a missing server")
         if observer.agent in electorate.majority:
             return epoch.disturbance
         return Hindrance("a missing majority") if observer.votes else None

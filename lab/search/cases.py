@@ -317,8 +317,9 @@ def _expectations(target: Target, operations: Sequence[Operation], end: Outlook)
         if any(isinstance(operation, op.Prune) for operation in operations):
             yield Expect(check="zombie", bounds=within, lenient=True)
     # A consensus protocol can lose its quorum for good if members stay down, or lose their files or addresses.
+    # It may also drop a voter that is out of touch, so the lab cannot count a majority until all are back.
     if target.has_leader and not absent and not any(map(_replaces_member, operations)):
-        yield Expect(check="same-value", bounds=within)
+        yield Expect(check="same-value", bounds={**within, "calm-only": True})
 
 
 def _replaces_member(operation: Operation) -> bool:

@@ -8,7 +8,7 @@ from moot.lab.model.history.records import Command
 from moot.lab.model.operations import Start
 from moot.lab.model.scenario import Expect, Step
 from moot.lab.runs.simulated import run
-from tests.support.runs import crash, history, saw, started, verdict
+from tests.support.runs import crash, force_leave, history, pause, saw, started, verdict
 from tests.support.simulated import do, scenario_of
 
 
@@ -59,3 +59,10 @@ def test_the_address_of_a_clone_that_has_exited_leads_nowhere() -> None:
     lost = [saw(15, "c", each, "failed") for each in "ab"]
     run = history(clone, restart, at_clone, moved, together, lost)
     assert verdict(run, "convergence", excuse_splits=True).outcome is Outcome.HOLDS
+
+
+@pytest.mark.parametrize(("resumed_at", "outcome"), [(200, Outcome.HOLDS), (20, Outcome.VIOLATED)])
+def test_a_member_that_stays_paused_connects_nobody(resumed_at: float, outcome: Outcome) -> None:
+    removed = [force_leave(5, "b"), force_leave(5, "a"), saw(6, "a", "b", "left"), saw(6, "b", "a", "left")]
+    paused = [record for record in pause(7, resumed_at, "c") if record.at < 100]
+    assert verdict(history(removed, paused), "convergence", excuse_splits=True).outcome is outcome

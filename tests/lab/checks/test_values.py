@@ -198,3 +198,11 @@ def test_a_start_may_take_longer_on_a_faster_clock(speed: float, expected: str) 
 
 def test_a_value_that_no_member_ever_had_proves_nothing() -> None:
     assert outcome(covered(history(ONE_LEADER), POLLED), "at-most", equals="master") == "unknown"
+
+
+def test_with_calm_only_the_leader_is_judged_once_all_servers_are_back() -> None:
+    lost = [crash(10, "c"), *leader(12, "", "ab"), started(90, "c")]
+    recovered = led_by_c(*lost, *leader(92, "a"))
+    assert outcome(recovered, "same-value", within=5.0) == "violated"
+    assert outcome(recovered, "same-value", within=5.0, calm_only=True) == "holds"
+    assert outcome(led_by_c(*lost, *leader(92, "")), "same-value", within=5.0, calm_only=True) == "violated"
