@@ -115,10 +115,11 @@ class Causes:
     def _cause_of_departure(self, seen: Seen, rumours: list[Rumour], alive_at: float) -> Cause | None:
         """The latest silence or removal. A removal counts until the observer has seen the member refute it."""
         silences = (each for each in rumours if each.doubt is Doubt.SILENCE and each.span.ended >= seen.at)
+        since = min(alive_at, seen.at - SPREADING)
         removals = (
             each
-            for each in self._rumours.during(seen.subject, min(alive_at, seen.at - SPREADING), seen.at)
-            if each.doubt is Doubt.REMOVAL
+            for each in self._rumours.during(seen.subject, since, seen.at)
+            if each.doubt is Doubt.REMOVAL and each.cause.span.ended >= since
         )
         causes = [rumour.cause for rumour in (*removals, *silences)]
         return max(causes, key=lambda cause: cause.span.began, default=None)
