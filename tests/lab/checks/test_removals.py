@@ -125,19 +125,18 @@ def test_a_sender_that_was_cut_off_since_a_restart_prunes_an_earlier_process(hea
     assert outcome(history(fault(5, healed_at, "partition a"), restart, prune(20, "c"), views), "zombie") == expected
 
 
+def leave_seen_as_failure(observers: str) -> list[Record]:
+    return [life(10, "c", "leaving"), life(11, "c", "left"), *(saw(11, each, "c", "failed") for each in observers)]
+
+
 def test_the_empty_list_of_a_new_process_does_not_show_a_leave() -> None:
     restart = [crash(10, "a"), life(10, "a", "started"), saw(10, "a", "c", "none"), saw(10.1, "a", "c", "alive")]
-    leave = [
-        life(10, "c", "leaving"),
-        life(11, "c", "left"),
-        saw(11, "a", "c", "failed"),
-        saw(11, "b", "c", "failed"),
-    ]
+    leave = leave_seen_as_failure("ab")
     assert symptoms(history(fault(5, 15, "drop leave-intent"), restart, leave), "left-stays-left") == []
 
 
 @pytest.mark.parametrize(("cut_off", "expected"), [("d", ["a c left-as-failed"]), ("b,d", [])])
 def test_the_gossip_about_a_leave_may_go_only_to_those_that_are_cut_off(cut_off: str, expected: list[str]) -> None:
-    leave = [life(10, "c", "leaving"), life(11, "c", "left"), *(saw(11, each, "c", "failed") for each in "abd")]
+    leave = leave_seen_as_failure("abd")
     run = history(fault(9, 15, f"partition {cut_off}"), leave, names="abcd")
     assert symptoms(run, "left-stays-left")[:1] == expected
