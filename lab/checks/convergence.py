@@ -77,11 +77,7 @@ class RunningIsAlive(ViewPromise):
     def _listable(self) -> set[str]:
         """A member of a program without a member list need not be part of the pool, unless another one lists it."""
         coverage = self.world.coverage
-        with_lists = (
-            each
-            for each in coverage
-            if coverage[each].sends_heartbeats or Observable.MEMBERS in coverage[each].observables
-        )
+        with_lists = (each for each in coverage if coverage[each].sends_heartbeats or coverage[each].has_list)
         return self.world.by_member.keys() & {*self.world.claims.listed, *with_lists}
 
     def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:

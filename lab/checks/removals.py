@@ -146,7 +146,7 @@ class _RemovalIsShown(ViewPromise):
         if sender is None:
             return []
         coverage = self.world.as_shown(sender.start.coverage)
-        needs_entry = Observable.MEMBERS in coverage.observables and coverage.has_left
+        needs_entry = coverage.has_list and coverage.has_left
         entry = self.world.view(sender.agent, removal.member, removal.at - 2 * RESOLUTION)
         return [] if needs_entry and entry.status is Status.NONE else [sender]
 
@@ -321,7 +321,7 @@ class LeaveIsShown(LeftIsGone):
 
     def _lists(self, observer: Process, subject: Process, at: float) -> bool:
         """Whether a process lists another one as alive at its address, as far as the lab can tell."""
-        if Observable.MEMBERS not in observer.start.coverage.observables:
+        if not observer.start.coverage.has_list:
             return True
         seen = self.world.view(observer.agent, subject.member, at)
         return seen.status is Status.ALIVE and self.world.misplacement(seen, at) is None

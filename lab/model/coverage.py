@@ -62,6 +62,11 @@ class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
     """The names of its own operations that are commands. They also work while it is down."""
 
     @property
+    def has_list(self) -> bool:
+        """Whether the lab can read its member list."""
+        return Observable.MEMBERS in self.observables
+
+    @property
     def unlisted(self) -> frozenset[Status]:
         """The statuses that can mean that the list does not have a member."""
         return frozenset({Status.NONE, self.missing})

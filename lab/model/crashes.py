@@ -81,11 +81,11 @@ def last_output(text: str) -> LastOutput | None:
 
 def _report(lines: Sequence[str], index: int, message: str) -> LastOutput:
     """`message` is what a pattern has found in the line with that index."""
-    first = index
-    while first and lines[first - 1].startswith(" "):
-        first -= 1
     if message == _TRACEBACK:
         return _python_report(lines[index:])
+    first = index  # the line can also be the message at the end of a traceback
+    while first and lines[first - 1].startswith(" "):
+        first -= 1
     if first and lines[first - 1] == _TRACEBACK:
         return _python_report(lines[first - 1 :])
     quoted = tuple(lines[index : index + QUOTED_MAX])

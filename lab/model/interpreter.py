@@ -171,7 +171,7 @@ class Interpreter:
         return any(map(self._has_view, self.roster.members))
 
     def _has_view(self, name: str) -> bool:
-        return Observable.MEMBERS in self._backend.coverage(name).observables
+        return self._backend.coverage(name).has_list
 
     def _has_values(self, name: str) -> bool:
         return Observable.VALUES in self._backend.coverage(name).observables

@@ -20,7 +20,7 @@ from moot.lab.model.world import World
 from moot.lab.runs.results import IMPLICIT_CHECKS, Result, Trial
 from moot.lab.runs.scenario_file import dump
 from moot.lab.search.categories import Category, category_of
-from moot.lab.search.failures import Failure, failures_of
+from moot.lab.search.failures import Failure
 from moot.lab.search.shrink import Size, guesses, reductions
 
 REPEATS: Final = 6
@@ -146,9 +146,9 @@ class Finding:
         case.running += 1
         return case, Trial(case.scenario, case.seed + case.started - 1)
 
-    def record(self, case: Case, result: Result) -> None:
+    def record(self, case: Case, result: Result, all_failures: Iterable[Failure]) -> None:
         case.running -= 1
-        failures = [failure for failure in failures_of(result) if failure.name == self.name]
+        failures = [failure for failure in all_failures if failure.name == self.name]
         if case.example is None:
             same = next(filter(self.example.failure.is_like, failures), None)
             case.example = None if same is None else Example(result, same)

@@ -118,8 +118,9 @@ class Search:
 
     def _record_shrinking(self, finding: Finding, case: Case, result: Result) -> None:
         """A smaller case often shows the same bug under another name. So only a crash counts as a new finding."""
-        finding.record(case, result)
-        for failure in failures_of(result):
+        failures = failures_of(result)
+        finding.record(case, result, failures)
+        for failure in failures:
             if failure.is_crash and all(each.name != failure.name for each in self.findings):
                 self._add_finding(Example(result, failure))
 

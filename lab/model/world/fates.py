@@ -10,7 +10,6 @@ from math import inf
 from typing import Final, NamedTuple
 
 from moot.gossip.faults.model import MessageKind
-from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import RESOLUTION
 from moot.lab.model.views import Status
 from moot.lab.model.world import Removal, World
@@ -62,7 +61,7 @@ class _Event(NamedTuple):
 
 
 def fate_of(world: World, epochs: Epochs, member: str, at: float) -> Fate | None:
-    """What had last happened to a member before a time, or None if nothing had. Some fates outlast later ones."""
+    """A member's latest fate before a time, or None if it has none. Some fates outlast later ones."""
     events = sorted(event for event in _events(world, epochs, member) if event.at < at)
     processes = [process for process in world.by_member.get(member, ()) if process.began < at]
     stopped_at = max((process.stopped_at for process in processes), default=inf)
@@ -88,18 +87,14 @@ def _has_recovered(world: World, epochs: Epochs, member: str, span: Span) -> boo
         at = min(epoch.ended - RESOLUTION, inside.ended)
         if len(processes := epoch.processes_of(member)) == 1:
             peers = epoch.pool_of(processes[0].agent) & epoch.agents_up
-            entries = [world.view(peer, member, at) for peer in peers if _has_list(world, peer)]
+            entries = [world.view(peer, member, at) for peer in peers if world.coverage[peer].has_list]
             if all(seen.status is Status.ALIVE and not world.misplacement(seen, at) for seen in entries):
                 return True
     return False
 
 
-def _has_list(world: World, agent: str) -> bool:
-    return Observable.MEMBERS in world.coverage[agent].observables
-
-
 def latest_fate(world: World, epochs: Epochs, at: float) -> Fate | None:
-    """What had last happened to any member before a time."""
+    """The latest fate of any member before a time."""
     events = (event for member in world.by_member for event in _events(world, epochs, member) if event.at < at)
     latest = max(events, default=None)
     return None if latest is None else latest.fate
@@ -164,7 +159,7 @@ def _may_not_hear(world: World, spreading: Sequence[Epoch], listener: Process, r
     # a sender gossips only to those that it takes to be alive, which it may not do until long after a partition
     entry = world.view(removal.sender, listener.member, removal.at - 2 * RESOLUTION)
     is_wrong = entry.status is not Status.ALIVE or world.misplacement(entry, removal.at) is not None
-    return (is_wrong and _has_list(world, removal.sender)) or any(
+    return (is_wrong and world.coverage[removal.sender].has_list) or any(
         epoch.noise
         or not epoch.awake >= {listener.agent, removal.sender}
         or _is_cut_off(epoch, listener, MessageKind.LEAVE_INTENT)

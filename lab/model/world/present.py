@@ -80,7 +80,7 @@ class Present:
     def _viewless(self) -> frozenset[str]:
         """These members need not be part of the pool, so no list has to have them."""
         coverages = self.world.coverage.items()
-        return frozenset(agent for agent, each in coverages if Observable.MEMBERS not in each.observables)
+        return frozenset(agent for agent, each in coverages if not each.has_list)
 
     def _alive_for(self, observer: str) -> frozenset[str]:
         """The members that count as alive in a view."""
