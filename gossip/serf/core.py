@@ -385,10 +385,10 @@ class Serf(Delegate):
         return self._guard(members) if self._guard is not None else None
 
     def allows_alive(self, member: Member, /) -> bool:
-        """Accept a member if the guard admits it, it has not been pruned, and the member list has room for it."""
+        """Accept a member if the guard admits it, the message does not undo a removal, and there is room."""
         if member.name == self.name:
             return True
-        if self.guard_merge((member,)) is not None or self.membership.pruned.rejects(member):
+        if self.guard_merge((member,)) is not None or self.membership.returns.rejects(member):
             return False
         return self.membership.has_room(member.name)
 

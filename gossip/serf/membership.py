@@ -14,11 +14,12 @@ from msgspec.structs import replace
 
 from moot.gossip.messages.member import Member
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, SerfPushPull
-from moot.gossip.messages.swim import Ack, Alive, StreamResult, User
+from moot.gossip.messages.swim import User
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import MemberChange, MemberEvent, MemberLeaving
 from moot.gossip.serf.lamport import LTIME_MAX, LamportClock
 from moot.gossip.serf.members import MemberStatus, SerfMember, entry_size
+from moot.gossip.serf.returns import Returns
 from moot.gossip.swim.members import MEMBERS_MAX
 from moot.gossip.swim.push_pull import MERGE_PAUSE
 
@@ -36,43 +37,22 @@ REMINDERS = 50
 """Target number of reminders (see `_remind`) that the whole pool sends to a leaving member per reap interval."""
 PRUNED_MAX = 8192
 """Maximum number of pruned names; the oldest are dropped first."""
-CHECKS_MAX = 128
-"""Maximum number of concurrent TCP checks of pruned members. Any others are checked after a later push/pull."""
-CHECKS_PER_SECOND = 1000
-"""Approximate limit on the pings per second that the whole pool sends to one pruned member."""
 
 
 class Pruned(Struct, frozen=True):
-    """The incarnation and Lamport time of a member when it was pruned.
+    """The Lamport time of a member when it was pruned.
 
     The entry expires at `until`. After `relist_at` the member is listed again if Swim still considers it alive. Both
     are seconds on the driver's clock.
     """
 
-    incarnation: int
     ltime: int
     until: float
     relist_at: float
 
 
 class PrunedMembers(dict[str, Pruned]):
-    """Pruned members by name.
-
-    Peers that missed the prune still send outdated alive messages. Such a message is accepted only after the member
-    has answered a TCP ping. Only one address per name is checked at a time. If alive messages with other addresses
-    arrive in the meantime, the latest is kept and checked next. Otherwise an attacker could keep the real address
-    from being checked by repeatedly announcing a false one.
-
-    Deviation: a member that has left gets the same check once Swim has forgotten it. In Serf, a peer that missed the
-    leave then revives it, and it ends up as failed.
-    """
-
-    def __init__(self, context: SerfContext) -> None:
-        super().__init__()
-        self._context = context
-        self.checking: dict[str, Member] = {}
-        self._next: dict[str, Member] = {}
-        self._answered: Member | None = None
+    """Pruned members by name. They are remembered, because peers that missed the prune still send news of them."""
 
     def add(self, name: str, pruned: Pruned) -> None:
         """Add or replace an entry, evicting the oldest if necessary."""
@@ -81,60 +61,14 @@ class PrunedMembers(dict[str, Pruned]):
             del self[next(iter(self))]
         self[name] = pruned
 
-    def rejects(self, member: Member) -> bool:
-        """Whether an alive message may predate a removal. If so, the member is checked after a random delay."""
-        if member is self._answered or member.incarnation > self._removed_incarnation(member.name):
-            return False
-        checking = self.checking.get(member.name)
-        if checking is None:
-            if len(self.checking) < CHECKS_MAX:
-                self._check_soon(member)
-        elif member.address != checking.address:
-            self._next[member.name] = member
-        return True
-
-    def _removed_incarnation(self, name: str) -> int:
-        """The incarnation with which a member was pruned, or has left and been forgotten by Swim. Otherwise -1."""
-        if (pruned := self.get(name)) is not None:
-            return pruned.incarnation
-        if name in self._context.swim.members:
-            return -1
-        known = self._context.table.get(name)
-        return known.record.incarnation if known is not None and known.status is MemberStatus.LEFT else -1
-
-    def _on_ping_end(self, member: Member, now: float, reply: StreamResult) -> None:
-        """Accept the alive message if the member answered. Otherwise check the next address, if there is one."""
-        del self.checking[member.name]
-        other = self._next.pop(member.name, None)
-        if isinstance(reply, Ack):
-            if (pruned := self.get(member.name)) is not None:
-                self[member.name] = replace(pruned, incarnation=-1)
-            self._answered = member
-            self._context.swim.member_states.apply_alive(now, Alive(member))
-            self._answered = None
-        elif other is not None:
-            self._check_soon(other)
-
-    def _check_soon(self, member: Member) -> None:
-        self.checking[member.name] = member
-        context = self._context
-        after = context.rng.random() * max(1.0, len(context.swim.members) / CHECKS_PER_SECOND)
-        context.timers.set(after, lambda now: self._check(member))
-
-    def _check(self, member: Member) -> None:
-        if self._context.live_record(member.name) is not None:
-            del self.checking[member.name]
-            self._next.pop(member.name, None)
-        else:
-            self._context.swim.ping_member(member, partial(self._on_ping_end, member))
-
 
 class Membership:
     """Maintains the member list and its Lamport clock, and remembers intents and prunes for unlisted members."""
 
     def __init__(self, context: SerfContext) -> None:
         self.clock = LamportClock()
-        self.pruned = PrunedMembers(context)
+        self.pruned = PrunedMembers()
+        self.returns = Returns(context, self._is_removed)
         self.flaps: Counter[str] = Counter()
         """How many times each member came back within the flap timeout after a failure."""
         self._recent: dict[str, tuple[JoinIntent | LeaveIntent, float]] = {}
@@ -151,6 +85,9 @@ class Membership:
         self._config = context.config
         self._table = context.table
 
+    def _is_removed(self, name: str) -> bool:
+        return name in self.pruned or name in self._table.left
+
     # events from Swim
 
     def on_joined(self, now: float, record: Member) -> None:
@@ -160,6 +97,7 @@ class Membership:
         pruned = self.pruned.pop(name, None)
         intent, _ = self._recent.pop(name, (None, 0.0))
         self._merged.pop(name, None)
+        self.returns.confirmed.discard(name)
         if known is not None:
             if known.status is MemberStatus.FAILED and now - known.gone_at < self._config.flap_timeout:
                 self.flaps[name] += 1
@@ -219,6 +157,7 @@ class Membership:
         if intent.ltime <= known.ltime and not was_overtaken:
             return False
         self._merged.pop(intent.node, None)
+        self.returns.confirmed.discard(intent.node)
         member = replace(known, ltime=intent.ltime)
         if known.status is MemberStatus.ALIVE:
             member = replace(member, status=MemberStatus.LEAVING)
@@ -235,8 +174,12 @@ class Membership:
 
     def apply_join_intent(self, now: float, intent: JoinIntent) -> bool:
         """Apply a join intent (serf.go handleNodeJoinIntent). Returns whether it is new and should be gossiped."""
-        if not self._witness(intent.ltime):
-            return False
+        is_new = self._witness(intent.ltime) and self._record_join(now, intent)
+        if is_new:
+            self.returns.on_join_intent(now, intent.node)
+        return is_new
+
+    def _record_join(self, now: float, intent: JoinIntent) -> bool:
         known = self._table.get(intent.node)
         if known is None:
             return self._store_intent(now, intent)
@@ -297,6 +240,7 @@ class Membership:
                 return False
             if leave:
                 self.pruned[name] = replace(pruned, ltime=ltime)
+                self.returns.confirmed.discard(name)
                 return True
             del self.pruned[name]
         if not leave and self._relist(name, ltime):
@@ -370,7 +314,7 @@ class Membership:
         for intent in missed:
             # skip members that may have restarted, because Serf agents would prune them even if they are alive
             is_back = intent.node in living and self._context.live_record(intent.node) is None
-            if not is_back and intent.node not in self.pruned.checking:
+            if not is_back and intent.node not in self.returns.checking:
                 self._context.queues.put(now, User(intent), name=intent.node)
 
     # timers
@@ -392,6 +336,7 @@ class Membership:
                 del self.pruned[name]
             if min(pruned.until, pruned.relist_at) <= now and self._relist(name, pruned.ltime):
                 self.pruned.pop(name, None)
+        self.returns.reap()
 
     def _remind(self, now: float) -> None:
         """Send a leave intent to members that are listed as leaving but still answer, so that they refute it.
@@ -474,10 +419,9 @@ class Membership:
     def _remove_pruned(self, now: float, member: SerfMember) -> None:
         name = member.name
         self._cancel_prune(name)
-        record = self._context.swim.members.get(name) or member.record
         until = now + self._config.prune_memory
         relist_at = now + self._config.relist_timeout
-        self.pruned.add(name, Pruned(record.incarnation, member.ltime, until, relist_at))
+        self.pruned.add(name, Pruned(member.ltime, until, relist_at))
         self._remove(name)
 
     def _relist(self, name: str, ltime: int) -> bool:

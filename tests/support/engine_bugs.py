@@ -110,7 +110,7 @@ ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "no reconnects": (skip(Membership, "choose_failed"), "partition-heals", ("convergence",)),
     "prunes forgotten": (skip(PrunedMembers, "add"), "zombie-after-prune", ("zombie",)),
     "older leave intent accepted": (older_leave_intent_accepted, "late-intents", ("convergence",)),
-    "equal leave intent accepted": (equal_leave_intent_accepted, "restart-without-udp", ("convergence",)),
+    "equal leave intent accepted": (equal_leave_intent_accepted, "leave-twice", ("quiet",)),
     "older join intent accepted": (older_join_intent_accepted, "late-join-intent", ("convergence",)),
     "event delivered twice": (event_delivered_twice, "udp-cut", ("delivery",)),
     "event lost": (event_lost, "tcp-cut", ("delivery",)),

@@ -35,6 +35,7 @@ def test_a_failure_has_a_source_and_a_time_that_a_force_leave_keeps(node: SerfDr
     node.run(1)
     node.leave_intent("b", 3)
     assert node.member("b").gone_at == 1
+    node.join_intent("b", 4)
     node.alive("b", inc=2)
     assert node.member("b").gone_at == 0.0
 
@@ -102,9 +103,6 @@ def test_an_intent_about_an_unknown_name_is_gossiped_once_and_stored_for_five_mi
     assert node.gossip() == []
     node.alive("b")
     assert node.status("b") is LEAVING
-    node.leaves("b")
-    node.alive("b", inc=2)
-    assert node.status("b") is ALIVE
     node.run(316)
     node.alive("c")
     assert node.status("c") is ALIVE

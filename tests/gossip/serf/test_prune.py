@@ -6,10 +6,10 @@ import pytest
 
 from moot.gossip.config import SerfConfig
 from moot.gossip.messages.member import SwimStatus
-from moot.gossip.messages.serf import LeaveIntent
-from moot.gossip.messages.swim import Ack, Ping
+from moot.gossip.messages.serf import JoinIntent, LeaveIntent
+from moot.gossip.messages.swim import Ack, Ping, User
 from moot.gossip.record import Address
-from moot.gossip.serf import membership
+from moot.gossip.serf import membership, returns
 from moot.gossip.serf.core import PRUNE_LEAD
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.membership import PRUNED_MAX, Pruned
@@ -81,6 +81,7 @@ def test_a_prune_is_cancelled_when_the_member_returns(back: str) -> None:
         node.join_intent("b", 10)
     else:
         node.leaves("b")
+        node.join_intent("b", 10)
         node.alive("b", inc=2)
     node.leave_intent("b", 11)
     node.run(DELAY + 1, *SERF_TIMERS)
@@ -97,7 +98,7 @@ def test_the_local_member_is_never_removed(node: SerfDriver) -> None:
 def test_the_number_of_entries_is_limited_and_the_oldest_are_dropped() -> None:
     pruned = SerfDriver().serf.membership.pruned
     for number in range(PRUNED_MAX + 1):
-        pruned.add(f"n{number}", Pruned(1, 1, 0.0, 0.0))
+        pruned.add(f"n{number}", Pruned(1, 0.0, 0.0))
     assert len(pruned) == PRUNED_MAX
     assert "n0" not in pruned
 
@@ -115,7 +116,7 @@ def test_old_messages_do_not_bring_a_pruned_member_back() -> None:
     assert node.serf.counters.guard_refusals == 2
 
 
-def test_a_member_with_a_higher_incarnation_returns_and_is_not_leaving() -> None:
+def test_a_member_that_returns_while_its_prune_spreads_is_not_leaving() -> None:
     node = after_prune()
     node.leave_intent("b", 9, prune=True)
     assert node.gossip() == []
@@ -124,15 +125,37 @@ def test_a_member_with_a_higher_incarnation_returns_and_is_not_leaving() -> None
     node.gossip_all()
     node.join_intent("b", 11)  # older than the last prune
     node.receive(alive("b", 4))
+    node.run(1.0)
+    node.reply(pings(node)[-1], Ack(1))
     node.leave_intent("b", 12, prune=True)
     assert (node.status("b"), node.ltime("b")) == (ALIVE, 12)
     assert node.gossip() == []
 
 
-def test_a_member_returns_after_a_newer_join_intent() -> None:
+@pytest.mark.parametrize("prune", [False, True])
+def test_a_late_message_with_a_higher_incarnation_does_not_undo_a_removal(node: SerfDriver, prune: bool) -> None:
+    node.in_status("b", FAILED)
+    node.leave_intent("b", 7)
+    node.join_intent("b", 8)  # a return that has ended before the removal
+    node.leave_intent("b", 9, prune=prune)
+    node.receive(alive("b", 5))
+    node.run(1.0)
+    node.fail(pings(node)[-1])
+    assert node.status("b") is (None if prune else LEFT)
+
+
+def test_a_member_that_has_left_returns_with_the_latest_incarnation_when_it_answers(node: SerfDriver) -> None:
+    node.in_status("b", LEFT)
+    node.receive(alive("b", 5), alive("b", 7), alive("b", 6))
+    node.run(1.0)
+    node.reply(pings(node)[-1], Ack(1))
+    assert (node.status("b"), node.member("b").record.incarnation) == (ALIVE, 7)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_member_returns_at_once_with_a_newer_join_intent(order: int) -> None:
     node = after_prune()
-    node.join_intent("b", 10)
-    node.receive(alive("b", 1))
+    node.receive(*[User(JoinIntent(10, "b")), alive("b", 1)][::order])
     assert (node.status("b"), node.ltime("b")) == (ALIVE, 10)
 
 
@@ -175,7 +198,9 @@ def test_forged_alive_messages_do_not_keep_the_real_address_from_being_pinged() 
 @pytest.mark.parametrize("addresses", [[HERE], [FORGED, HERE]])
 def test_no_address_is_pinged_when_the_member_has_returned_before(addresses: list[Address]) -> None:
     node = after_prune()
-    node.receive(*(alive("b", 3, at=at) for at in addresses), alive("b", 4, at=HERE))
+    node.receive(*(alive("b", 3, at=at) for at in addresses))
+    node.join_intent("b", 10)
+    node.receive(alive("b", 4, at=HERE))
     node.run(1.0)
     assert pings(node) == []
     node.dies("b")
@@ -207,7 +232,7 @@ def test_a_peer_that_missed_the_prune_receives_it_again() -> None:
     node = after_prune()
     node.sync(push_pull({"b": 0}), [member("b", 1)])  # a restart is possible until the ping ends
     assert node.gossip() == []
-    node.serf.membership.pruned.checking.clear()
+    node.serf.membership.returns.checking.clear()
     for _ in range(3):
         node.sync(push_pull({"b": 4}), [member("b", 3, SwimStatus.DEAD)])
     assert node.gossip() == [LeaveIntent(9, "b", True)]
@@ -264,4 +289,4 @@ def test_forged_prunes_open_a_limited_number_of_connections() -> None:
     node.run(40.0)  # until Swim has forgotten them
     node.alive(*names)
     node.run(1.0)
-    assert len(node.opened(Ping)) == membership.CHECKS_MAX
+    assert len(node.opened(Ping)) == returns.CHECKS_MAX
