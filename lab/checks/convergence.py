@@ -18,6 +18,7 @@ from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Seen
 from moot.lab.model.symptoms import Claim, Truth
 from moot.lab.model.views import GONE, Status
+from moot.lab.model.world import World
 from moot.lab.model.world.epochs import Disturbance, Epoch
 from moot.lab.model.world.processes import Process, Span
 from moot.lab.model.world.rumours import Doubt, Rumour
@@ -40,8 +41,10 @@ class Convergence(Checker):
         return [Observable.MEMBERS]
 
     def slowdown(self, review: Review, pace: float) -> float:
-        """Each member that stays dead wastes its share of the attempts to reconnect."""
-        return max([1, *(len(epoch.crashed) for epoch in review.epochs if epoch.span.lasts(self.within * pace))])
+        """An attempt to reconnect goes to a random failed member, so each one that is down wastes its share."""
+        usual = self.within * pace
+        lasting = (epoch for epoch in review.epochs if epoch.span.lasts(usual))
+        return max([1, *(_reconnect_targets(review.world, epoch, epoch.began + usual) for epoch in lasting)])
 
     def judge(self, review: Review) -> Verdict:
         alive = RunningIsAlive(review, self.within, excuses_splits=self.excuse_splits)
@@ -50,6 +53,18 @@ class Convergence(Checker):
         success = holds(f"views agreed at most {took(tally.slowest)} after a disturbance", slowest=tally.slowest)
         verdict = tally.agreement(success, failure=f"views did not converge within {took(self.within)}")
         return verdict.noting(describe_outsiders(review))
+
+
+def _reconnect_targets(world: World, epoch: Epoch, at: float) -> int:
+    """Among how many members an attempt to reconnect chooses. Any running member will do, so these count as one."""
+    failed = {
+        member
+        for observer in epoch.awake
+        for member in world.claims.changed_in(observer)
+        if world.claims.at(observer, member, at).status is Status.FAILED
+    }
+    running = {member for member in failed if epoch.truth(member) is Truth.RUNNING}
+    return len({*epoch.crashed, *failed} - running) + bool(running)
 
 
 class RunningIsAlive(ViewPromise):

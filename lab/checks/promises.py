@@ -101,6 +101,11 @@ class Promise(ABC, Generic[Subject]):
         """The times at which the lab could not read what it needs from an observer."""
         return ()
 
+    def noise_in(self, epoch: Epoch) -> Hindrance | None:
+        """The fault that makes the network unreliable, if this review takes that as an excuse."""
+        is_excused = Doubt.NOISE in self.review.excusing and epoch.noise
+        return Hindrance(self.world.name_of(epoch.noise[0])) if is_excused else None
+
 
 class ViewPromise(Promise[str]):
     """A promise about the entry for a member in an observer's list."""
@@ -120,8 +125,8 @@ class ViewPromise(Promise[str]):
         premise = self.condition(epoch, observer, subject)
         if not isinstance(premise, Disturbance):
             return premise
-        if Doubt.NOISE in self.review.excusing and epoch.noise:
-            return Hindrance(self.world.name_of(epoch.noise[0]))
+        if noise := self.noise_in(epoch):
+            return noise
         if self.world.needs_majority(observer.agent, subject) and not epoch.has_quorum(observer.agent):
             return Hindrance("a missing majority")
         return premise

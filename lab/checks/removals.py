@@ -121,15 +121,25 @@ class _RemovalIsShown(ViewPromise):
         return [_Ban(span, removal, self._news_of(removal)) for span, removal in spans if span and span.seconds > 0]
 
     def _misses_restart(self, removal: Removal) -> bool:
-        """Whether the sender has been cut off since the member's last start. It then removes an earlier process."""
+        """Whether the sender cannot have heard of the member's last start. It then removes an earlier process."""
         started = [each for each in self.world.by_member.get(removal.member, ()) if each.began <= removal.at]
         if len(started) < 2:
             return False
         last = started[-1]
-        return not any(
-            removal.sender in epoch.links.reached_from([last.agent], epoch.gossiping)
-            for epoch in self.review.epochs.during(Span(last.began, removal.at))
-        )
+        witnesses: set[str] = set()
+        for epoch in self.review.epochs.during(Span(last.began, removal.at)):
+            if last.covers(epoch.began):
+                witnesses |= epoch.links.reached_from([last.agent], epoch.gossiping)
+            if any(self._sender_reaches(removal, agent, epoch) for agent in witnesses & epoch.gossiping):
+                return False
+        return True
+
+    def _sender_reaches(self, removal: Removal, agent: str, epoch: Epoch) -> bool:
+        """A path is not enough, because members need time to find each other after a partition."""
+        has_path = removal.sender in epoch.links.reached_from([agent], epoch.gossiping)
+        before = Span(epoch.began, min(epoch.ended, removal.at))
+        listed_at = self.world.claims.first_time(removal.sender, epoch.up[agent].member, [Status.ALIVE], before)
+        return removal.sender == agent or (has_path and listed_at < inf)
 
     def _news_of(self, removal: Removal) -> News:
         return News(

@@ -85,7 +85,7 @@ class MajorityAgrees(Promise[str]):
         if self._calm_only and not (epoch.is_calm and self._servers <= epoch.agents_up):
             return Hindrance("a fault or a missing server")
         if observer.agent in electorate.majority:
-            return epoch.disturbance
+            return self.noise_in(epoch) or epoch.disturbance
         return Hindrance("a missing majority") if observer.votes else None
 
     def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:

@@ -54,6 +54,8 @@ class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
     """For how many seconds after an election the servers may keep such a client without a heartbeat."""
     needs_majority: bool = False
     """Whether its list changes only while it belongs to a connected majority."""
+    needs_admission: bool = False
+    """Whether a new process belongs to the pool only after the lab has asked a peer to add it."""
     voters: tuple[tuple[str, str], ...] = ()
     """Names and values, such as `role` and `master`. A majority also needs most of the members that have them."""
     disturbing: tuple[str, ...] = ()

@@ -4,8 +4,8 @@ They are the checkers in `STANDING`, whose default bounds the program's pace str
 its recipe. A scenario's `[[expect]]` adds a checker, changes the bounds of a promise, or switches it off.
 
 A standing promise is more lenient than an `[[expect]]`, because nobody has chosen it for the run. It says nothing if
-its premise never lasted for its bound, as when nobody crashed. It promises nothing about views while the network is
-noisy. And it has the options in `STANDING`.
+its premise never lasted for its bound, as when nobody crashed. It promises nothing about views or values while the
+network is noisy. And it has the options in `STANDING`.
 """
 
 from collections.abc import Iterator, Mapping

@@ -301,7 +301,9 @@ class World:
         return any(self.claims.first_time(process.agent, each, [Status.ALIVE], so_far) < until for each in others)
 
     def is_turned_away(self, process: Process, until: float) -> bool:
-        """Whether a process is alone because its start has failed, as when the command that adds it is refused."""
+        """Whether a process is alone because the lab has given up on adding it to the pool."""
+        if not process.start.coverage.needs_admission:
+            return False
         for command in self.commands:
             match command.operation:
                 case op.StartOperation(members) if command.error and process.member in members:

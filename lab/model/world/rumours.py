@@ -7,7 +7,7 @@ spreads from them along the links that work, and a process that has only heard i
 
 import enum
 from collections.abc import Callable, Iterator, Mapping, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from itertools import combinations, groupby
 from math import inf
@@ -213,7 +213,8 @@ class Rumours:
             if isinstance(command.operation, op.Custom) and is_disturbing(world, command):
                 yield self._throughout(Doubt.CONFUSION, _request(self._name_of(command.operation), command))
         yield from self._while(Doubt.HANDICAP, self._without_majority)
-        yield from self._while(Doubt.NOISE, self._noise)
+        for rumour in self._while(Doubt.NOISE, self._noise):
+            yield self._until_delivered(rumour)
         for overload in self._overloads:
             yield self._throughout(Doubt.OVERLOAD, Cause(str(overload), Span(overload.began, overload.at)))
 
@@ -318,6 +319,13 @@ class Rumours:
 
     def _noise(self, epoch: Epoch) -> _Reasons:
         return {self._fault(fault, epoch): self._everyone for fault in epoch.noise}
+
+    def _until_delivered(self, noise: Rumour) -> Rumour:
+        """Messages that were held up still arrive after the fault has ended. The delays of several faults add up."""
+        began, ended = noise.span
+        faults = {fault for epoch in self._epochs.during(noise.span) for fault in epoch.noise}
+        delay = sum(fault.delay for fault in faults if isinstance(fault, op.Delay | op.Reorder))
+        return replace(noise, span=Span(began, ended + delay))
 
 
 def _request(text: str, command: Command) -> Cause:

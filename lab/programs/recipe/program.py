@@ -214,6 +214,7 @@ class RecipeProgram:
             sends_heartbeats=recipe.heartbeats is not None,
             failover=recipe.heartbeats.failover if recipe.heartbeats else 0.0,
             needs_majority=members.needs_majority,
+            needs_admission=recipe.added.after is not None,
             voters=tuple(members.voters.items()),
             disturbing=tuple(name for name, action in recipe.operations.items() if action.disturbs),
             commands=tuple(

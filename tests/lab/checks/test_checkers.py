@@ -156,7 +156,7 @@ def test_a_majority_needs_most_of_the_voters(masters: str, is_judged: bool) -> N
 @pytest.mark.parametrize(("error", "is_judged"), [("", True), ("the pool did not take b", False)])
 def test_a_process_that_was_turned_away_does_not_count_for_a_majority(error: str, is_judged: bool) -> None:
     restart = [crash(5, "b"), life(6, "b", "started"), Command(7, Start(("b",)), seconds=2, error=error)]
-    run = covered(history(restart, crash(10, "c")), replace(POLLED, needs_majority=True))
+    run = covered(history(restart, crash(10, "c")), replace(POLLED, needs_majority=True, needs_admission=True))
     assert ("a c dead-as-alive" in symptoms(run, "detection")) is is_judged
 
 

@@ -125,6 +125,14 @@ def test_a_sender_that_was_cut_off_since_a_restart_prunes_an_earlier_process(hea
     assert outcome(history(fault(5, healed_at, "partition a"), restart, prune(20, "c"), views), "zombie") == expected
 
 
+def test_a_sender_hears_of_a_restart_only_when_it_has_found_the_others_again() -> None:
+    restart = [crash(6, "c"), saw(9, "a", "b", "failed"), life(10, "c", "started"), crash(12, "c")]
+    missed = history(
+        fault(5, 15, "partition a"), restart, prune(20, "c"), saw(21, "a", "c", "none"), saw(30, "a", "b", "alive")
+    )
+    assert outcome(missed, "zombie", within=10.0) == "unknown"
+
+
 def leave_seen_as_failure(observers: str) -> list[Record]:
     return [life(10, "c", "leaving"), life(11, "c", "left"), *(saw(11, each, "c", "failed") for each in observers)]
 

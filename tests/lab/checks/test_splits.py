@@ -1,14 +1,16 @@
 """`excuse-splits` excuses a split that operations have made final, and no other."""
 
 import pytest
+from msgspec.structs import replace
 
 from moot.gossip.serf.membership import Membership
 from moot.lab.checks.verdicts import Outcome
+from moot.lab.model.coverage import MOOT
 from moot.lab.model.history.records import Command
 from moot.lab.model.operations import Start
 from moot.lab.model.scenario import Expect, Step
 from moot.lab.runs.simulated import run
-from tests.support.runs import crash, force_leave, history, pause, saw, started, verdict
+from tests.support.runs import covered, crash, force_leave, history, pause, saw, started, verdict
 from tests.support.simulated import do, scenario_of
 
 
@@ -38,11 +40,20 @@ def test_a_moved_member_is_expected_back_only_if_it_has_an_address_to_join(
     assert verdict(history(crash(5, "c"), *noticed, *moved), "convergence", excuse_splits=True).outcome is outcome
 
 
-@pytest.mark.parametrize(("error", "outcome"), [("the pool did not take c", Outcome.HOLDS), ("", Outcome.VIOLATED)])
-def test_a_member_may_stay_alone_only_if_its_start_has_failed(error: str, outcome: Outcome) -> None:
+@pytest.mark.parametrize(
+    ("needs_admission", "error", "outcome"),
+    [
+        (True, "the pool did not take c", Outcome.HOLDS),
+        (True, "", Outcome.VIOLATED),
+        (False, "not ready", Outcome.VIOLATED),
+    ],
+)
+def test_a_member_may_stay_alone_only_if_the_lab_has_failed_to_add_it(
+    needs_admission: bool, error: str, outcome: Outcome
+) -> None:
     noticed = saw(8, "a", "c", "failed"), saw(8, "b", "c", "failed")
     start = started(11, "c"), saw(11, "c", "c", "alive"), Command(12, Start(("c",), fresh=True), 2, error)
-    alone = history(crash(5, "c"), *noticed, *start)
+    alone = covered(history(crash(5, "c"), *noticed, *start), replace(MOOT, needs_admission=needs_admission))
     assert verdict(alone, "convergence", excuse_splits=True).outcome is outcome
 
 

@@ -154,6 +154,29 @@ def test_a_promise_that_the_timeout_cuts_short_keeps_the_run_from_passing(monkey
     assert simulate(replace(scenario_of(do("cut 3", "kill 3")), timeout=10.0), 1).exit_code == 2
 
 
+@pytest.mark.parametrize(("status", "expected"), [("failed", []), ("left", ["convergence"])])
+def test_a_member_that_is_down_and_listed_as_failed_delays_a_reconnect(status: str, expected: list[str]) -> None:
+    split = [*fault(5, 20, "partition a"), saw(8, "a", "b", "failed"), saw(250, "a", "b", "alive")]
+    leave = [life(10, "c", "leaving"), life(11, "c", "left"), saw(11, "b", "c", "left"), saw(12, "a", "c", status)]
+    assert failures(result_of(history(split, leave, end=400))) == expected
+
+
+@pytest.mark.parametrize(("revived_at", "expected"), [(42, []), (80, ["resurrection"])])
+def test_noise_lasts_until_the_last_delayed_message_has_arrived(revived_at: float, expected: list[str]) -> None:
+    delays = [*fault(5, 8, "reorder 50% 20s"), *fault(5, 8, "reorder 50% 16s udp")]
+    views = [saw(9, name, "c", "failed") for name in "ab"]
+    revival = [saw(revived_at, "a", "c", "alive"), saw(revived_at + 5, "a", "c", "failed")]
+    assert failures(result_of(history(delays, crash(6, "c"), views, revival))) == expected
+
+
+@pytest.mark.parametrize(("operation", "expected"), [("loss 30%", []), ("duplicate 30%", ["same-value"])])
+def test_a_standing_promise_asks_for_no_leader_on_a_noisy_network(operation: str, expected: list[str]) -> None:
+    leaders = [Value(1, name, "leader", "a") for name in "abc"]
+    election = [Value(80, "b", "leader", ""), Value(82, "b", "leader", "a")]
+    run = covered(history(leaders, fault(5, 90, operation), election), POLLED)
+    assert failures(result_of(run, Expect(check="same-value", lenient=True))) == expected
+
+
 def test_the_survivor_of_a_mass_outage_gets_more_time() -> None:
     assert simulate(scenario_of(do("pause 2-7"), size=7), 1).as_expected
 
