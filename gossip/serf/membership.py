@@ -19,7 +19,7 @@ from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import MemberChange, MemberEvent, MemberLeaving
 from moot.gossip.serf.lamport import LTIME_MAX, LamportClock
 from moot.gossip.serf.members import MemberStatus, SerfMember, entry_size
-from moot.gossip.serf.returns import Returns
+from moot.gossip.serf.returns import ANY_INCARNATION, Returns
 from moot.gossip.swim.members import MEMBERS_MAX
 from moot.gossip.swim.push_pull import MERGE_PAUSE
 
@@ -40,12 +40,13 @@ PRUNED_MAX = 8192
 
 
 class Pruned(Struct, frozen=True):
-    """The Lamport time of a member when it was pruned.
+    """The incarnation and Lamport time of a member when it was pruned.
 
     The entry expires at `until`. After `relist_at` the member is listed again if Swim still considers it alive. Both
     are seconds on the driver's clock.
     """
 
+    incarnation: int
     ltime: int
     until: float
     relist_at: float
@@ -68,7 +69,7 @@ class Membership:
     def __init__(self, context: SerfContext) -> None:
         self.clock = LamportClock()
         self.pruned = PrunedMembers()
-        self.returns = Returns(context, self._is_removed)
+        self.returns = Returns(context, self._removed_with)
         self.flaps: Counter[str] = Counter()
         """How many times each member came back within the flap timeout after a failure."""
         self._recent: dict[str, tuple[JoinIntent | LeaveIntent, float]] = {}
@@ -85,8 +86,14 @@ class Membership:
         self._config = context.config
         self._table = context.table
 
-    def _is_removed(self, name: str) -> bool:
-        return name in self.pruned or name in self._table.left
+    def _removed_with(self, name: str) -> int | None:
+        """The incarnation with which a member has left or was pruned. None if it was not, or is live in Swim."""
+        if not (name in self.pruned or name in self._table.left) or self._context.live_record(name) is not None:
+            return None
+        if name in self.pruned:
+            return self.pruned[name].incarnation
+        # as long as Swim remembers the member, it drops old messages itself
+        return ANY_INCARNATION if name in self._context.swim.members else self._table[name].record.incarnation
 
     # events from Swim
 
@@ -97,7 +104,7 @@ class Membership:
         pruned = self.pruned.pop(name, None)
         intent, _ = self._recent.pop(name, (None, 0.0))
         self._merged.pop(name, None)
-        self.returns.confirmed.discard(name)
+        self.returns.forget(name)
         if known is not None:
             if known.status is MemberStatus.FAILED and now - known.gone_at < self._config.flap_timeout:
                 self.flaps[name] += 1
@@ -157,7 +164,7 @@ class Membership:
         if intent.ltime <= known.ltime and not was_overtaken:
             return False
         self._merged.pop(intent.node, None)
-        self.returns.confirmed.discard(intent.node)
+        self.returns.forget(intent.node)
         member = replace(known, ltime=intent.ltime)
         if known.status is MemberStatus.ALIVE:
             member = replace(member, status=MemberStatus.LEAVING)
@@ -240,7 +247,7 @@ class Membership:
                 return False
             if leave:
                 self.pruned[name] = replace(pruned, ltime=ltime)
-                self.returns.confirmed.discard(name)
+                self.returns.forget(name)
                 return True
             del self.pruned[name]
         if not leave and self._relist(name, ltime):
@@ -419,9 +426,10 @@ class Membership:
     def _remove_pruned(self, now: float, member: SerfMember) -> None:
         name = member.name
         self._cancel_prune(name)
+        record = self._context.swim.members.get(name) or member.record
         until = now + self._config.prune_memory
         relist_at = now + self._config.relist_timeout
-        self.pruned.add(name, Pruned(member.ltime, until, relist_at))
+        self.pruned.add(name, Pruned(record.incarnation, member.ltime, until, relist_at))
         self._remove(name)
 
     def _relist(self, name: str, ltime: int) -> bool:

@@ -44,7 +44,12 @@ class Convergence(Checker):
         """An attempt to reconnect goes to a random failed member, so each one that is down wastes its share."""
         usual = self.within * pace
         lasting = (epoch for epoch in review.epochs if epoch.span.lasts(usual))
-        return max([1, *(_reconnect_targets(review.world, epoch, epoch.began + usual) for epoch in lasting)])
+        targets = (
+            _reconnect_targets(review.world, epoch, observer, epoch.began + usual)
+            for epoch in lasting
+            for observer in epoch.awake
+        )
+        return max([1, *targets])
 
     def judge(self, review: Review) -> Verdict:
         alive = RunningIsAlive(review, self.within, excuses_splits=self.excuse_splits)
@@ -55,11 +60,10 @@ class Convergence(Checker):
         return verdict.noting(describe_outsiders(review))
 
 
-def _reconnect_targets(world: World, epoch: Epoch, at: float) -> int:
+def _reconnect_targets(world: World, epoch: Epoch, observer: str, at: float) -> int:
     """Among how many members an attempt to reconnect chooses. Any running member will do, so these count as one."""
     failed = {
         member
-        for observer in epoch.awake
         for member in world.claims.changed_in(observer)
         if world.claims.at(observer, member, at).status is Status.FAILED
     }

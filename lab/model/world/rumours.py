@@ -323,9 +323,19 @@ class Rumours:
     def _until_delivered(self, noise: Rumour) -> Rumour:
         """Messages that were held up still arrive after the fault has ended. The delays of several faults add up."""
         began, ended = noise.span
-        faults = {fault for epoch in self._epochs.during(noise.span) for fault in epoch.noise}
-        delay = sum(fault.delay for fault in faults if isinstance(fault, op.Delay | op.Reorder))
-        return replace(noise, span=Span(began, ended + delay))
+        arrivals = (
+            min(epoch.ended, ended) + sum(map(_longest_delay, epoch.noise))
+            for epoch in self._epochs.during(noise.span)
+            if epoch.began < ended
+        )
+        return replace(noise, span=Span(began, max(arrivals, default=ended)))
+
+
+def _longest_delay(fault: op.Fault) -> float:
+    """For how many seconds a fault can hold up a message."""
+    if not isinstance(fault, op.LinkOperation):
+        return 0.0
+    return fault.effect.delay + fault.effect.jitter + fault.effect.reorder_delay
 
 
 def _request(text: str, command: Command) -> Cause:

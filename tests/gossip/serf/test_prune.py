@@ -7,7 +7,7 @@ import pytest
 from moot.gossip.config import SerfConfig
 from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent
-from moot.gossip.messages.swim import Ack, Ping, User
+from moot.gossip.messages.swim import Ack, PacketMessage, Ping, User
 from moot.gossip.record import Address
 from moot.gossip.serf import membership, returns
 from moot.gossip.serf.core import PRUNE_LEAD
@@ -98,7 +98,7 @@ def test_the_local_member_is_never_removed(node: SerfDriver) -> None:
 def test_the_number_of_entries_is_limited_and_the_oldest_are_dropped() -> None:
     pruned = SerfDriver().serf.membership.pruned
     for number in range(PRUNED_MAX + 1):
-        pruned.add(f"n{number}", Pruned(1, 0.0, 0.0))
+        pruned.add(f"n{number}", Pruned(1, 1, 0.0, 0.0))
     assert len(pruned) == PRUNED_MAX
     assert "n0" not in pruned
 
@@ -155,7 +155,7 @@ def test_a_member_that_has_left_returns_with_the_latest_incarnation_when_it_answ
 @pytest.mark.parametrize("order", [1, -1])
 def test_a_member_returns_at_once_with_a_newer_join_intent(order: int) -> None:
     node = after_prune()
-    node.receive(*[User(JoinIntent(10, "b")), alive("b", 1)][::order])
+    node.receive(*[User(JoinIntent(10, "b")), alive("b", 4)][::order])
     assert (node.status("b"), node.ltime("b")) == (ALIVE, 10)
 
 
@@ -195,12 +195,42 @@ def test_forged_alive_messages_do_not_keep_the_real_address_from_being_pinged() 
     assert len(pings(node)) == 2
 
 
+@pytest.mark.parametrize("intent_at", [1, 2])
+def test_a_join_intent_does_not_vouch_for_an_old_address(node: SerfDriver, intent_at: int) -> None:
+    node.in_status("b", LEFT)
+    node.serf.swim.members.drop("b")
+    messages: list[PacketMessage] = [alive("b", 1, at=OTHER), alive("b", 2, at=HERE)]
+    messages.insert(intent_at, User(JoinIntent(20, "b")))
+    node.receive(*messages)
+    assert (node.status("b"), node.member("b").address) == (ALIVE, HERE)
+
+
+def test_a_message_that_arrives_during_a_failing_ping_gets_its_own() -> None:
+    node = after_prune()
+    node.receive(alive("b", 3))
+    node.run(1.0)
+    node.receive(alive("b", 4))
+    for _ in range(2):
+        node.fail(pings(node)[-1])
+        node.run(1.0)
+    assert len(pings(node)) == 2
+
+
+def test_an_answer_from_before_a_newer_leave_does_not_count() -> None:
+    node = after_prune()
+    node.receive(alive("b", 4))
+    node.run(1.0)
+    node.leave_intent("b", 20)
+    node.reply(pings(node)[-1], Ack(1))
+    node.receive(alive("b", 4))
+    assert node.status("b") is None
+
+
 @pytest.mark.parametrize("addresses", [[HERE], [FORGED, HERE]])
 def test_no_address_is_pinged_when_the_member_has_returned_before(addresses: list[Address]) -> None:
     node = after_prune()
-    node.receive(*(alive("b", 3, at=at) for at in addresses))
+    node.receive(*(alive("b", 3, at=at) for at in addresses), alive("b", 4, at=HERE))
     node.join_intent("b", 10)
-    node.receive(alive("b", 4, at=HERE))
     node.run(1.0)
     assert pings(node) == []
     node.dies("b")
