@@ -26,8 +26,7 @@ def sides_of(world: World, epoch: Epoch) -> Pools:
             is_joining = _is_joining(world, observer, until)
             for subject in (each for each in members if each.agent not in sides.of(observer.agent)):
                 is_dismissed = subject.member in removed and _lists_as_left(world, observer, subject, until)
-                # a new process has addresses to join, but those in a snapshot can be out of date
-                should_join = is_joining and not _has_moved(world, subject)
+                should_join = is_joining and _is_seed(world, observer, subject)
                 if should_join or (_knows_address(world, observer, subject, epoch) and not is_dismissed):
                     sides.merge(observer.agent, subject.agent)
     return sides
@@ -50,6 +49,12 @@ def _is_joining(world: World, process: Process, until: float) -> bool:
     """Whether a process is still alone, but should find the others. One that has moved needs their address."""
     has_address = bool(process.start.peers) or not _has_moved(world, process)
     return has_address and not world.has_joined(process, until)
+
+
+def _is_seed(world: World, joining: Process, other: Process) -> bool:
+    """Whether a new process has another one's address. The addresses in a snapshot can be out of date."""
+    peers = joining.start.peers
+    return (not peers or other.agent in peers) and not _has_moved(world, other)
 
 
 def _lists_as_left(world: World, observer: Process, subject: Process, until: float) -> bool:

@@ -57,6 +57,14 @@ def test_a_member_may_stay_alone_only_if_the_lab_has_failed_to_add_it(
     assert verdict(alone, "convergence", excuse_splits=True).outcome is outcome
 
 
+@pytest.mark.parametrize(("peers", "outcome"), [(("b",), Outcome.HOLDS), (("a", "b"), Outcome.VIOLATED)])
+def test_a_new_process_cannot_join_while_all_of_its_peers_are_down(peers: tuple[str, ...], outcome: Outcome) -> None:
+    start = started(11, "c", address="new:1", peers=peers), saw(11, "c", "c", "alive", address="new:1")
+    noticed = saw(8, "a", "c", "failed"), saw(18, "a", "b", "failed")
+    alone = history(crash(5, "c"), *start, crash(11.5, "b"), *noticed)
+    assert verdict(alone, "convergence", excuse_splits=True).outcome is outcome
+
+
 def test_the_address_of_a_clone_that_has_exited_leads_nowhere() -> None:
     restart = crash(6, "c"), started(7, "c"), *(saw(8, "c", each, "alive") for each in "abc")
     clone = started(5, "c~2", member="c", address="clone:1"), crash(20, "c~2")
