@@ -12,7 +12,7 @@ from itertools import islice
 from msgspec import Struct
 from msgspec.structs import replace
 
-from moot.gossip.messages.member import Member
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, SerfPushPull
 from moot.gossip.messages.swim import User
 from moot.gossip.serf.context import SerfContext, SerfState
@@ -296,6 +296,7 @@ class Membership:
             rest = partial(self._merge_times, newer[TIMES_MAX:], gone, members)
             self._merge_timer = self._context.timers.set(MERGE_PAUSE, rest)
         missed = []
+        later = []
         for name, ltime in newer[:TIMES_MAX]:
             member = self._table.get(name)
             if member is not None and ltime <= member.ltime:
@@ -304,12 +305,28 @@ class Membership:
             pruned = self.pruned.get(name)
             if pruned is not None and ltime < pruned.ltime:
                 missed.append(LeaveIntent(pruned.ltime, name, True))
-            elif name not in gone:
+            elif name in gone:
+                continue
+            elif pruned is not None:
+                later.append(JoinIntent(ltime, name))
+            else:
                 self.apply_join_intent(now, JoinIntent(ltime, name))
                 if member is not None:
                     self._merged[name] = ltime
+        if later:
+            self._merge_returns(now, later, members)
         if missed:
             self._repeat_prunes(now, missed, members)
+
+    def _merge_returns(self, now: float, later: Sequence[JoinIntent], members: Collection[Member]) -> None:
+        """Apply the times that a peer has for pruned members, if it takes these members to be alive.
+
+        For any other member, a time after the prune is more likely that of a force-leave.
+        """
+        alive = {member.name for member in members if member.status is SwimStatus.ALIVE}
+        for intent in later:
+            if intent.node in alive:
+                self.apply_join_intent(now, intent)
 
     def _repeat_prunes(self, now: float, missed: Sequence[LeaveIntent], members: Collection[Member]) -> None:
         """Repeat the prunes that a peer has missed. `members` is that peer's table.

@@ -302,6 +302,15 @@ def test_a_running_member_receives_the_prune_again_and_is_listed_after_two_minut
     assert (node.status("b"), node.ltime("b")) == (ALIVE, PRUNED_AT)
 
 
+@pytest.mark.parametrize(("at_peer", "status"), [(SwimStatus.ALIVE, ALIVE), (SwimStatus.SUSPECT, None)])
+def test_a_later_time_undoes_a_prune_only_if_the_peer_has_no_doubts(
+    at_peer: SwimStatus, status: MemberStatus | None
+) -> None:
+    node = after_unnoticed_prune()
+    node.sync(push_pull({"b": PRUNED_AT + 1}), [member("b", 1, at_peer)])
+    assert node.status("b") is status
+
+
 def test_a_running_member_is_not_listed_again_without_room(monkeypatch: pytest.MonkeyPatch) -> None:
     node = after_unnoticed_prune()
     monkeypatch.setattr(membership, "TABLE_BYTES_MAX", 18)
