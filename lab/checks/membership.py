@@ -132,7 +132,7 @@ class NeverFalls(Checker):
         for before, seen in _comparable_views(review):
             judged += 1
             symptom = Symptom(seen.observer, seen.subject, Truth.RUNNING, Claim.OLDER)
-            if _fell(before.incarnation, seen.incarnation) and not _predates_restart(review, before, seen.at):
+            if _fell(before.incarnation, seen.incarnation) and _still_counts(review, before, seen.at):
                 text = f"incarnation of {seen.subject} fell from {before.incarnation} to {seen.incarnation}"
                 evidence.append(Evidence(seen.at, f"{seen.observer}: {text}", seen, symptom))
             if _fell(before.ltime, seen.ltime):
@@ -182,6 +182,12 @@ def _comparable_samples(review: Review) -> Iterator[tuple[Sample, Sample]]:
             if record.agent in latest:
                 yield latest[record.agent], record
             latest[record.agent] = record
+
+
+def _still_counts(review: Review, old: Seen, at: float) -> bool:
+    """Whether a view must still know an old incarnation. SWIM forgets a member some time after it is gone."""
+    is_forgotten = old.status in GONE and at - old.at >= review.world.aftermath
+    return not (is_forgotten or _predates_restart(review, old, at))
 
 
 def _predates_restart(review: Review, old: Seen, at: float) -> bool:

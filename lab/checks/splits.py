@@ -1,7 +1,7 @@
 """Finds the splits of a pool that no program could repair, because operations have removed every way back.
 
-A member can contact only those whose current addresses it has learned, and it has no reason to contact one that has
-left. So a pool stays split if, for example, both sides of a partition force each other out.
+A member can contact only those that it reaches and whose current addresses it has learned, and it has no reason to
+contact one that has left. So a pool stays split if, for example, both sides of a partition force each other out.
 """
 
 from moot.lab.model.operations import ForceLeave, Join, Leave, Prune
@@ -24,10 +24,11 @@ def sides_of(world: World, epoch: Epoch) -> Pools:
             if len(sides.of(observer.agent)) == len(members):
                 break
             is_joining = _is_joining(world, observer, until)
-            for subject in (each for each in members if each.agent not in sides.of(observer.agent)):
+            in_reach = (each for each in members if each.agent not in epoch.links.cuts(observer.agent).both_ways)
+            for subject in (each for each in in_reach if each.agent not in sides.of(observer.agent)):
                 is_dismissed = subject.member in removed and _lists_as_left(world, observer, subject, until)
                 should_join = is_joining and _is_seed(world, observer, subject)
-                if should_join or (_knows_address(world, observer, subject, epoch) and not is_dismissed):
+                if should_join or (_knows_address(world, observer, subject, until) and not is_dismissed):
                     sides.merge(observer.agent, subject.agent)
     return sides
 
@@ -62,9 +63,8 @@ def _lists_as_left(world: World, observer: Process, subject: Process, until: flo
     return latest.status in world.coverage[observer.agent].equivalents(Status.LEFT) | {Status.NONE}
 
 
-def _knows_address(world: World, observer: Process, subject: Process, epoch: Epoch) -> bool:
-    """Whether the last address at which a process has listed a member is the current one, or a join has named it."""
-    until = epoch.ended
+def _knows_address(world: World, observer: Process, subject: Process, until: float) -> bool:
+    """Whether the last address at which an observer has listed a member is this process's, or a join has named it."""
     for command in world.commands:
         match command.operation:
             case Join(members, targets) if observer.agent in members and subject.agent in targets:
@@ -72,4 +72,5 @@ def _knows_address(world: World, observer: Process, subject: Process, epoch: Epo
                     return True
     course = world.claims.course(observer.agent, subject.member, Span(observer.began, until))
     addresses = [seen.address for _, seen in course if seen.status is not Status.NONE]
-    return bool(addresses) and not world.is_old_address(subject.member, addresses[-1], epoch.began)
+    elsewhere = {process.address for process in world.by_member[subject.member]} - {subject.address}
+    return bool(addresses) and addresses[-1] not in elsewhere

@@ -409,6 +409,12 @@ def test_incarnations_and_lamport_times_never_fall_without_a_restart() -> None:
     assert outcome(history(before, restarted, samples), "never-falls") is not VIOLATED
 
 
+@pytest.mark.parametrize(("back_at", "expected"), [(20, VIOLATED), (45, HOLDS)])
+def test_a_view_may_forget_the_incarnation_of_a_member_that_is_long_gone(back_at: float, expected: Outcome) -> None:
+    run = history(saw(10, "a", "b", "failed", incarnation=3), saw(back_at, "a", "b", "alive", incarnation=2))
+    assert outcome(run, "never-falls") is expected
+
+
 def test_messages_from_before_a_restart_may_arrive_late() -> None:
     late = [
         saw(10, "a", "b", "alive", incarnation=2, ltime=5),

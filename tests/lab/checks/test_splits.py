@@ -65,6 +65,11 @@ def test_a_new_process_cannot_join_while_all_of_its_peers_are_down(peers: tuple[
     assert verdict(alone, "convergence", excuse_splits=True).outcome is outcome
 
 
+def test_a_new_process_cannot_join_while_it_is_cut_off_from_its_peers() -> None:
+    steps = do("partition 1-3"), do("clone 2"), do("kill moot-2~2", after=165.0)
+    assert run(scenario_of(*steps, do("heal"), size=4), 1).as_expected
+
+
 def test_the_address_of_a_clone_that_has_exited_leads_nowhere() -> None:
     restart = crash(6, "c"), started(7, "c"), *(saw(8, "c", each, "alive") for each in "abc")
     clone = started(5, "c~2", member="c", address="clone:1"), crash(20, "c~2")
