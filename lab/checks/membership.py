@@ -120,7 +120,8 @@ def _views_while_down(review: Review, gone: Process) -> Iterator[list[Seen]]:
 class NeverFalls(Checker):
     """A running member's incarnation and Lamport time never decrease in any view, nor does an agent's Lamport clock.
 
-    Members distinguish new messages from old ones by incarnations and Lamport times.
+    Members distinguish new messages from old ones by incarnations and Lamport times. A view may forget the
+    incarnation of a member that it has listed as gone for 30 s (times the program's pace).
     """
 
     def needs(self) -> list[Observable]:
