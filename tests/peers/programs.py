@@ -177,7 +177,15 @@ class Site(ExitStack):
     def consul_agents(self, size: int, servers: int, **settings: object) -> list[Peer]:
         """Start Consul agents, and wait until all know the leader."""
         agents = [self.consul_agent(number, servers, **settings) for number in range(1, size + 1)]
-        until(lambda: all(agent.get("/v1/status/leader") for agent in agents), "a leader")
+
+        def all_know_leader() -> bool:
+            for index, agent in enumerate(agents):
+                # a race in Consul 1.7.3 now and then crashes a client with ACLs while it starts
+                if agent.process.poll() is not None and "monitorACLMode" in agent.log_text():
+                    agents[index] = self.consul_agent(index + 1, servers, **settings)
+            return all(agent.get("/v1/status/leader") for agent in agents)
+
+        until(all_know_leader, "a leader")
         return agents
 
     def alertmanager(self, number: int, *peers: str) -> Peer:

@@ -155,7 +155,8 @@ def test_a_member_that_has_left_returns_with_the_latest_incarnation_when_it_answ
 @pytest.mark.parametrize("order", [1, -1])
 def test_a_member_returns_at_once_with_a_newer_join_intent(order: int) -> None:
     node = after_prune()
-    node.receive(*[User(JoinIntent(10, "b")), alive("b", 4)][::order])
+    messages: list[PacketMessage] = [User(JoinIntent(10, "b")), alive("b", 4)]
+    node.receive(*messages[::order])
     assert (node.status("b"), node.ltime("b")) == (ALIVE, 10)
 
 

@@ -157,8 +157,9 @@ def test_a_promise_that_the_timeout_cuts_short_keeps_the_run_from_passing(monkey
 @pytest.mark.parametrize(("status", "expected"), [("failed", []), ("left", ["convergence"])])
 def test_a_member_that_is_down_and_listed_as_failed_delays_a_reconnect(status: str, expected: list[str]) -> None:
     split = [*fault(5, 20, "partition a"), saw(8, "a", "b", "failed"), saw(250, "a", "b", "alive")]
-    leave = [life(10, "c", "leaving"), life(11, "c", "left"), saw(11, "b", "c", "left"), saw(12, "a", "c", status)]
-    assert failures(result_of(history(split, leave, end=400))) == expected
+    leave = [life(10, "c", "leaving"), life(11, "c", "left")]
+    views = [saw(11, "b", "c", "left"), saw(12, "a", "c", status)]
+    assert failures(result_of(history(split, leave, views, end=400))) == expected
 
 
 @pytest.mark.parametrize(("revived_at", "expected"), [(42, []), (80, ["resurrection"])])
