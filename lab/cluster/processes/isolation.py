@@ -14,6 +14,7 @@ import traceback
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final, NoReturn
 
 from moot.gossip.system import close_descriptors
@@ -29,6 +30,8 @@ INIT_TIMEOUT: Final = 5.0
 PID_STEP: Final = 100
 PID_STEPS: Final = 10
 """The process ids of each start begin one step above those of the previous one, and wrap around after these steps."""
+LAST_PID: Final = Path("/proc/sys/kernel/ns_last_pid")
+"""The process id that was given out last, in the namespace of the process that opens this file."""
 PIDS: Final = struct.Struct("ii")
 
 
@@ -100,7 +103,9 @@ def _skip_pids(count: int) -> None:
         return
     child = os.fork()
     if child == 0:
-        try:  # threads are cheap, and containers forbid writing to /proc/sys/kernel/ns_last_pid
+        try:
+            LAST_PID.write_text(str(os.getpid() + count - 1))
+        except OSError:  # containers forbid it; threads also use up ids, but slowly on a busy machine
             for _ in range(count - 1):
                 thread = threading.Thread()
                 thread.start()

@@ -529,14 +529,22 @@ class Supervisor:
         try:
             for startup in startups:
                 agent = self.agents[startup.name]
-                program = self._program_of(agent.name)
-                spec = self.interpreter.roster.agents[agent.name]
-                if startup.wipe and self._namespaces is not None:
-                    await self._namespaces.wipe(agent)
-                prepare = partial(program.launch, agent, spec, startup, self._attached(startup.peers))
-                await self.launcher.launch(agent, program, prepare)
+                await self._launch(agent, startup)
                 launched.append(agent)
         finally:  # an agent that cannot be launched must not leave the others half started
-            await self._scheduler.until(lambda: all(agent.state is not ProcessState.NEW for agent in launched))
             await self.set_faults(self.interpreter.faults)
             await self.launcher.wait_until_ready(launched)
+
+    async def _launch(self, agent: ClusterAgent, startup: Startup) -> None:
+        """Start an agent, and wait until its process exists.
+
+        A start is recorded when it is asked for, and the fork server creates one process at a time. If starts
+        queued up there, the checkers would count the wait against the program.
+        """
+        program = self._program_of(agent.name)
+        spec = self.interpreter.roster.agents[agent.name]
+        if startup.wipe and self._namespaces is not None:
+            await self._namespaces.wipe(agent)
+        prepare = partial(program.launch, agent, spec, startup, self._attached(startup.peers))
+        await self.launcher.launch(agent, program, prepare)
+        await self._scheduler.until(lambda: agent.state is not ProcessState.NEW)

@@ -3,6 +3,9 @@
 import os
 import signal
 import socket
+import subprocess
+import sys
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
@@ -11,13 +14,14 @@ from pathlib import Path
 import pytest
 
 from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.processes.isolation import LAST_PID
 from moot.lab.model.coverage import Observable
 from moot.lab.model.errors import Refused
-from moot.lab.model.history.records import Life, Sample
+from moot.lab.model.history.records import Life, LifeEvent, Sample
 from moot.lab.model.spec import NetworkKind, build_spec
 from tests.support.agents import do
 from tests.support.namespaces import HostSockets, children_of
-from tests.support.processes import is_running, until
+from tests.support.processes import TIMEOUT, is_running, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 
@@ -148,3 +152,41 @@ def test_the_switch_counts_traffic_and_slows_down_a_program_without_capabilities
         until(lambda: last_samples() == {"moot-1": (1, 100), "moot-2": (0, 0)}, "the samples")
         for life in cluster.history().of(Life):
             assert Observable.TRAFFIC in life.coverage.observables
+
+
+def test_members_that_wait_for_their_turn_do_not_count_as_started(tmp_path: Path) -> None:
+    """Otherwise, the checkers would blame a program for the time that a busy machine needs to create processes."""
+
+    def starts() -> int:
+        return sum(life.what is LifeEvent.STARTED for life in cluster.history().of(Life))
+
+    with run_wrapper(tmp_path, "loopback", size=4) as cluster, ThreadPoolExecutor(1) as thread:
+        do(cluster, "kill 2-4")
+        earlier = starts()
+        fork_server = int(field_of(cluster.status().agents[0].pid, "PPid"))
+        os.kill(fork_server, signal.SIGSTOP)
+        try:
+            start = thread.submit(do, cluster, "start 2-4")
+            until(lambda: starts() > earlier, "the first start")
+            time.sleep(1.0)
+            assert starts() == earlier + 1
+        finally:
+            os.kill(fork_server, signal.SIGCONT)
+        start.result()
+        assert starts() == earlier + 3
+
+
+@pytest.mark.usefixtures("user_namespaces")
+@pytest.mark.parametrize("last_pid", [LAST_PID, Path("/forbidden/file")], ids=["machine", "container"])
+def test_process_ids_are_skipped_also_where_the_last_one_cannot_be_set(last_pid: Path) -> None:
+    script = f"""
+import os, pathlib
+from moot.lab.cluster.processes import isolation
+isolation.LAST_PID = pathlib.Path("{last_pid}")
+before = os.fork() or os._exit(0)
+isolation._skip_pids(100)
+after = os.fork() or os._exit(0)
+print(after - before - 1)
+"""
+    command = ["unshare", "--map-root-user", "--pid", "--fork", sys.executable, "-c", script]
+    assert subprocess.run(command, capture_output=True, text=True, check=True, timeout=TIMEOUT).stdout == "100\n"
