@@ -179,7 +179,11 @@ def command_for(finding: Finding, file: Path) -> str:
 def print_finding(finding: Finding, file: Path, report: Path, remarks: list[str]) -> None:
     """Print a finding's title, how often it failed, its story, and how to repeat it."""
     case = finding.smallest
-    rate = f"this case in {case.failed_repeats} of {case.repeats} repeats" if case.repeats else "not repeated"
+    rate = (
+        f"this case in {case.failed_repeats} of {case.repeats} repeats"
+        if case.repeats
+        else "this case was not run again"
+    )
     title = click.style(text.printable(title_of(finding.example)), bold=True)
     click.echo(f"\n{title}    {'; '.join([*remarks, rate])}")
     story = story_of(finding.example)
