@@ -130,16 +130,17 @@ class _RemovalIsShown(ViewPromise):
         for epoch in self.review.epochs.during(Span(last.began, removal.at)):
             if last.covers(epoch.began):
                 witnesses |= epoch.links.reached_from([last.agent], epoch.gossiping)
-            if any(self._sender_reaches(removal, agent, epoch) for agent in witnesses & epoch.gossiping):
+            # a path is not enough, because members need time to find each other after a partition
+            found = [agent for agent in witnesses & epoch.gossiping if self._has_found(removal, agent, epoch)]
+            if removal.sender in epoch.links.reached_from(found, epoch.gossiping):
                 return False
         return True
 
-    def _sender_reaches(self, removal: Removal, agent: str, epoch: Epoch) -> bool:
-        """A path is not enough, because members need time to find each other after a partition."""
-        has_path = removal.sender in epoch.links.reached_from([agent], epoch.gossiping)
+    def _has_found(self, removal: Removal, agent: str, epoch: Epoch) -> bool:
+        """Whether an agent is the sender, or the sender lists it as alive during an epoch, before the removal."""
         before = Span(epoch.began, min(epoch.ended, removal.at))
         listed_at = self.world.claims.first_time(removal.sender, epoch.up[agent].member, [Status.ALIVE], before)
-        return removal.sender == agent or (has_path and listed_at < inf)
+        return agent == removal.sender or listed_at < inf
 
     def _news_of(self, removal: Removal) -> News:
         return News(
@@ -327,14 +328,12 @@ class LeaveIsShown(LeftIsGone):
             agents -= cut_off | (epoch.up.keys() - epoch.gossiping)
         processes = (epochs[0].up[agent] for agent in agents & epochs[0].up.keys())
         before = left.stopped_at - 2 * RESOLUTION
-        return {each for each in processes if self._lists(each, left, before) and self._lists(left, each, before)}
-
-    def _lists(self, observer: Process, subject: Process, at: float) -> bool:
-        """Whether a process lists another one as alive at its address, as far as the lab can tell."""
-        if not observer.start.coverage.has_list:
-            return True
-        seen = self.world.view(observer.agent, subject.member, at)
-        return seen.status is Status.ALIVE and self.world.misplacement(seen, at) is None
+        return {
+            each
+            for each in processes
+            if self.world.is_in_touch(each.agent, left.member, before)
+            and self.world.is_in_touch(left.agent, each.member, before)
+        }
 
 
 def _departure(left: Process) -> Disturbance:

@@ -317,6 +317,16 @@ class World:
             return Seen(at, observer, member, Status.NONE)
         return self.claims.at(observer, member, at)
 
+    def is_in_touch(self, observer: str, member: str, at: float) -> bool:
+        """Whether an observer would gossip to a member, because it lists it as alive at its address.
+
+        The lab cannot tell that of an observer without a member list, and assumes that it would.
+        """
+        if not self.coverage[observer].has_list:
+            return True
+        seen = self.view(observer, member, at)
+        return seen.status is Status.ALIVE and self.misplacement(seen, at) is None
+
     def as_shown(self, coverage: Coverage) -> Coverage:
         """A coverage that has the status `left` if the program has shown it, even if its recipe does not say so."""
         is_new = not coverage.has_left and coverage.program in self._programs_with_left

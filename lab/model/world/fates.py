@@ -11,7 +11,6 @@ from typing import Final, NamedTuple
 
 from moot.gossip.faults.model import MessageKind
 from moot.lab.model.history.records import RESOLUTION
-from moot.lab.model.views import Status
 from moot.lab.model.world import Removal, World
 from moot.lab.model.world.epochs import Epoch, Epochs
 from moot.lab.model.world.processes import Process, Span
@@ -87,8 +86,7 @@ def _has_recovered(world: World, epochs: Epochs, member: str, span: Span) -> boo
         at = min(epoch.ended - RESOLUTION, inside.ended)
         if len(processes := epoch.processes_of(member)) == 1:
             peers = epoch.pool_of(processes[0].agent) & epoch.agents_up
-            entries = [world.view(peer, member, at) for peer in peers if world.coverage[peer].has_list]
-            if all(seen.status is Status.ALIVE and not world.misplacement(seen, at) for seen in entries):
+            if all(world.is_in_touch(peer, member, at) for peer in peers):
                 return True
     return False
 
@@ -156,10 +154,9 @@ def _has_kept(world: World, observer: Process, prune: Removal) -> bool:
 
 
 def _may_not_hear(world: World, spreading: Sequence[Epoch], listener: Process, removal: Removal) -> bool:
-    # a sender gossips only to those that it takes to be alive, which it may not do until long after a partition
-    entry = world.view(removal.sender, listener.member, removal.at - 2 * RESOLUTION)
-    is_wrong = entry.status is not Status.ALIVE or world.misplacement(entry, removal.at) is not None
-    return (is_wrong and world.coverage[removal.sender].has_list) or any(
+    if not world.is_in_touch(removal.sender, listener.member, removal.at - 2 * RESOLUTION):
+        return True  # this can last until long after a partition
+    return any(
         epoch.noise
         or not epoch.awake >= {listener.agent, removal.sender}
         or _is_cut_off(epoch, listener, MessageKind.LEAVE_INTENT)
