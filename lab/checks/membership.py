@@ -120,8 +120,9 @@ def _views_while_down(review: Review, gone: Process) -> Iterator[list[Seen]]:
 class NeverFalls(Checker):
     """A running member's incarnation and Lamport time never decrease in any view, nor does an agent's Lamport clock.
 
-    Members distinguish new messages from old ones by incarnations and Lamport times. A view may forget the
-    incarnation of a member that it has listed as gone for 30 s (times the program's pace).
+    Members distinguish new messages from old ones by incarnations and Lamport times. So a member that a view lists as
+    gone returns only with a higher incarnation (SWIM, section 4.2). A view may forget the incarnation of a member
+    that it has listed as gone for 30 s (times the program's pace).
     """
 
     def needs(self) -> list[Observable]:
@@ -133,8 +134,7 @@ class NeverFalls(Checker):
         for before, seen in _comparable_views(review):
             judged += 1
             symptom = Symptom(seen.observer, seen.subject, Truth.RUNNING, Claim.OLDER)
-            if _fell(before.incarnation, seen.incarnation) and _still_counts(review, before, seen.at):
-                text = f"incarnation of {seen.subject} fell from {before.incarnation} to {seen.incarnation}"
+            if (text := _describe_step_back(before, seen)) and _still_counts(review, before, seen.at):
                 evidence.append(Evidence(seen.at, f"{seen.observer}: {text}", seen, symptom))
             if _fell(before.ltime, seen.ltime):
                 text = f"Lamport time of {seen.subject} fell from {before.ltime} to {seen.ltime}"
@@ -154,6 +154,16 @@ class NeverFalls(Checker):
 
 def _fell(before: int | None, after: int | None) -> bool:
     return before is not None and after is not None and after < before
+
+
+def _describe_step_back(before: Seen, seen: Seen) -> str | None:
+    """What is wrong with the incarnation of an entry that has changed, or None if it can be newer."""
+    if _fell(before.incarnation, seen.incarnation):
+        return f"incarnation of {seen.subject} fell from {before.incarnation} to {seen.incarnation}"
+    is_back = before.status in GONE and seen.status in RUNNING
+    if is_back and seen.incarnation is not None and seen.incarnation == before.incarnation:
+        return f"{seen.subject} returned with incarnation {seen.incarnation}, with which it was {before.status}"
+    return None
 
 
 def _comparable_views(review: Review) -> Iterator[tuple[Seen, Seen]]:
@@ -187,7 +197,9 @@ def _comparable_samples(review: Review) -> Iterator[tuple[Sample, Sample]]:
 
 def _still_counts(review: Review, old: Seen, at: float) -> bool:
     """Whether a view must still know an old incarnation. SWIM forgets a member some time after it is gone."""
-    is_forgotten = old.status in GONE and at - old.at >= review.world.aftermath
+    recently = Span(at - review.world.aftermath, at)
+    running_at = review.world.claims.first_time(old.observer, old.subject, RUNNING, recently)
+    is_forgotten = old.status in GONE and running_at == inf
     return not (is_forgotten or _predates_restart(review, old, at))
 
 

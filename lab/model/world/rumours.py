@@ -9,7 +9,7 @@ import enum
 from collections.abc import Callable, Iterator, Mapping, Set
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
-from itertools import combinations, groupby
+from itertools import combinations, groupby, pairwise
 from math import inf
 from typing import Final, NamedTuple, TypeAlias
 
@@ -109,12 +109,13 @@ class Rumours:
     def explaining(self, accusation: Seen, excusing: Set[Doubt], grace: float) -> Iterator[Rumour]:
         """Yield the rumours that explain an accusation, first those that the observer has at first hand.
 
-        A rumour counts until `grace` seconds after its cause has ended. `excusing` are the kinds that explain any
-        accusation.
+        A rumour counts until `grace` seconds after its cause has ended, unless it is a removal that the observer has
+        seen refuted. `excusing` are the kinds that explain any accusation.
         """
         observer, since = accusation.observer, accusation.at - grace
         doubts = {*excusing, *self._doubts_for(accusation)}
-        rumours = [each for each in self.during(accusation.subject, since, accusation.at) if each.doubt in doubts]
+        recent = self.during(accusation.subject, since, accusation.at)
+        rumours = [each for each in recent if each.doubt in doubts and not self._is_refuted(each, accusation)]
         yield from (rumour for rumour in rumours if observer in rumour.origin)
         for rumour in rumours:
             if observer not in rumour.origin and self.has_heard(observer, rumour, accusation.at):
@@ -131,6 +132,22 @@ class Rumours:
         shows_removal_as_failure = coverage.missing is Status.FAILED or not coverage.has_left
         if status is not Status.ALIVE and (status is not Status.FAILED or shows_removal_as_failure):
             yield Doubt.REMOVAL
+
+    def _is_refuted(self, rumour: Rumour, accusation: Seen) -> bool:
+        """Whether a view has shown a removal with this status before, and took it back no earlier than its sender.
+
+        Many members can accuse a silent one, each at its own time. But a request is a single piece of news, so any
+        later copy of it is older than the refutation.
+        """
+        observer = self._world.process_at(accusation.observer, accusation.at)
+        if observer is None or not isinstance(rumour.cause.about, op.ForceLeave | op.Prune):
+            return False
+        since = max(rumour.span.began, observer.began)
+        _, *changes = self._world.claims.course(observer.agent, accusation.subject, Span(since, accusation.at))
+        return any(
+            shown.status is accusation.status and back.status is Status.ALIVE and back.at >= rumour.span.ended
+            for (_, shown), (_, back) in pairwise(changes)
+        )
 
     def _may_have_accused(self, agent: str, member: str, span: Span) -> bool:
         """Whether an agent suspected or accused a member during an interval, or does not reveal its suspicions."""

@@ -415,6 +415,17 @@ def test_a_view_may_forget_the_incarnation_of_a_member_that_is_long_gone(back_at
     assert outcome(run, "never-falls") is expected
 
 
+def test_a_force_leave_does_not_refresh_the_memory_of_a_failed_member() -> None:
+    gone = [saw(10, "a", "b", "failed", incarnation=3), saw(40, "a", "b", "left", incarnation=3)]
+    assert outcome(history(gone, saw(45, "a", "b", "alive", incarnation=2)), "never-falls") is HOLDS
+
+
+@pytest.mark.parametrize(("incarnation", "expected"), [(3, VIOLATED), (4, HOLDS), (None, HOLDS)])
+def test_a_member_returns_only_with_a_higher_incarnation(incarnation: int | None, expected: Outcome) -> None:
+    run = history(saw(10, "a", "b", "failed", incarnation=3), saw(20, "a", "b", "alive", incarnation=incarnation))
+    assert outcome(run, "never-falls") is expected
+
+
 def test_messages_from_before_a_restart_may_arrive_late() -> None:
     late = [
         saw(10, "a", "b", "alive", incarnation=2, ltime=5),

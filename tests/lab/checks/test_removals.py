@@ -105,6 +105,23 @@ def test_a_removal_can_spread_for_as_long_as_its_sender_shows_it(refuted_at: flo
     assert symptoms(history(prune(20, "c"), at_sender, late), "accuracy") == expected
 
 
+@pytest.mark.parametrize(
+    ("again", "more", "expected"),
+    [
+        ("leaving", [], ["b c running-as-leaving"]),
+        ("none", [], []),  # Serf completes a prune in spite of the refutation
+        ("leaving", [prune(24, "c")], []),
+        ("leaving", [saw(20.1, "a", "c", "leaving"), saw(26, "a", "c", "alive")], []),
+    ],
+    ids=["old news", "next stage", "second request", "the sender still shows it"],
+)
+def test_a_removal_explains_nothing_more_once_it_is_refuted(
+    again: str, more: list[Record], expected: list[str]
+) -> None:
+    refuted = [prune(20, "c"), saw(21, "b", "c", "leaving"), saw(22, "b", "c", "alive")]
+    assert symptoms(history(refuted, more, saw(25, "b", "c", again)), "accuracy") == expected
+
+
 def test_a_prune_takes_the_place_of_a_force_leave() -> None:
     failed = [crash(5, "c"), saw(8, "a", "c", "failed"), saw(8, "b", "c", "failed")]
     removed = [force_leave(20, "c"), saw(20.1, "a", "c", "left"), prune(30, "c"), saw(30.1, "a", "c", "none")]
