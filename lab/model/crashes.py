@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable, Sequence
 from itertools import takewhile
-from typing import Annotated, Final
+from typing import Annotated, Final, NamedTuple
 
 from msgspec import Meta, Struct
 from msgspec.structs import replace
@@ -70,13 +70,34 @@ def last_output(text: str) -> LastOutput | None:
     unframed = (_GROUP_BORDER.sub("", line.rstrip()) for line in text.splitlines())
     lines = [_shortened(line) for line in unframed if line.strip()]
     recent = max(0, len(lines) - RECENT_LINES)
-    for pattern, first in ((_FATAL, 0), (_EXCEPTION, recent), (_FATAL_LOG_LINE, recent)):
-        for index in reversed(range(first, len(lines))):
-            if found := pattern.search(lines[index]):
-                following = sum(not line[0].isspace() for line in lines[index + 1 :])
-                is_last = pattern is _EXCEPTION and following <= EPILOGUE_MAX
-                return replace(_report(lines, index, found[0]), ends_in_exception=is_last)
+    if fatal := _find_last(_FATAL, lines, 0):
+        return _report(lines, *fatal)
+    exception = _find_last(_EXCEPTION, lines, recent)
+    # a process that announces its exit after an exception has survived that
+    if announcement := _find_last(_FATAL_LOG_LINE, lines, _end_of(exception, lines) if exception else recent):
+        return _report(lines, *announcement)
+    if exception:
+        following = sum(not line[0].isspace() for line in lines[exception.line + 1 :])
+        return replace(_report(lines, *exception), ends_in_exception=following <= EPILOGUE_MAX)
     return LastOutput(tuple(lines[-TAIL_LINES:])) if lines else None
+
+
+class _Found(NamedTuple):
+    line: int
+    message: str
+
+
+def _find_last(pattern: re.Pattern[str], lines: Sequence[str], first: int) -> _Found | None:
+    for index in reversed(range(first, len(lines))):
+        if found := pattern.search(lines[index]):
+            return _Found(index, found[0])
+    return None
+
+
+def _end_of(exception: _Found, lines: Sequence[str]) -> int:
+    """The index of the first line after an exception. In Python and Rust, its message comes last."""
+    stack = list(takewhile(lambda line: line[0].isspace(), lines[exception.line + 1 :]))
+    return exception.line + 1 + len(stack) + exception.message.endswith(":")
 
 
 def _report(lines: Sequence[str], index: int, message: str) -> LastOutput:

@@ -159,6 +159,21 @@ def test_a_member_that_was_removed_may_exit_but_not_crash(log: str, expected: st
     assert outcome(covered(history(prune(10, "c"), end), POLLED), "exits") == expected
 
 
+@pytest.mark.parametrize(
+    ("log", "name"),
+    [
+        (PYTHON + "FATAL: the journal is corrupt\n", "crash-fatal-the-journal-is-corrupt"),
+        ("FATAL: unexpected error\n" + PYTHON, "crash-keyerror"),
+        (PYTHON.replace("KeyError: 7", "ring.Broken: FATAL: no peers"), "crash-ring-broken-fatal-no-peers"),
+        (RUST.replace("ring is empty", "fatal: empty"), "crash-panicked-at-src-ring-rs-fatal-empty"),
+    ],
+    ids=["survived", "announced", "within a traceback", "within a panic"],
+)
+def test_an_earlier_error_does_not_hide_the_reason_of_an_exit(log: str, name: str) -> None:
+    end = Life(10, "c", LifeEvent.ENDED, exit_code=3, output=last_output(log))
+    assert names(end, seen_by_both(15, "failed")) == {name}
+
+
 def test_the_summary_quotes_a_crash(tmp_path: Path) -> None:
     end = Life(10, "c", LifeEvent.ENDED, exit_code=1, output=last_output(PYTHON))
     write_report([result_of(history(end, seen_by_both(15, "failed")))], tmp_path)
