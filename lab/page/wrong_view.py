@@ -1,7 +1,8 @@
 """Describes a wrong entry in a member list, with a sentence and a table."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Final, Self
 
 from moot.gossip.text import natural
@@ -10,6 +11,7 @@ from moot.lab.model.history.records import Waited
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import GONE, Status
 from moot.lab.model.world import World
+from moot.lab.model.world.epochs import Epoch, Epochs
 
 ROWS_MAX: Final = 12
 _ADDRESS_CLAIMS: Final = (Claim.OLD_ADDRESS, Claim.WRONG_ADDRESS)
@@ -70,12 +72,12 @@ class WrongView:
     def table(self) -> list[list[str]]:
         """A heading, and a row for each member: the wrong list beside a right one, or beside the expected entry."""
         observer, subject = self.symptom.observer, self.symptom.subject
-        witness = self._witness()
+        others = sorted(self.world.by_member.keys() - {subject}, key=natural)[: ROWS_MAX - 1]
+        witness = self._witness(others)
         rows = [
             ["Member", f"Wrong: the list of {observer}", f"Right: the list of {witness}" if witness else "Expected"]
         ]
-        others = sorted(self.world.by_member.keys() - {subject}, key=natural)
-        for member in sorted([subject, *others[: ROWS_MAX - 1]], key=natural):
+        for member in sorted([subject, *others], key=natural):
             listed = self._entry(observer, member, self.at)
             right = self._entry(witness, member, self.at) if witness else ""
             if member == subject:
@@ -85,8 +87,8 @@ class WrongView:
             rows.append([name, listed, right])
         return rows
 
-    def _witness(self) -> str | None:
-        """A member whose entry is right. The subject's own list is the last choice."""
+    def _witness(self, others: Sequence[str]) -> str | None:
+        """A member whose list is right about the subject and the `others`. The subject's own is the last choice."""
         observer, subject = self.symptom.observer, self.symptom.subject
         wrong = self._entry(observer, subject, self.at)
         for name in sorted(self.world.by_agent, key=lambda name: name == subject):
@@ -96,9 +98,19 @@ class WrongView:
             seen = self.world.view(name, subject, self.at)
             is_misplaced = self.symptom.claim in _ADDRESS_CLAIMS and self.world.misplacement(seen, self.at)
             is_right = seen.status in _SUBJECTS[self.symptom.truth][1] and not (is_misplaced or seen.suspected)
-            if is_right and self._entry(name, subject, self.at) != wrong:
+            if is_right and self._entry(name, subject, self.at) != wrong and self._is_right_about(name, others):
                 return name
         return None
+
+    def _is_right_about(self, observer: str, members: Sequence[str]) -> bool:
+        """Whether an observer lists exactly those of the members as alive that it can reach."""
+        epoch = self._epoch
+        reached = epoch.links.connected_to([observer], epoch.awake & epoch.pool_of(observer))
+        return all(self.world.is_in_touch(observer, member, self.at) == (member in reached) for member in members)
+
+    @cached_property
+    def _epoch(self) -> Epoch:
+        return Epochs(self.world).at(self.at)
 
     def _expected(self) -> str:
         if self.symptom.claim in _ADDRESS_CLAIMS:

@@ -81,6 +81,12 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     assert (tmp_path / "summary.md").read_text() == text
 
 
+def test_a_list_that_is_wrong_about_another_member_is_not_shown_as_right(tmp_path: Path) -> None:
+    estranged = history(saw(10, "a", "b", "failed"), saw(10, "b", "a", "failed"), names="ab")
+    write_report([ran(estranged, Expect(check="accuracy"))], tmp_path)
+    assert "| Member | Wrong: the list of a | Expected |\n" in (tmp_path / "summary.md").read_text()
+
+
 def test_repeats_of_a_symptom_are_one_report(tmp_path: Path) -> None:
     detection = Expect(check="detection", bounds={"within": 30.0})
     runs = [
