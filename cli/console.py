@@ -65,6 +65,19 @@ def usage_errors(kind: type[click.UsageError] = click.UsageError) -> Iterator[No
         raise kind(str(error)) from None
 
 
+@contextlib.contextmanager
+def inconclusive_errors() -> Iterator[None]:
+    """Report a GossipError with exit code 2, for a command whose exit code 1 blames the program under test."""
+    try:
+        yield
+    except GossipError as error:
+        raise _Inconclusive(str(error)) from None
+
+
+class _Inconclusive(click.ClickException):
+    exit_code = 2
+
+
 def parsed_by(parse: Callable[[str], object]) -> Callable[[str], object]:
     """Turn a parser that raises ConfigError into the `type` of an option."""
     return usage_errors(click.BadParameter)(parse)

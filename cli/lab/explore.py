@@ -10,7 +10,15 @@ from typing import Final, NamedTuple
 
 import click
 
-from moot.cli.console import DURATION, echo, exit_on_signal, json_option, print_json, usage_errors
+from moot.cli.console import (
+    DURATION,
+    echo,
+    exit_on_signal,
+    inconclusive_errors,
+    json_option,
+    print_json,
+    usage_errors,
+)
 from moot.cli.lab.findings import FindingFiles, earlier_result, finding_json, follow, print_finding, save
 from moot.cli.lab.options import program_option, speed_option
 from moot.cli.lab.search import (
@@ -135,6 +143,7 @@ def _real_programs(scenarios: Sequence[Scenario], program: str | None) -> list[s
 @jobs_option
 @dask_option
 @json_option
+@inconclusive_errors()
 def explore(
     names: tuple[str, ...],
     everything: bool,
@@ -157,8 +166,8 @@ def explore(
     simulator.
 
     Failures are grouped by their symptom and by what last happened to the member, and each finding is shrunk. Ctrl-C
-    keeps the findings so far. The exit code is 1 if a finding is not known. Otherwise it is 2 if half of the runs, or
-    any simulated run of a scenario that you have named, had no verdict.
+    keeps the findings so far. The exit code is 1 if a finding is not known. It is 2 after an error, and if half of
+    the runs, or any simulated run of a scenario that you have named, had no verdict.
     """
     scenarios = _adapted(scenarios_of(names, everything), program) if names or everything else []
     setting = _Setting(_real_programs(scenarios, program), speed, jobs, dask)
@@ -174,12 +183,15 @@ def explore(
     else:
         target = _examine(program, dask) if program else cases.Target()
         if faults is not None:
-            target = _limited(target, faults)
+            target = target.limited_to([kind.strip() for kind in faults.split(",")])
         known_names |= intended_findings(target.program)
         subject = setting.check([cases.generate(target, first)])
         source = _generated(target, numbers)
         echo(f"{subject}: drawing from {', '.join(target.kinds)}", err=True)
-    out.mkdir(parents=True, exist_ok=True)
+    try:
+        out.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise click.UsageError(f"cannot create {out}: {error.strerror}") from None
     files = FindingFiles()
 
     def is_new(name: str) -> bool:
@@ -206,11 +218,6 @@ def explore(
 def _examine(program: str, dask: str | None) -> cases.Target:
     with usage_errors(), workers(1, dask) as executor:
         return executor.submit(cases.examine, program).result()
-
-
-def _limited(target: cases.Target, faults: str) -> cases.Target:
-    with usage_errors():
-        return target.limited_to([kind.strip() for kind in faults.split(",")])
 
 
 def _read_known(file: Path) -> set[str]:

@@ -75,6 +75,7 @@ def follow(search: Search, seconds: float, file_of: Callable[[Finding], Path | N
     progress = _Progress(seconds)
     saved: dict[str, Example] = {}
     slots = search.slots
+    has_warned = False
     try:
         for _ in search.run(seconds):
             for finding in search.findings:
@@ -86,6 +87,9 @@ def follow(search: Search, seconds: float, file_of: Callable[[Finding], Path | N
                             f"found {finding.name}: {describe_size(Size.of(finding.smallest.scenario))}"
                         )
                     saved[finding.name] = finding.example
+            if not has_warned and Category.INVALID in search.doubts:
+                has_warned = True
+                progress.announce(f"a run was invalid: {search.doubts[Category.INVALID]}")
             if search.slots < slots:
                 slots = search.slots
                 progress.announce(f"the machine is overloaded; going on with {text.count(slots, 'run')} at a time")

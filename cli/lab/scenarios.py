@@ -14,6 +14,7 @@ from msgspec.structs import asdict, replace
 from moot.cli.console import (
     echo,
     exit_on_signal,
+    inconclusive_errors,
     json_option,
     outliving_readers,
     print_json,
@@ -129,6 +130,7 @@ def lab() -> None:
 )
 @verbose_option
 @json_option
+@inconclusive_errors()
 def run(
     names: tuple[str, ...],
     everything: bool,
@@ -255,6 +257,9 @@ def _print_result(result: Result, *, verbose: bool) -> None:
     conclusion = click.style(headline.conclusion, fg=CONCLUSION_COLOURS.get(headline.conclusion))
     click.echo(f"{text.printable(str(result))}, {result.history.source}: {conclusion}")
     print_wrapped("  ", text.printable(headline.reason))
+    if headline.conclusion is Conclusion.INCONCLUSIVE:
+        for line in result.error.splitlines()[1:]:  # such as the command and the log of a member that did not start
+            echo(line)
     if headline.link:
         echo(f"  a similar symptom is reported in {headline.link}")
     if verbose:
@@ -364,6 +369,7 @@ def _evidence_json(evidence: Evidence) -> dict[str, Any]:
 @report_option
 @verbose_option
 @json_option
+@inconclusive_errors()
 def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, verbose: bool, as_json: bool) -> int:
     """Judge saved histories, such as those in a report. Exit codes are the same as for `moot lab run`.
 

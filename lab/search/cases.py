@@ -146,7 +146,7 @@ class Target(Struct, frozen=True):
         """A target that draws only these kinds. Raises Unsupported if the program lacks one."""
         if lacking := [kind for kind in kinds if kind not in self.kinds]:
             name = program_name(self.program)
-            raise Unsupported(f"a search of {name} cannot draw {lacking[0]}; choose from {', '.join(self.kinds)}")
+            raise Unsupported(f"a search of {name} cannot draw `{lacking[0]}`; choose from {', '.join(self.kinds)}")
         return replace(self, kinds=tuple(kind for kind in self.kinds if kind in kinds))
 
 

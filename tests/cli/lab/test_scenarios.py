@@ -382,6 +382,14 @@ def test_an_exploration_with_inconclusive_runs_does_not_succeed() -> None:
     assert "first inconclusive run: idle (seed 1): there was no crash to judge" in printed
 
 
+@pytest.mark.parametrize(
+    "command",
+    ["explore --faults bogus", "explore --seeds 1 --out /dev/null/x", "run dead-seed --sim --report /dev/null/x"],
+)
+def test_an_error_of_the_lab_does_not_blame_the_program(command: str) -> None:
+    lab_prints(2, *command.split())
+
+
 def cpu_ticks(pid: int) -> int:
     return int(Path(f"/proc/{pid}/stat").read_text().split()[13])
 
@@ -493,7 +501,7 @@ def test_an_interruption_ends_the_clusters_on_dask_workers(scheduler: str) -> No
 @pytest.mark.slow
 def test_a_scheduler_that_does_not_answer_is_an_error() -> None:
     done = moot("lab", "explore", "dead-seed", "--dask", "nonsense://x")
-    assert done.returncode == 1
+    assert done.returncode == 2
     assert "no Dask scheduler answers at nonsense://x" in done.stderr
 
 

@@ -93,5 +93,5 @@ def test_kinds_and_sizes_can_be_limited() -> None:
     assert {case.cluster.size for case in drawn} == {3, 5}
     verbs = {operation.verb for case in drawn for operation in operations_of(case)}
     assert verbs == {"kill", "start", "loss", "heal"}
-    with pytest.raises(Unsupported, match="cannot draw prune; choose from kill, loss"):
+    with pytest.raises(Unsupported, match="cannot draw `prune`; choose from kill, loss"):
         target.limited_to(["prune"])
