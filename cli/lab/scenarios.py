@@ -2,7 +2,7 @@
 
 import shlex
 from collections.abc import Generator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from math import ceil, isfinite
 from pathlib import Path
@@ -45,6 +45,7 @@ from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.model.history import Source
 from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.model.spec import SIZE_MAX, NetworkKind, with_serf
+from moot.lab.page.redaction import Redaction
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.applicability import skip_reasons
@@ -258,14 +259,22 @@ def _print_result(result: Result, *, verbose: bool) -> None:
     click.echo(f"{text.printable(str(result))}, {result.history.source}: {conclusion}")
     print_wrapped("  ", text.printable(headline.reason))
     if headline.conclusion is Conclusion.INCONCLUSIVE:
-        for line in result.error.splitlines()[1:]:  # such as the command and the log of a member that did not start
-            echo(line)
+        _print_rest_of_error(result)
     if headline.link:
         echo(f"  a similar symptom is reported in {headline.link}")
     if verbose:
         _print_details(result)
     elif (failures := sum(result.is_failure(*pair) for pair in result.verdicts)) > 1:
         echo(f"  {failures} checkers have failed; --verbose shows them all")
+
+
+def _print_rest_of_error(result: Result) -> None:
+    """The headline has the first line. The others can be the command and the log of a member that did not start."""
+    if lines := result.error.splitlines()[1:]:
+        with suppress(ConfigError):  # without the recipe, its secrets cannot be found in a log
+            redaction = Redaction(result.scenario)
+            for line in lines:
+                echo(redaction.hide(line))
 
 
 def _print_details(result: Result) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from itertools import dropwhile, pairwise
 from math import inf
 
+from moot.gossip.config import LOCAL
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.review import Review
@@ -122,8 +123,11 @@ class NeverFalls(Checker):
 
     Members distinguish new messages from old ones by incarnations and Lamport times. So a member that a view lists as
     gone returns only with a higher incarnation (SWIM, section 4.2). A view may forget the incarnation of a member
-    that it has listed as gone for 30 s (times the program's pace).
+    that it has listed as gone for `memory` seconds. The default is the `gossip_to_the_dead_time` of the profile
+    `local`, which is the shortest.
     """
+
+    memory: Seconds = LOCAL.gossip_to_the_dead_time
 
     def needs(self) -> list[Observable]:
         return [Observable.INCARNATIONS]
@@ -134,7 +138,7 @@ class NeverFalls(Checker):
         for before, seen in _comparable_views(review):
             judged += 1
             symptom = Symptom(seen.observer, seen.subject, Truth.RUNNING, Claim.OLDER)
-            if (text := _describe_step_back(before, seen)) and _still_counts(review, before, seen.at):
+            if (text := _describe_step_back(before, seen)) and self._still_counts(review, before, seen.at):
                 evidence.append(Evidence(seen.at, f"{seen.observer}: {text}", seen, symptom))
             if _fell(before.ltime, seen.ltime):
                 text = f"Lamport time of {seen.subject} fell from {before.ltime} to {seen.ltime}"
@@ -146,10 +150,18 @@ class NeverFalls(Checker):
                 symptom = Symptom(sample.agent, sample.agent, Truth.RUNNING, Claim.OLDER)
                 evidence.append(Evidence(sample.at, text, sample, symptom))
         if evidence:
-            return violated(f"counters decreased {count(len(evidence), 'time')}", evidence, steps=len(evidence))
+            return violated(
+                f"old news overrode newer news {count(len(evidence), 'time')}", evidence, steps=len(evidence)
+            )
         if not judged:
             return nothing_to_judge("no incarnations or Lamport times to compare")
         return holds(f"no counter decreased in {count(judged, 'comparison')}", judged=judged)
+
+    def _still_counts(self, review: Review, old: Seen, at: float) -> bool:
+        """Whether a view must still know an old incarnation. SWIM forgets a member some time after it is gone."""
+        running_at = review.world.claims.first_time(old.observer, old.subject, RUNNING, Span(at - self.memory, at))
+        is_forgotten = old.status in GONE and running_at == inf
+        return not (is_forgotten or _predates_restart(review, old, at))
 
 
 def _fell(before: int | None, after: int | None) -> bool:
@@ -193,14 +205,6 @@ def _comparable_samples(review: Review) -> Iterator[tuple[Sample, Sample]]:
             if record.agent in latest:
                 yield latest[record.agent], record
             latest[record.agent] = record
-
-
-def _still_counts(review: Review, old: Seen, at: float) -> bool:
-    """Whether a view must still know an old incarnation. SWIM forgets a member some time after it is gone."""
-    recently = Span(at - review.world.aftermath, at)
-    running_at = review.world.claims.first_time(old.observer, old.subject, RUNNING, recently)
-    is_forgotten = old.status in GONE and running_at == inf
-    return not (is_forgotten or _predates_restart(review, old, at))
 
 
 def _predates_restart(review: Review, old: Seen, at: float) -> bool:

@@ -131,12 +131,12 @@ class _RemovalIsShown(ViewPromise):
             if last.covers(epoch.began):
                 witnesses |= epoch.links.reached_from([last.agent], epoch.gossiping)
             # a path is not enough, because members need time to find each other after a partition
-            found = [agent for agent in witnesses & epoch.gossiping if self._has_found(removal, agent, epoch)]
+            found = [agent for agent in witnesses & epoch.gossiping if self._sender_knows(removal, agent, epoch)]
             if removal.sender in epoch.links.reached_from(found, epoch.gossiping):
                 return False
         return True
 
-    def _has_found(self, removal: Removal, agent: str, epoch: Epoch) -> bool:
+    def _sender_knows(self, removal: Removal, agent: str, epoch: Epoch) -> bool:
         """Whether an agent is the sender, or the sender lists it as alive during an epoch, before the removal."""
         before = Span(epoch.began, min(epoch.ended, removal.at))
         listed_at = self.world.claims.first_time(removal.sender, epoch.up[agent].member, [Status.ALIVE], before)

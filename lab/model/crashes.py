@@ -72,13 +72,10 @@ def last_output(text: str) -> LastOutput | None:
     recent = max(0, len(lines) - RECENT_LINES)
     if fatal := _find_last(_FATAL, lines, 0):
         return _report(lines, *fatal)
-    exception = _find_last(_EXCEPTION, lines, recent)
-    # a process that announces its exit after an exception has survived that
-    if announcement := _find_last(_FATAL_LOG_LINE, lines, _end_of(exception, lines) if exception else recent):
+    if exception := _find_last(_EXCEPTION, lines, recent):
+        return _exception_report(lines, exception)
+    if announcement := _find_last(_FATAL_LOG_LINE, lines, recent):
         return _report(lines, *announcement)
-    if exception:
-        following = sum(not line[0].isspace() for line in lines[exception.line + 1 :])
-        return replace(_report(lines, *exception), ends_in_exception=following <= EPILOGUE_MAX)
     return LastOutput(tuple(lines[-TAIL_LINES:])) if lines else None
 
 
@@ -94,10 +91,15 @@ def _find_last(pattern: re.Pattern[str], lines: Sequence[str], first: int) -> _F
     return None
 
 
-def _end_of(exception: _Found, lines: Sequence[str]) -> int:
-    """The index of the first line after an exception. In Python and Rust, its message comes last."""
-    stack = list(takewhile(lambda line: line[0].isspace(), lines[exception.line + 1 :]))
-    return exception.line + 1 + len(stack) + exception.message.endswith(":")
+def _exception_report(lines: Sequence[str], exception: _Found) -> LastOutput:
+    """Add a fatal error that follows the exception. The log does not say which of them has ended the process."""
+    report = _report(lines, *exception)
+    later = _find_last(_FATAL_LOG_LINE, lines, exception.line)
+    if later is not None and later.message not in report.message:
+        quoted = report.lines if lines[later.line] in report.lines else (*report.lines, lines[later.line])
+        report = LastOutput(quoted, f"{later.message} (after {report.message})")
+    following = sum(not line[0].isspace() for line in lines[exception.line + 1 :])
+    return replace(report, ends_in_exception=following <= EPILOGUE_MAX)
 
 
 def _report(lines: Sequence[str], index: int, message: str) -> LastOutput:

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
+from moot.gossip.config import LAN
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.directory import Purpose
 from moot.lab.model import operations as op
@@ -311,7 +312,7 @@ def _expectations(target: Target, operations: Sequence[Operation], end: Outlook)
     # an attempt to reconnect goes to a random failed member, so those that are absent waste most attempts
     within = {"within": PATIENCE * max(1, len(absent)) * REPAIR_INTERVAL * target.pace}
     if target.has_members:
-        yield Expect(check="never-falls", lenient=True)
+        yield Expect(check="never-falls", bounds={"memory": LAN.gossip_to_the_dead_time}, lenient=True)
         if any(isinstance(operation, op.Leave | op.ForceLeave) for operation in operations):
             yield Expect(check="left-stays-left", bounds=within, lenient=True)
         if any(isinstance(operation, op.Prune) for operation in operations):

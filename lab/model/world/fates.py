@@ -155,7 +155,7 @@ def _has_kept(world: World, observer: Process, prune: Removal) -> bool:
 
 def _may_not_hear(world: World, spreading: Sequence[Epoch], listener: Process, removal: Removal) -> bool:
     if not world.is_in_touch(removal.sender, listener.member, removal.at - 2 * RESOLUTION):
-        return True  # this can last until long after a partition
+        return True  # members can be out of touch until long after a partition
     return any(
         epoch.noise
         or not epoch.awake >= {listener.agent, removal.sender}

@@ -6,7 +6,7 @@ spreads from them along the links that work, and a process that has only heard i
 """
 
 import enum
-from collections.abc import Callable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from itertools import combinations, groupby, pairwise
@@ -114,8 +114,10 @@ class Rumours:
         """
         observer, since = accusation.observer, accusation.at - grace
         doubts = {*excusing, *self._doubts_for(accusation)}
-        recent = self.during(accusation.subject, since, accusation.at)
-        rumours = [each for each in recent if each.doubt in doubts and not self._is_refuted(each, accusation)]
+        rumours = [each for each in self.during(accusation.subject, since, accusation.at) if each.doubt in doubts]
+        requests = [each for each in rumours if isinstance(each.cause.about, op.ForceLeave | op.Prune)]
+        if requests and self._are_refuted(requests, accusation):
+            rumours = [each for each in rumours if each not in requests]
         yield from (rumour for rumour in rumours if observer in rumour.origin)
         for rumour in rumours:
             if observer not in rumour.origin and self.has_heard(observer, rumour, accusation.at):
@@ -133,21 +135,26 @@ class Rumours:
         if status is not Status.ALIVE and (status is not Status.FAILED or shows_removal_as_failure):
             yield Doubt.REMOVAL
 
-    def _is_refuted(self, rumour: Rumour, accusation: Seen) -> bool:
-        """Whether a view has shown a removal with this status before, and took it back no earlier than its sender.
+    def _are_refuted(self, requests: Sequence[Rumour], accusation: Seen) -> bool:
+        """Whether the observer has shown each removal already, and listed the member as alive after they had spread.
 
         Many members can accuse a silent one, each at its own time. But a request is a single piece of news, so any
         later copy of it is older than the refutation.
         """
         observer = self._world.process_at(accusation.observer, accusation.at)
-        if observer is None or not isinstance(rumour.cause.about, op.ForceLeave | op.Prune):
+        if observer is None:
             return False
-        since = max(rumour.span.began, observer.began)
-        _, *changes = self._world.claims.course(observer.agent, accusation.subject, Span(since, accusation.at))
-        return any(
-            shown.status is accusation.status and back.status is Status.ALIVE and back.at >= rumour.span.ended
-            for (_, shown), (_, back) in pairwise(changes)
-        )
+        since = max(min(each.span.began for each in requests), observer.began + RESOLUTION)
+        course = self._world.claims.changes(observer.agent, accusation.subject)
+        changes = [
+            seen
+            for before, seen in pairwise(course)
+            if seen.status is not before.status and since <= seen.at < accusation.at
+        ]
+        shown = sum(seen.status is accusation.status for seen in changes)
+        spread_until = max(each.span.ended for each in requests)
+        is_back = any(seen.status is Status.ALIVE and seen.at >= spread_until for seen in changes)
+        return shown >= len(requests) and is_back
 
     def _may_have_accused(self, agent: str, member: str, span: Span) -> bool:
         """Whether an agent suspected or accused a member during an interval, or does not reveal its suspicions."""

@@ -409,7 +409,7 @@ def test_incarnations_and_lamport_times_never_fall_without_a_restart() -> None:
     assert outcome(history(before, restarted, samples), "never-falls") is not VIOLATED
 
 
-@pytest.mark.parametrize(("back_at", "expected"), [(20, VIOLATED), (45, HOLDS)])
+@pytest.mark.parametrize(("back_at", "expected"), [(20, VIOLATED), (26, HOLDS)])
 def test_a_view_may_forget_the_incarnation_of_a_member_that_is_long_gone(back_at: float, expected: Outcome) -> None:
     run = history(saw(10, "a", "b", "failed", incarnation=3), saw(back_at, "a", "b", "alive", incarnation=2))
     assert outcome(run, "never-falls") is expected
@@ -434,7 +434,7 @@ def test_messages_from_before_a_restart_may_arrive_late() -> None:
         saw(31, "a", "b", "alive", incarnation=1, ltime=5),
         saw(32, "a", "b", "failed", incarnation=2, ltime=5),
     ]
-    again = saw(50, "a", "b", "alive", incarnation=1, ltime=5)
+    again = saw(40, "a", "b", "alive", incarnation=1, ltime=5)
     assert outcome(history(*late, again), "never-falls") is not VIOLATED
     assert outcome(history(*late, Refuted(31.5, "b", 2), again), "never-falls") is VIOLATED
 

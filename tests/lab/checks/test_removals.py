@@ -110,7 +110,7 @@ def test_a_removal_can_spread_for_as_long_as_its_sender_shows_it(refuted_at: flo
     [
         ("leaving", [], ["b c running-as-leaving"]),
         ("none", [], []),  # Serf completes a prune in spite of the refutation
-        ("leaving", [prune(24, "c")], []),
+        ("leaving", [prune(20.5, "c")], []),
         ("leaving", [saw(20.1, "a", "c", "leaving"), saw(26, "a", "c", "alive")], []),
     ],
     ids=["old news", "next stage", "second request", "the sender still shows it"],

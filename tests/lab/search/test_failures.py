@@ -152,7 +152,13 @@ def test_a_crash_is_named_after_its_message(log: str, name: str) -> None:
 
 @pytest.mark.parametrize(
     ("log", "expected"),
-    [(PYTHON, "violated"), (RUST, "violated"), ("FATAL: removed\n", "holds"), (PYTHON + "going on\n" * 9, "holds")],
+    [
+        (PYTHON, "violated"),
+        (RUST, "violated"),
+        (PYTHON + "FATAL: unhandled exception\n", "violated"),
+        ("FATAL: removed\n", "holds"),
+        (PYTHON + "going on\n" * 9, "holds"),
+    ],
 )
 def test_a_member_that_was_removed_may_exit_but_not_crash(log: str, expected: str) -> None:
     end = Life(12, "c", LifeEvent.ENDED, exit_code=1, output=last_output(log))
@@ -162,12 +168,12 @@ def test_a_member_that_was_removed_may_exit_but_not_crash(log: str, expected: st
 @pytest.mark.parametrize(
     ("log", "name"),
     [
-        (PYTHON + "FATAL: the journal is corrupt\n", "crash-fatal-the-journal-is-corrupt"),
+        (PYTHON + "FATAL: the journal is corrupt\n", "crash-fatal-the-journal-is-corrupt-after-keyerror"),
         ("FATAL: unexpected error\n" + PYTHON, "crash-keyerror"),
         (PYTHON.replace("KeyError: 7", "ring.Broken: FATAL: no peers"), "crash-ring-broken-fatal-no-peers"),
         (RUST.replace("ring is empty", "fatal: empty"), "crash-panicked-at-src-ring-rs-fatal-empty"),
     ],
-    ids=["survived", "announced", "within a traceback", "within a panic"],
+    ids=["both", "announced", "within a traceback", "within a panic"],
 )
 def test_an_earlier_error_does_not_hide_the_reason_of_an_exit(log: str, name: str) -> None:
     end = Life(10, "c", LifeEvent.ENDED, exit_code=3, output=last_output(log))
