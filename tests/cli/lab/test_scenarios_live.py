@@ -198,6 +198,16 @@ def test_an_unsupported_step_is_found_before_any_agent_starts() -> None:
     assert lines == []
 
 
+@pytest.mark.usefixtures("user_namespaces")
+def test_a_member_that_does_not_start_is_explained_without_its_secrets(tmp_path: Path) -> None:
+    (tmp_path / "start.sh").write_text("echo no licence for password=hunter2hunter2; exit 7")
+    recipe = tmp_path / "broken.toml"
+    recipe.write_text('command = "sh $here/start.sh"\nports.gossip = 7000\nmembers = { run = "true", lines = true }')
+    done = moot("lab", "run", "dark-host", "--program", str(recipe))
+    assert done.returncode == 2
+    assert "no licence for password=***" in done.stdout
+
+
 def test_a_run_continues_until_its_checkers_are_decided(tmp_path: Path) -> None:
     steps = '[[step]]\ndo = "kill 2"\n[[expect]]\ncheck = "detection"\nwithin = "60s"'
     assert play(f'name = "short"\ncluster = {{ size = 2 }}\n{steps}', tmp_path).of(Seen)[-1].status == "failed"
