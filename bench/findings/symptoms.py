@@ -119,7 +119,7 @@ FINDINGS: Final = (
             Symptom(
                 "leaving-after-rejoin",
                 "convergence",
-                "after it was pruned and forced to leave while it was down",
+                "after it was pruned while it was down",
                 _ends_with_running_member_leaving,
             ),
             Symptom(
