@@ -410,7 +410,7 @@ def test_a_search_and_its_workers_end_together(target: str) -> None:
         number = signal.SIGINT if target == "interrupted search" else signal.SIGKILL
         os.kill(pids[0] if target == "killed worker" else search.pid, number)
         code, errors = search.finish()
-    expected = {"interrupted search": 130, "killed search": -signal.SIGKILL, "killed worker": 1}
+    expected = {"interrupted search": 130, "killed search": -signal.SIGKILL, "killed worker": 2}
     assert code == expected[target]
     assert "Traceback" not in errors
     if target == "killed worker":
