@@ -169,7 +169,7 @@ def _fell(before: int | None, after: int | None) -> bool:
 
 
 def _describe_step_back(before: Seen, seen: Seen) -> str | None:
-    """What is wrong with the incarnation of an entry that has changed, or None if it can be newer."""
+    """A sentence about the outdated incarnation of a changed entry, or None if the change can be news."""
     if _fell(before.incarnation, seen.incarnation):
         return f"incarnation of {seen.subject} fell from {before.incarnation} to {seen.incarnation}"
     is_back = before.status in GONE and seen.status in RUNNING
