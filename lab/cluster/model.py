@@ -34,18 +34,21 @@ class HostNeeds(NamedTuple):
 
     is_root: bool = False
     paths: tuple[str, ...] = ()
+    shares: tuple[str, ...] = ()
+    """Like `paths`, but the program may also use the sockets there."""
 
 
 class HostMounts(Struct):
     """The files of a host. All paths are those in the mount namespace `namespace`.
 
     `replacements` has the host's own file or folder for each of the machine's that it replaces. Of such a folder,
-    only the entries remain that hold a path in `visible`.
+    only the entries remain that hold a path in `visible` or `shared`. In /run, only the latter keep their sockets.
     """
 
     namespace: str
     replacements: dict[str, str]
     visible: list[str]
+    shared: list[str]
 
 
 class HostLocation(Struct):
@@ -221,10 +224,16 @@ class ClusterStatus(Struct, kw_only=True):
     """The members, divided into those that have ever been joined; see `Pools`."""
     not_started: list[str] = []
     """The agents that did not start with the others, because they had exited before the cluster was stopped."""
-    warnings: list[str] = []
+    problems: list[str] = []
     """Failures to record the run, such as a capture whose disk is full."""
+    dangers: list[str] = []
+    """How the members may harm the machine."""
     notes: list[str] = []
     """How the cluster has adapted to the machine, for example to a port that is taken."""
+
+    @property
+    def warnings(self) -> list[str]:
+        return [*self.dangers, *self.problems]
 
     @property
     def members(self) -> list[ClusterAgent]:

@@ -26,6 +26,7 @@ class Traits(NamedTuple):
     """The keys in which the program's members in a cluster with such an agent must not differ."""
     token_variable: str = ""
     """The environment variable from which the program's own commands take their token."""
+    manages_cgroups: bool = False
 
 
 class Program(Protocol):

@@ -4,7 +4,7 @@ import dataclasses
 import itertools
 import sys
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import PurePath
 from typing import Annotated, Any, Final, Literal, TypeAlias
 
@@ -304,6 +304,10 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         for group in self.groups:
             if not group.abilities.has_labels and (self.pool != "serf" or self.label or self.labels):
                 raise UnsupportedOption(f"real {group.program} agents need a serf pool without labels (--pool serf)")
+
+    def map_groups(self, change: Callable[[Group], Group]) -> "ClusterSpec":
+        """A copy in which `change` has replaced each group."""
+        return replace(self, groups=tuple(map(change, self.groups)))
 
     def with_size(self, size: int) -> "ClusterSpec":
         """A copy of a cluster that has one group, with this many members."""

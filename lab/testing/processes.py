@@ -120,6 +120,9 @@ class BlockingCluster(BaseCluster):
             self._cluster.end()
             self._cluster = None
 
+    def _dangers(self) -> list[str]:
+        return self.cluster.status().dangers
+
     def _notes(self) -> list[str]:
         unobservable = self.cluster.status().unobservable
         return [

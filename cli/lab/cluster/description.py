@@ -14,8 +14,6 @@ from moot.cli.console import echo, pairs_of, parsed_by, usage_errors
 from moot.cli.lab.options import network_option, program_option, serf_option
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.pools import PoolKind
-from moot.lab.model.operations import Add
-from moot.lab.model.roster import Roster
 from moot.lab.model.selectors import check_name
 from moot.lab.model.spec import (
     CLIENTS_MAX,
@@ -171,18 +169,6 @@ class Description:
             echo(f"warning: {warning}", err=True)
         warn_about_groups(spec, spec.groups)
         return spec
-
-
-def with_config_file(operation: Add, spec: ClusterSpec) -> Add:
-    """Take the region and datacenter of new agents from their file, unless they are given. Raises ConfigError."""
-    group = Roster(spec).group_for(operation)
-    if operation.config is None or not group.abilities.is_native:
-        return operation
-    from moot.lab.programs.moot.group_file import GroupFile  # slow to import
-
-    given = replace(group, region=operation.region, datacenter=operation.datacenter)
-    completed = GroupFile(operation.config).complete(given)
-    return replace(operation, region=completed.region, datacenter=completed.datacenter)
 
 
 def warn_about_groups(spec: ClusterSpec, groups: Sequence[Group]) -> None:

@@ -18,6 +18,10 @@ class Network(Protocol):
 
     # for the supervisor
 
+    @property
+    def exposes_cgroups(self) -> bool:
+        """Whether members can change the machine's cgroups, because root runs them in the machine's mounts."""
+
     def check(self, fault: Fault, members: Sequence[ClusterAgent]) -> None:
         """Raise Unsupported, with the reason, if a resolved fault cannot take effect on these members."""
 

@@ -3,7 +3,9 @@
 moot's agents apply the faults in their own transport. Other programs can run here, but their links cannot break.
 """
 
+import os
 import socket
+import sys
 from collections.abc import Mapping, Sequence
 from functools import partial
 from subprocess import CompletedProcess
@@ -31,6 +33,7 @@ class Loopback:
     """Implements `Network`."""
 
     def __init__(self, addresses: AddressAllocator | PortAllocator, scheduler: Scheduler) -> None:
+        self.exposes_cgroups = sys.platform == "linux" and os.geteuid() == 0
         self._scheduler = scheduler
         self._addresses = addresses
         self._feed = FaultFeed(scheduler)

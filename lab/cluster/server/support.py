@@ -76,6 +76,19 @@ class Support:
             return True
         return 0 != self.describe(agent).peer_port == self.describe(other).peer_port
 
+    def dangers(self, roster: Roster) -> list[str]:
+        """Warnings about the members that the network cannot keep from changing the machine."""
+        if not self._network.exposes_cgroups:
+            return []
+        groups = [agent.group for agent in roster.agents.values()]
+        warnings = [
+            f"under root and without mounts of their own, the {group.role}s of {program_name(group.program)} change "
+            "this machine's cgroups, which can disturb its real workloads; run the cluster as another user"
+            for group in groups
+            if self._programs(group).traits.manages_cgroups
+        ]
+        return list(dict.fromkeys(warnings))
+
     def check_groups(self) -> None:
         """Raises ConfigError if a program cannot honor the description of its initial members."""
         for group in self._spec.member_groups:

@@ -8,7 +8,7 @@ from pathlib import Path
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.model import HttpsPort
 from moot.lab.programs.recipe.model import Https
-from moot.lab.programs.recipe.user_config import UserConfig
+from moot.lab.programs.user_config import UserConfig
 
 
 def certificate_files(keys: Https, config: UserConfig) -> list[str]:

@@ -1,8 +1,9 @@
-"""The user's configuration for Nomad and Consul loses the settings that the cluster decides, and nothing else."""
+"""The user's configuration supplies the location, and loses only the settings that the cluster decides."""
 
 import json
 import select
 import socket
+import subprocess
 import urllib.request
 from pathlib import Path
 from typing import Any
@@ -10,12 +11,17 @@ from typing import Any
 import pytest
 
 from moot.agent.config import hcl
+from moot.agent.serf_rpc.client import RpcClient
 from moot.gossip.errors import ConfigError
-from moot.lab.model.spec import NetworkKind, build_spec
-from moot.lab.programs.description import network_warnings
-from moot.lab.programs.recipe.user_config import UserConfig
+from moot.lab.model.spec import Group, NetworkKind, build_spec
+from moot.lab.programs.description import config_warnings, local_spec, network_warnings
+from moot.lab.programs.group_files import with_location
+from moot.lab.programs.user_config import UserConfig
 from tests.cli.commands import moot
 from tests.conftest import require_tool
+from tests.support.agents import KEY, OTHER_KEY, do, reach, run_cluster
+from tests.support.machine import without_root
+from tests.support.processes import MOOT
 
 IGNORES = ["dir", "server.join"]
 
@@ -81,10 +87,63 @@ def test_other_programs_on_the_loopback_network_get_a_warning(program: str, netw
     assert len(network_warnings(spec, spec.groups)) == count
 
 
+@pytest.mark.parametrize("program", ["moot", "nomad", "consul"])
+@pytest.mark.parametrize("given", [None, "east"])
+def test_the_location_in_a_file_is_the_default(program: str, given: str | None, tmp_path: Path) -> None:
+    (tmp_path / "agent.hcl").write_text('datacenter = "west"')
+    group = Group(name="a", program=program, config=str(tmp_path), datacenter=given)
+    spec = local_spec(groups=(group,))
+    assert with_location(spec, group).location == {"region": "global", "datacenter": given or "west"}
+    overridden = [f"{tmp_path}: the cluster overrides these settings: datacenter"]
+    assert config_warnings(spec, group) == (overridden if given else [])
+
+
+def test_the_keyring_of_a_moot_agent_supplies_the_keys(tmp_path: Path) -> None:
+    (tmp_path / "keyring").write_text(json.dumps([KEY, OTHER_KEY]))
+    (tmp_path / "agent.hcl").write_text(f'moot {{ keyring_file = "{tmp_path}/keyring" }}')
+    assert local_spec(config=str(tmp_path)).keys == (KEY, OTHER_KEY)
+
+
+def test_serf_does_not_start_unencrypted_if_its_keyring_is_missing(tmp_path: Path) -> None:
+    (tmp_path / "serf.json").write_text(json.dumps({"keyring_file": f"{tmp_path}/missing"}))
+    spec = local_spec(program="serf", config=str(tmp_path))
+    with pytest.raises(ConfigError, match=r"keyring file .*missing.*name a copy"):
+        config_warnings(spec, spec.groups[0])
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("serf_binary", "own_state_folder")
+def test_serf_changes_only_copies_of_its_files_and_joins_no_other_pool(tmp_path: Path) -> None:
+    real, config = tmp_path / "real", tmp_path / "serf.json"
+    real.mkdir()
+    files = {"keyring_file": json.dumps([KEY]), "tags_file": '{"rack": "a"}', "snapshot_path": ""}
+    for name, text in files.items():
+        (real / name).write_text(text)
+    with socket.create_server(("127.0.0.1", 0)) as trap:
+        joins = {key: [f"127.0.0.1:{trap.getsockname()[1]}"] for key in ("start_join", "retry_join")}
+        paths = {name: str(real / name) for name in files}
+        config.write_text(json.dumps({**paths, **joins, "rpc_auth": "secret", "enable_syslog": True}))
+        options: dict[str, Any] = {"config": str(config), "network": "loopback", "tags": {"lab": "yes"}}
+        with run_cluster(size=1, pool="serf", program="serf", **options) as cluster:
+            address = cluster.status().agents[0].rpc
+            with RpcClient(address, "secret") as client:
+                client.call("tags", Tags={"new": "b"}, DeleteTags=[])
+            for operation in ("key install new", "key use new", f"key remove {KEY}", "restart 1", "add"):
+                do(cluster, operation)
+            reach(cluster, "agreed")
+            with RpcClient(address, "secret") as client:
+                tags = {member.name: set(member.tags) for member in client.members()}
+        assert select.select([trap], [], [], 0)[0] == []
+    assert tags == {"moot-1": {"rack", "lab", "new"}, "moot-2": {"rack", "lab"}}
+    assert {file.name: file.read_text() for file in real.iterdir()} == files
+
+
 NOMAD = {
     "server.hcl": """
         name = "prod"
         region = "eu"
+        enable_syslog = true
         data_dir = "REAL/data"
         log_file = "REAL/nomad.log"
         addresses { http = "192.0.2.1" }
@@ -114,6 +173,7 @@ CONSUL = {
         node_name = "prod"
         node_id = "c69af909-9ad4-4dc1-a098-90e50bf82496"
         datacenter = "west"
+        enable_syslog = true
         data_dir = "REAL/data"
         log_file = "REAL/consul.log"
         pid_file = "REAL/consul.pid"
@@ -144,7 +204,8 @@ def test_a_configuration_from_production_reaches_neither_its_data_nor_its_server
             address = f"127.0.0.1:{trap.getsockname()[1]}"
             (config / name).write_text(text.replace("REAL", str(real)).replace("TRAP", address))
         options = ["--program", program, "--clients=1", "--network=loopback", "--config", str(config)]
-        done = moot("cluster", "up", "2", *options, "--timeout=120", "--detach", "--json")
+        up = [*MOOT, "cluster", "up", "2", *options, "--timeout=120", "--detach", "--json"]
+        done = subprocess.run([*without_root(), *up], capture_output=True, text=True)
         try:
             assert done.returncode == 0, done.stderr
             server, _, client = (own_description(agent["http"]) for agent in json.loads(done.stdout)["agents"])
@@ -155,6 +216,7 @@ def test_a_configuration_from_production_reaches_neither_its_data_nor_its_server
     assert "the cluster overrides these settings: " in done.stderr
     assert "other users of this machine" in done.stderr
     if program == "nomad":
+        assert (client["config"]["Region"], client["config"]["EnableSyslog"]) == ("eu", False)
         assert (server["config"]["Client"]["Enabled"], client["config"]["Server"]["Enabled"]) == (False, False)
         assert server["config"]["Server"]["RaftMultiplier"] == 2
         assert server["config"]["Server"]["DefaultSchedulerConfig"]["SchedulerAlgorithm"] == "spread"
@@ -162,6 +224,7 @@ def test_a_configuration_from_production_reaches_neither_its_data_nor_its_server
         assert client["config"]["Client"]["NoHostUUID"]  # or else all clients would have the same id
         assert [volume["Name"] for volume in client["config"]["Client"]["HostVolumes"]] == ["certs"]
     else:
+        assert (client["Config"]["Datacenter"], client["DebugConfig"]["EnableSyslog"]) == ("west", False)
         assert (server["Config"]["Server"], client["Config"]["Server"]) == (True, False)
         assert server["DebugConfig"]["ConsulRaftElectionTimeout"] == "2s"
         assert client["Meta"]["rack"] == "kept"

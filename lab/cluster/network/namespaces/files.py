@@ -1,4 +1,4 @@
-"""The files that hosts have instead of the machine's. `moot.lab.cluster.processes.host` mounts them.
+"""The files that hosts have instead of the machine's. `moot.lab.cluster.processes.mounts` mounts them.
 
 They are in the cluster's folder:
 
@@ -10,6 +10,7 @@ They are in the cluster's folder:
       passwd, group     the accounts on hosts whose programs are root
 """
 
+import os
 import re
 import stat
 from contextlib import suppress
@@ -19,13 +20,15 @@ from typing import Final
 from moot.lab.cluster.folder import remove_tree
 from moot.lab.cluster.model import HostMounts, HostNeeds
 from moot.lab.cluster.processes import linux
-from moot.lab.cluster.processes.host import paths_in_use, with_link_targets
+from moot.lab.cluster.processes.host import paths_in_use
 from moot.lab.cluster.processes.linux import Namespace
+from moot.lab.cluster.processes.mounts import with_link_targets
 
 HOSTS: Final = Path("/etc/hosts")
 NSSWITCH: Final = Path("/etc/nsswitch.conf")
 PASSWD: Final = Path("/etc/passwd")
 GROUP: Final = Path("/etc/group")
+CGROUPS: Final = Path("/sys/fs/cgroup")
 OPEN_TO_ALL: Final = 0o777 | stat.S_ISVTX
 LONGEST_ADDRESS: Final = len("255.255.255.255")
 
@@ -45,11 +48,12 @@ class HostFiles:
         self._folder = folder
         self._memory = folder / "memory"
         self._addresses = {"localhost": "127.0.0.1"}
-        self._needed_by_all = with_link_targets([str(folder), *paths_in_use()])
+        self._needed_by_all = with_link_targets([*_paths_of_system(), *paths_in_use()])
         self._memory.mkdir(exist_ok=True)
         try:
             linux.unshare(Namespace.MOUNT)
             linux.mount_tmpfs(self._memory)
+            _hide_cgroups()
         except OSError as error:
             raise MountsForbidden from error
         self._namespace = linux.keep_namespace("/proc/thread-self/ns/mnt")
@@ -65,11 +69,14 @@ class HostFiles:
         self._write_addresses()
         self._create_folders(name)
         files = (HOSTS, NSSWITCH, PASSWD, GROUP) if needs.is_root else (HOSTS, NSSWITCH)
-        replacements = {file: self._memory / file.name for file in files} | self._folders_of(name)
+        shared = with_link_targets([str(self._folder), *needs.shares])  # the folder has the supervisor's socket
+        folders = {place: own for place, own in self._folders_of(name).items() if str(place) not in shared}
+        replacements = folders | {file: self._memory / file.name for file in files}  # these may be links into /run
         return HostMounts(
             linux.path_of_namespace(self._namespace),
             {str(place): str(own) for place, own in replacements.items() if place.exists()},
             sorted(self._needed_by_all | with_link_targets(needs.paths)),
+            sorted(shared),
         )
 
     def wipe(self, name: str) -> None:
@@ -104,3 +111,19 @@ class HostFiles:
         lines = [f"{address:{LONGEST_ADDRESS}} {name}\n" for name, address in self._addresses.items()]
         with (self._memory / HOSTS.name).open("r+", encoding="utf-8") as file:
             file.write("".join(lines))
+
+
+def _paths_of_system() -> list[str]:
+    """The user's disks, and the links in /etc. Some of these lead into /run, as resolv.conf often does."""
+    return ["/run/media", *(str(entry) for entry in Path("/etc").glob("*") if entry.is_symlink())]
+
+
+def _hide_cgroups() -> None:
+    """The members of root's cluster own the machine's cgroups, so they could change them without any capability.
+
+    Read-only cgroups would not do: Nomad's client exits if it finds one that it owns but cannot write to.
+    """
+    mounted = [path for path, kind in linux.mount_types().items() if kind in ("cgroup", "cgroup2")]
+    for folder in dict.fromkeys([CGROUPS, *mounted]):
+        if os.path.isdir(folder):  # hiding the first usually hides all
+            linux.hide(folder)

@@ -1,6 +1,8 @@
 """Gains the right to create namespaces as an ordinary user, or says why that is impossible."""
 
 import os
+from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from moot.gossip.errors import ConfigError
@@ -8,6 +10,8 @@ from moot.lab.cluster.processes import linux
 from moot.lab.cluster.processes.linux import Namespace
 
 NOBODY: Final = 65_534
+CGROUP_NAMESPACES_MAX: Final = Path("/proc/sys/user/max_cgroup_namespaces")
+"""Each user namespace has its own limit, which also applies to those inside it."""
 
 
 def enter_user_namespace() -> None:
@@ -30,3 +34,5 @@ def enter_user_namespace() -> None:
             "  or use --network loopback, where link faults work only between moot agents, and other users can "
             "reach the members"
         ) from None
+    with suppress(OSError):  # containers forbid this
+        CGROUP_NAMESPACES_MAX.write_text("0")  # in such a namespace, a host's root could mount the machine's cgroups

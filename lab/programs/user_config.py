@@ -1,4 +1,4 @@
-"""The user's own configuration for a recipe's program, without the settings in the recipe's `config_ignores`.
+"""The user's own configuration for another program, without the settings that the cluster decides.
 
 A later file could not override them all: programs such as Nomad and Consul add up the lists of all their files,
 including the addresses to join, and cannot turn a role off again. All functions block.
@@ -12,8 +12,6 @@ from typing import Final
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import open_regular
-from moot.lab.model.spec import Group
-from moot.lab.programs.recipe.model import Recipe
 
 SUFFIXES: Final = (".hcl", ".json")
 """Only files with these suffixes are read from a directory. Consul also skips any other file that it is given."""
@@ -37,18 +35,22 @@ class UserConfig:
         try:
             for file in filter(_is_config_file, sorted(path.iterdir())) if self._is_directory else [path]:
                 with open_regular(file) as opened:
-                    text, found = hcl.without(opened.read().decode("utf-8-sig", "surrogateescape"), ignores)
+                    original = opened.read().decode("utf-8-sig", "surrogateescape")
+                text, found = hcl.without(original, ignores)
                 added_suffix = "" if file.suffix in SUFFIXES else ".json" if hcl.is_json(text) else ".hcl"
                 self._contents[file.name + added_suffix] = text.encode(errors="surrogateescape")
                 self.ignored |= found
-                self._documents.append(json.loads(text) if hcl.is_json(text) else hcl.parse(text))
+                self._documents.append(json.loads(original) if hcl.is_json(original) else hcl.parse(original))
         except OSError as error:
             raise ConfigError(f"{file}: {error.strerror or error}") from None
         except ValueError as error:
             raise ConfigError(f"{file}: {error}") from None
 
     def value(self, keys: Sequence[str]) -> object:
-        """The value of the first of these dotted keys that is set, or None. Later files override earlier ones."""
+        """The value of the first of these dotted keys that is set, even if it is ignored, or None.
+
+        Later files override earlier ones.
+        """
         for key in keys:
             if found := list(_values_at(self._documents, key.casefold().split("."))):
                 return found[-1]
@@ -64,7 +66,7 @@ class UserConfig:
         copies = agent_folder / COPIES
         if copies.exists():
             shutil.rmtree(copies)
-        copies.mkdir(mode=0o700)
+        copies.mkdir(mode=0o700, parents=True)
         for name, content in self._contents.items():
             (copies / name).write_bytes(content)
 
@@ -74,9 +76,9 @@ class UserConfig:
         return copies if self._is_directory else copies / next(iter(self._contents))
 
 
-def user_config(recipe: Recipe, group: Group) -> UserConfig | None:
-    """None if the group has no configuration, or if the program gets it as it is. Raises ConfigError."""
-    return UserConfig(Path(group.config), recipe.config_ignores) if group.config and recipe.config_ignores else None
+def override_warnings(path: Path | str, keys: Collection[str]) -> list[str]:
+    """One warning that lists the keys of a file that have no effect, if there are any."""
+    return [f"{path}: the cluster overrides these settings: {', '.join(sorted(keys))}"] if keys else []
 
 
 def _values_at(document: object, path: Sequence[str]) -> Iterator[object]:
