@@ -4,7 +4,7 @@ SWIM detects which members answer, but cannot distinguish a crash from a leave, 
 leave may be lost. Serf adds *intents*: a member announces that it has joined or is about to leave, and an operator
 declares that a failed member has left. Intents are gossiped, ordered by a *Lamport clock* (`lamport`), and compared
 with the last intent applied to that member (`membership`). A member that stops answering after a leave intent has
-*left*. A member that stops answering without one has *failed*, and the agent keeps trying to reconnect for a day.
+*left*, as has one that announces its own death. Any other has *failed*, and the agent tries to reconnect for a day.
 
 An operator can also *prune* a member, which removes it from the member list. Gossip and push/pulls do not bring the
 member back unless it is still running.

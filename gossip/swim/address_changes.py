@@ -96,6 +96,10 @@ class AddressChanges:
         change = self._changes.get(name)
         return change.claim if change is not None and change.is_due else None
 
+    def is_pending(self, name: str) -> bool:
+        """Whether another address claims this name, and has not been found to be silent."""
+        return name in self._changes
+
     def is_own(self, ping: Ping) -> bool:
         """Whether we sent this ping. It comes back to us if an address that we advertised earlier still works."""
         return ping.seq in self._checks

@@ -34,7 +34,7 @@ class MemberUpdated(Struct, frozen=True):
 
 
 class MemberGone(Struct, frozen=True):
-    """A member that was alive or suspect is now DEAD or LEFT; see `member.status`."""
+    """A member that was alive or suspect is now DEAD or LEFT, or a DEAD one has LEFT; see `member.status`."""
 
     member: Member
     source: str

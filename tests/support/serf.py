@@ -8,7 +8,7 @@ from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.errors import WireError
 from moot.gossip.messages.member import Member
 from moot.gossip.messages.serf import EventSlot, JoinIntent, LeaveIntent, Query, SerfMessage, SerfPushPull, UserEvent
-from moot.gossip.messages.swim import Alive, Dead, PushPull, StreamMessage, User
+from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, PushPull, StreamMessage, User
 from moot.gossip.pack import Cursor, run_slices
 from moot.gossip.record import Address
 from moot.gossip.serf.context import SerfState
@@ -86,6 +86,13 @@ class SerfDriver(Driver):
     def leaves(self, name: str) -> None:
         """Receive a dead message from `name` itself, without a leave intent."""
         self.receive(Dead(self._incarnation(name), name, name))
+
+    def answers(self, name: str, at: Address | None = None) -> None:
+        """Wait a moment for UDP pings, and acknowledge those to a member, or only those to one of its addresses."""
+        self.run(0.05)
+        for to, ping in self.sent(Ping):
+            if ping.node == name and at in (None, to):
+                self.receive(Ack(ping.seq), source=to)
 
     def in_status(self, name: str, status: MemberStatus) -> None:
         """Add a member and send the messages that lead to this status. Its Lamport time is 5 at most."""

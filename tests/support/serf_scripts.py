@@ -2,6 +2,7 @@
 
 alive NAME=INC …                  members announce themselves
 dead NAME | left NAME             a dead message from another member, or from the member itself
+answers NAME                      the member acknowledges its pings
 receive join NAME LTIME           a join intent by gossip
 receive leave NAME LTIME [prune]  a leave intent by gossip
 receive event LTIME TEXT          a user event by gossip
@@ -46,6 +47,8 @@ class SerfScript:
                     node.alive(name, inc=int(inc))
             case ["dead", name]:
                 node.dies(name)
+            case ["answers", name]:
+                node.answers(name)
             case ["left", name]:
                 node.leaves(name)
             case ["receive", "join", name, ltime]:

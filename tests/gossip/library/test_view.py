@@ -94,14 +94,6 @@ def test_a_watch_yields_the_listed_members_and_then_every_change(view: View) -> 
     assert [member.name for member in view.members()] == ["b", "c"]
 
 
-def test_a_member_whose_leave_intent_arrives_late_does_not_fail_first(view: View) -> None:
-    stream = watch(view)
-    view.record(events.MemberEvent(MemberChange.FAILED, entry("a", "failed"), source="a"))
-    view.record(changed("LEAVE", "a", "left"))
-    view.end()
-    assert [event.change for event in stream] == ["left"]
-
-
 @pytest.mark.slow
 def test_a_watch_that_starts_amid_changes_misses_and_repeats_none(view: View) -> None:
     count = 3 * UNREAD_MAX

@@ -203,9 +203,7 @@ class SerfMachine(RuleBasedStateMachine):
         stats = self.serf.stats()
         assert (stats.failed, stats.left) == (counted[MemberStatus.FAILED], counted[MemberStatus.LEFT])
         table = self.serf.table
-        assert dict(table.ltimes()) == {
-            member.name: max(0, member.ltime - (member.name in table.leaving)) for member in self.serf.members()
-        }
+        assert dict(table.ltimes()) == {member.name: member.ltime for member in self.serf.members()}
 
     @invariant()
     def listed_members_are_live_exactly_if_swim_agrees(self) -> None:

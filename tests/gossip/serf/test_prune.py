@@ -9,11 +9,12 @@ from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent
 from moot.gossip.messages.swim import Ack, PacketMessage, Ping, User
 from moot.gossip.record import Address
-from moot.gossip.serf import membership, returns
-from moot.gossip.serf.core import PRUNE_LEAD
+from moot.gossip.serf import membership
+from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.membership import PRUNED_MAX, Pruned
 from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.pings import PINGS_MAX, RETRYING_MAX
 from tests.support.serf import SERF_TIMERS, SerfDriver, push_pull
 from tests.support.swim import Opened, address, alive, member
 
@@ -54,11 +55,12 @@ def test_members_that_failed_or_left_are_removed_immediately(node: SerfDriver, s
     assert "b" in node.serf.membership.pruned
 
 
-def test_a_prune_is_newer_than_the_time_that_a_push_pull_gives_a_left_member_in_serf(node: SerfDriver) -> None:
-    node.in_status("b", FAILED)
-    node.leave_intent("b", 9)
+def test_a_prune_does_not_overrule_intents_that_its_sender_has_missed(node: SerfDriver) -> None:
+    node.in_status("b", LEFT)
+    node.alive("peer")
+    node.gossip_all()
     node.serf.force_leave(node.now, "b", prune=True)
-    assert node.serf.membership.pruned["b"].ltime > 9 + 1
+    assert node.gossip() == [LeaveIntent(6, "b", True)]
 
 
 def test_a_leaving_member_is_removed_when_it_has_had_time_to_refute(node: SerfDriver) -> None:
@@ -83,6 +85,7 @@ def test_a_prune_is_cancelled_when_the_member_returns(back: str) -> None:
         node.leaves("b")
         node.join_intent("b", 10)
         node.alive("b", inc=2)
+        node.answers("b")
     node.leave_intent("b", 11)
     node.run(DELAY + 1, *SERF_TIMERS)
     assert node.status("b") is LEAVING
@@ -98,7 +101,7 @@ def test_the_local_member_is_never_removed(node: SerfDriver) -> None:
 def test_the_number_of_entries_is_limited_and_the_oldest_are_dropped() -> None:
     pruned = SerfDriver().serf.membership.pruned
     for number in range(PRUNED_MAX + 1):
-        pruned.add(f"n{number}", Pruned(1, 1, 0.0, 0.0))
+        pruned.add(f"n{number}", Pruned(1, 0.0))
     assert len(pruned) == PRUNED_MAX
     assert "n0" not in pruned
 
@@ -147,16 +150,17 @@ def test_a_late_message_with_a_higher_incarnation_does_not_undo_a_removal(node: 
 def test_a_member_that_has_left_returns_with_the_latest_incarnation_when_it_answers(node: SerfDriver) -> None:
     node.in_status("b", LEFT)
     node.receive(alive("b", 5), alive("b", 7), alive("b", 6))
-    node.run(1.0)
-    node.reply(pings(node)[-1], Ack(1))
-    assert (node.status("b"), node.member("b").record.incarnation) == (ALIVE, 7)
+    node.answers("b")
+    assert (node.status("b"), node.serf.swim.members["b"].incarnation) == (ALIVE, 7)
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_a_member_returns_at_once_with_a_newer_join_intent(order: int) -> None:
+def test_a_member_returns_with_the_time_of_its_join_intent(order: int) -> None:
     node = after_prune()
     messages: list[PacketMessage] = [User(JoinIntent(10, "b")), alive("b", 4)]
     node.receive(*messages[::order])
+    assert node.status("b") is None
+    node.answers("b")
     assert (node.status("b"), node.ltime("b")) == (ALIVE, 10)
 
 
@@ -164,7 +168,7 @@ def test_a_member_is_pinged_on_one_stream_at_a_time_and_returns_when_it_answers(
     node = after_prune()
     for count, reply in enumerate((None, Ping(1, "b"), Ack(1)), 1):
         node.receive(alive("b", 3), alive("b", 3))
-        node.run(1.0)
+        node.run(3.0)
         node.receive(alive("b", 3))
         assert (node.status("b"), pinged(node)) == (None, [member("b").address] * count)
         if reply is None:
@@ -181,19 +185,34 @@ def pinged(node: SerfDriver) -> list[Address]:
     return [ping.to for ping in pings(node)]
 
 
-def test_forged_alive_messages_do_not_keep_the_real_address_from_being_pinged() -> None:
+@pytest.mark.parametrize("transport", ["udp", "tcp"])
+def test_forged_alive_messages_do_not_keep_the_real_address_from_being_pinged(transport: str) -> None:
     node = after_prune()
-    node.receive(*(alive("b", 1, at=at) for at in (FORGED, OTHER, HERE, FORGED)))
+    node.receive(alive("b", 9, at=FORGED), alive("b", 1, at=HERE), alive("b", 9, at=OTHER), alive("b", 9, at=FORGED))
     node.run(1.0)
-    assert pinged(node) == [FORGED]
-    node.fail(pings(node)[-1])
-    node.receive(alive("b", 1, at=FORGED))
-    node.run(1.0)
-    assert pinged(node) == [FORGED, HERE]
-    node.reply(pings(node)[-1], Ack(1))
+    assert sorted(pinged(node), key=str) == [HERE, FORGED, OTHER]
+    if transport == "udp":
+        node.answers("b", HERE)
+    else:
+        node.reply(pings(node)[pinged(node).index(HERE)], Ack(1))
     assert node.member("b").address == HERE
-    node.run(1.0)
-    assert len(pings(node)) == 2
+
+
+@pytest.mark.slow
+def test_a_member_returns_while_forged_messages_use_up_all_pings() -> None:
+    node = after_prune()
+    node.receive(*(alive("b", 1 + number, at=FORGED) for number in range(PINGS_MAX)))
+    node.receive(alive("b", 1, at=HERE))
+    node.answers("b", HERE)
+    assert node.member("b").address == HERE
+
+
+def test_a_forged_ack_brings_no_member_back() -> None:
+    node = after_prune()
+    node.receive(alive("b", 4))
+    node.run(0.1)
+    node.receive(*map(Ack, range(100)), source=member("b").address)
+    assert node.status("b") is None
 
 
 @pytest.mark.parametrize("intent_at", [1, 2])
@@ -203,6 +222,7 @@ def test_a_join_intent_does_not_vouch_for_an_old_address(node: SerfDriver, inten
     messages: list[PacketMessage] = [alive("b", 1, at=OTHER), alive("b", 2, at=HERE)]
     messages.insert(intent_at, User(JoinIntent(20, "b")))
     node.receive(*messages)
+    node.answers("b", HERE)
     assert (node.status("b"), node.member("b").address) == (ALIVE, HERE)
 
 
@@ -211,9 +231,7 @@ def test_a_message_that_arrives_during_a_failing_ping_gets_its_own() -> None:
     node.receive(alive("b", 3))
     node.run(1.0)
     node.receive(alive("b", 4))
-    for _ in range(2):
-        node.fail(pings(node)[-1])
-        node.run(1.0)
+    node.run(1.0)
     assert len(pings(node)) == 2
 
 
@@ -223,25 +241,17 @@ def test_an_answer_from_before_a_newer_leave_does_not_count() -> None:
     node.run(1.0)
     node.leave_intent("b", 20)
     node.reply(pings(node)[-1], Ack(1))
-    node.receive(alive("b", 4))
     assert node.status("b") is None
+    node.answers("b")
+    assert node.status("b") is ALIVE
 
 
-@pytest.mark.parametrize("addresses", [[HERE], [FORGED, HERE]])
-def test_no_address_is_pinged_when_the_member_has_returned_before(addresses: list[Address]) -> None:
+def test_a_member_that_answers_over_udp_costs_no_connection() -> None:
     node = after_prune()
-    node.receive(*(alive("b", 3, at=at) for at in addresses), alive("b", 4, at=HERE))
-    node.join_intent("b", 10)
-    node.run(1.0)
+    node.receive(alive("b", 4))
+    node.answers("b")
+    node.run(1.0, *SERF_TIMERS)
     assert pings(node) == []
-    node.dies("b")
-    node.leave_intent("b", 20, prune=True)
-    node.serf.swim.members.drop("b")
-    node.receive(alive("b", 4, at=OTHER))
-    node.run(1.0)
-    node.fail(pings(node)[-1])
-    node.run(1.0)
-    assert pinged(node) == [OTHER]
 
 
 @pytest.mark.parametrize(("memory", "after"), [(120.0, 136.0), (0.0, 15.0)])
@@ -255,18 +265,30 @@ def test_old_messages_are_accepted_when_the_prune_has_expired(memory: float, aft
 # peers that missed the prune
 
 
-def test_a_peer_that_missed_the_prune_receives_it_again() -> None:
+@pytest.mark.parametrize(("at_peer", "repeated"), [(4, 9), (9, 10), (20, 21), (LTIME_MAX, 9)])
+def test_a_peer_that_lists_a_pruned_member_as_dead_gets_a_prune_that_it_accepts(at_peer: int, repeated: int) -> None:
     node = after_prune()
-    node.sync(push_pull({"b": 9}), [member("b", 3, SwimStatus.DEAD)])  # this peer has seen the prune
-    node.sync(push_pull({"b": 0}), [member("b", 4)])  # this peer may have seen a restart
-    assert node.gossip() == []
-    node = after_prune()
-    node.sync(push_pull({"b": 0}), [member("b", 1)])  # a restart is possible until the ping ends
-    assert node.gossip() == []
-    node.serf.membership.returns.checking.clear()
     for _ in range(3):
-        node.sync(push_pull({"b": 4}), [member("b", 3, SwimStatus.DEAD)])
-    assert node.gossip() == [LeaveIntent(9, "b", True)]
+        node.sync(push_pull({"b": at_peer}), [member("b", 3, SwimStatus.DEAD)])
+    assert node.gossip() == [LeaveIntent(repeated, "b", True)]
+
+
+def test_a_prune_is_not_repeated_while_the_member_is_being_pinged() -> None:
+    node = after_prune()
+    node.receive(alive("b", 4))
+    node.sync(push_pull({"b": 20}), [member("b", 3, SwimStatus.DEAD)])
+    assert node.gossip() == []
+
+
+@pytest.mark.parametrize(("at_peer", "reported"), [(SwimStatus.ALIVE, 5), (SwimStatus.DEAD, 20)])
+def test_a_leave_takes_a_later_time_only_from_a_peer_that_lists_the_member_as_dead(
+    node: SerfDriver, at_peer: SwimStatus, reported: int
+) -> None:
+    """Serf's agents take the reported time plus one for a leave intent, even about a member that is alive."""
+    node.in_status("b", LEFT)
+    node.join_intent("b", 20)
+    node.sync(push_pull({"b": 20}), [member("b", 2, at_peer)])
+    assert (node.state().left_members, node.state().status_ltimes["b"]) == (["b"], reported)
 
 
 def test_a_prune_is_not_repeated_if_the_member_may_have_restarted_through_the_peer(node: SerfDriver) -> None:
@@ -277,7 +299,7 @@ def test_a_prune_is_not_repeated_if_the_member_may_have_restarted_through_the_pe
     assert node.gossip() == []
 
 
-PRUNED_AT = PRUNE_LEAD + 2
+PRUNED_AT = 1
 """The Lamport time of a new member's first prune."""
 
 
@@ -293,29 +315,27 @@ def after_unnoticed_prune() -> SerfDriver:
     return node
 
 
-def test_a_running_member_receives_the_prune_again_and_is_listed_after_two_minutes() -> None:
+def test_a_running_member_is_pinged_at_the_next_reap_and_listed_when_it_answers() -> None:
     node = after_unnoticed_prune()
-    node.sync(push_pull({"b": 0, "me": 0}), [member("b")])
-    assert node.gossip() == [LeaveIntent(PRUNED_AT, "b", True)]
-    node.run(115.0, Timer.REAP)
+    node.run(SerfConfig().reap_interval - node.now, Timer.REAP)
     assert node.status("b") is None
-    node.run(15.0)
+    node.answers("b")
     assert (node.status("b"), node.ltime("b")) == (ALIVE, PRUNED_AT)
 
 
-@pytest.mark.parametrize(("at_peer", "status"), [(SwimStatus.ALIVE, ALIVE), (SwimStatus.SUSPECT, None)])
-def test_a_later_time_undoes_a_prune_only_if_the_peer_has_no_doubts(
-    at_peer: SwimStatus, status: MemberStatus | None
-) -> None:
+def test_a_later_time_undoes_a_prune_only_if_the_member_answers() -> None:
     node = after_unnoticed_prune()
-    node.sync(push_pull({"b": PRUNED_AT + 1}), [member("b", 1, at_peer)])
-    assert node.status("b") is status
+    node.sync(push_pull({"b": PRUNED_AT + 1}), [member("b")])
+    assert node.status("b") is None
+    node.answers("b")
+    assert node.status("b") is ALIVE
 
 
 def test_a_running_member_is_not_listed_again_without_room(monkeypatch: pytest.MonkeyPatch) -> None:
     node = after_unnoticed_prune()
     monkeypatch.setattr(membership, "TABLE_BYTES_MAX", 18)
     node.join_intent("b", PRUNED_AT + 1)
+    node.answers("b")
     assert node.status("b") is None
 
 
@@ -329,4 +349,4 @@ def test_forged_prunes_open_a_limited_number_of_connections() -> None:
     node.run(40.0)  # until Swim has forgotten them
     node.alive(*names)
     node.run(1.0)
-    assert len(node.opened(Ping)) == returns.CHECKS_MAX
+    assert len(node.opened(Ping)) == RETRYING_MAX

@@ -59,22 +59,38 @@ def test_a_prune_arrives_although_its_sender_has_missed_intents() -> None:
     for _ in range(20):
         cluster.finish("n2", cluster.join("n2", ["n1"]))
     cluster.crash("n2")
-    cluster.faults.heal()
+    cluster.run_until(lambda: cluster.view("n0")["n2"] == "failed", 60.0)
     assert cluster.serf("n0").stats().member_time == 1
     cluster.force_leave("n0", "n2", prune=True)
-    cluster.run_until(lambda: cluster.all_see({"n2": None}), 10.0)
-
-
-def test_a_prune_that_was_too_old_can_be_repeated_on_an_agent_that_ignored_it() -> None:
-    cluster = settled(4, 1)
-    cluster.faults.partition(["n0"])
-    cluster.force_leave("n1", "n2", prune=True)
-    cluster.run_for(3.0)  # n2 refutes
-    cluster.crash("n2")
-    cluster.run_for(4.0)
     cluster.faults.heal()
-    cluster.force_leave("n0", "n2", prune=True)
-    cluster.run_for(60.0)
-    assert [cluster.view(name).get("n2") for name in ("n0", "n1", "n3")] == [None, "failed", "failed"]
-    cluster.force_leave("n1", "n2", prune=True)
-    cluster.run_until(lambda: cluster.all_see({"n2": None}), 10.0)
+    cluster.run_until(lambda: cluster.all_see({"n2": None}), 90.0)
+
+
+@pytest.mark.parametrize("prune", [False, True])
+@pytest.mark.parametrize(
+    "fault",
+    [
+        LinkFault(transport="stream", loss=1.0),
+        LinkFault(transport="packet", loss=1.0),
+        LinkFault(source=frozenset({"n0"}), to=frozenset({"n3"}), loss=1.0),
+    ],
+    ids=["tcp", "udp", "one link"],
+)
+def test_a_removed_member_returns_while_one_way_is_blocked(fault: LinkFault, prune: bool) -> None:
+    cluster = settled(4, 1)
+    cluster.crash("n3")
+    cluster.run_until(lambda: cluster.all_see({"n3": "failed"}), 60.0)
+    cluster.force_leave("n0", "n3", prune=prune)
+    cluster.run_for(3.0)
+    cluster.start("n3", ["n1"])
+    cluster.run_until(lambda: "n0" in cluster.view("n3"), 1.0, step=0.0001)
+    assert cluster.view("n0").get("n3") != "alive"
+    cluster.faults.links["fault"] = fault
+    cluster.run_until(lambda: cluster.all_see({"n3": "alive"}), 120.0)
+
+
+def test_a_pruned_member_returns_at_another_address_within_seconds() -> None:
+    cluster = pruned(1)
+    cluster.assign_address("n5")
+    cluster.start("n5", ["n0"])
+    cluster.run_until(lambda: cluster.all_see({"n5": "alive"}), 5.0)

@@ -143,7 +143,8 @@ class SwimMachine(RuleBasedStateMachine):
                 assert event.member.name not in self.live
                 self.live.add(event.member.name)
             elif isinstance(event, MemberGone):
-                self.live.remove(event.member.name)
+                assert event.member.name in self.live or event.member.status is SwimStatus.LEFT  # after DEAD
+                self.live.discard(event.member.name)
         for finished in self.node.take(JoinDone):
             self.joins.remove(finished.ticket)
         for broadcast in self.node.take(BroadcastFinished):

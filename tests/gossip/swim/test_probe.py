@@ -46,8 +46,8 @@ def test_a_member_that_has_left_answers_probes_but_no_check_for_its_return() -> 
     assert node.request(Ping(1, "me")) == Ack(1)
     node.swim.leave(node.now, 5.0, lambda *result: None)
     assert node.request(Ping(2, "me")) is None
-    node.receive(Ping(3, "me"), Dead(1, "me", "b"))
-    node.receive(Ping(4, "me"))
+    node.receive(Ping(3, "me"))
+    node.receive(Ping(4, "me", member("b").address, "b"), source=member("b").address)
     assert [ack for _, ack in node.sent(Ack)] == [Ack(4)]
 
 

@@ -22,9 +22,9 @@ class Guarded(Delegate):
     """Refuses the member named `bad`."""
 
     def guard_merge(self, members: Collection[Member], /) -> Refusal | None:
-        return None if all(map(self.allows_alive, members)) else BAD
+        return None if all(self.allows_alive(0.0, each) for each in members) else BAD
 
-    def allows_alive(self, member: Member, /) -> bool:
+    def allows_alive(self, now: float, member: Member, /) -> bool:
         return member.name != "bad"
 
 
