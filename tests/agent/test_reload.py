@@ -1,6 +1,8 @@
 """SIGHUP: which settings a running agent applies, and that a mistake changes nothing."""
 
+import signal
 import ssl
+import subprocess
 from functools import partial
 from pathlib import Path
 
@@ -10,9 +12,9 @@ import trio
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
 from moot.http.client.api import ApiClient, ApiError
 from moot.http.schema import QueryResponse
-from tests.support.agents import NOT_RELOADED, Agent, run_agent
+from tests.support.agents import FREE_PORTS, NOT_RELOADED, RELOADED, Agent, run_agent
 from tests.support.certificates import Authority
-from tests.support.processes import TIMEOUT
+from tests.support.processes import MOOT, TIMEOUT, until
 
 pytestmark = pytest.mark.live
 
@@ -20,6 +22,18 @@ pytestmark = pytest.mark.live
 def answers(agent: Agent) -> list[str | None]:
     """The responses of the agent's event handler to a query."""
     return [line.text for line in agent.api.query("q", b"", timeout=TIMEOUT) if isinstance(line, QueryResponse)]
+
+
+def test_a_reload_during_the_start_waits_for_the_agent(tmp_path: Path) -> None:
+    log = tmp_path / "log"
+    with log.open("w") as output, subprocess.Popen([*MOOT, "agent", *FREE_PORTS], stdout=output) as agent:
+        try:
+            until(lambda: "msgspec" in Path(f"/proc/{agent.pid}/maps").read_text(), "the first of moot's imports")
+            agent.send_signal(signal.SIGHUP)
+            until(lambda: RELOADED in log.read_text() or agent.poll() is not None, "the reload")
+            assert agent.poll() is None
+        finally:
+            agent.kill()
 
 
 def test_a_reload_applies_what_needs_no_restart_and_names_the_rest(monkeypatch: pytest.MonkeyPatch) -> None:
