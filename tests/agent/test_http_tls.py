@@ -15,7 +15,7 @@ import trio
 from moot.gossip.errors import ConfigError
 from moot.http.client.api import ApiError, Unreachable
 from moot.http.client.environment import client_of
-from moot.http.messages import Request, Response
+from moot.http.messages import Request, Response, Send, Stream
 from moot.http.routes import build_app
 from moot.http.server import App, Limits
 from tests.cli.commands import moot
@@ -169,6 +169,19 @@ async def test_a_client_that_does_not_read_is_disconnected(tmp_path: Path) -> No
         await stream.send_all(GET)
         await until(lambda: not live.server.connections)
         assert live.server.counters.timeouts == 1
+
+
+async def test_a_quiet_stream_outlasts_the_write_timeout(tmp_path: Path) -> None:
+    async def write(send: Send) -> None:
+        await trio.sleep(0.6)
+        await send(b"at last")
+
+    async def quiet(request: Request) -> Response:
+        return Response(stream=Stream(write))
+
+    async with serving_tls(tmp_path, quiet, Limits(write_timeout=0.3)) as live, await live.handshake() as stream:
+        await stream.send_all(GET)
+        assert b"at last" in await read_to_end(stream)
 
 
 async def test_stopping_ends_idle_connections_and_handshakes(tmp_path: Path) -> None:
