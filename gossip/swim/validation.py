@@ -24,7 +24,7 @@ RETRY_INTERVAL = 5.0
 HOSTS_MAX = 65_536
 """Maximum number of hosts to remember. A forgotten host is pinged again."""
 WAITING_MAX = 256
-"""Maximum number of user messages held back until their destination hosts have answered."""
+"""Maximum number of messages and push/pulls held back until their destination hosts have answered."""
 STREAM_PINGS_MAX = 16
 """Maximum number of TCP pings per second to hosts that have not answered over UDP."""
 
@@ -41,7 +41,7 @@ class Validation:
         self._pinged: dict[int, Address] = {}
         """The destinations of unanswered pings, by sequence number."""
         self._stream_pings = RateLimiter(STREAM_PINGS_MAX, STREAM_PINGS_MAX)
-        self._waiting: deque[tuple[Member, User]] = deque(maxlen=WAITING_MAX)
+        self._waiting: deque[tuple[Member, Callable[[], None]]] = deque(maxlen=WAITING_MAX)
 
     def assume_valid(self, hosts: frozenset[bytes]) -> None:
         """Count these IP addresses as having answered. The members of a simulation share one set."""
@@ -76,10 +76,14 @@ class Validation:
 
     def send(self, now: float, to: Member, user: User) -> None:
         """Send a user message, now or when the member's host has answered."""
-        if self.check(now, to):
-            self._state.send(to.address, user)
+        self.when_valid(now, to, lambda: self._state.send(to.address, user))
+
+    def when_valid(self, now: float, member: Member, contact: Callable[[], None]) -> None:
+        """Call `contact` now, or when the member's host has answered."""
+        if self.check(now, member):
+            contact()
         else:
-            self._waiting.append((to, user))
+            self._waiting.append((member, contact))
 
     def on_ack(self, now: float, ack: Ack) -> None:
         """Mark a host as valid if the ack answers the ping that we sent to it."""
@@ -94,8 +98,8 @@ class Validation:
             return
         self._remember(ip, inf)
         waiting, self._waiting = self._waiting, deque(maxlen=WAITING_MAX)
-        for to, user in waiting:
-            self.send(now, to, user)
+        for member, contact in waiting:
+            self.when_valid(now, member, contact)
         self._on_valid(now, address)
 
     def _on_timeout(self, member: Member, seq: int, now: float) -> None:

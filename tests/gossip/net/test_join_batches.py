@@ -1,18 +1,20 @@
 """Which joins wait for each other, for how long, and what their replies list. Time is virtual."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import pytest
 import trio
 from trio.testing import MockClock
 
 from moot.gossip.admission import PREVIEW
+from moot.gossip.config import LAN
 from moot.gossip.messages.swim import ErrorReply, PushPull, StreamMessage
 from moot.gossip.net.join_batches import BATCH_MAX, GAP_MAX, POOL_MAX, WAIT_MAX, JoinBatches
 from moot.gossip.net.streams import MEMORY_MAX, PUSH_PULLS_MAX
 from moot.gossip.swim.push_pull import PROBE_DELAY, REGOSSIP_MAX
 from tests.support.serf import SerfDriver, push_pull
-from tests.support.swim import PEER, member
+from tests.support.swim import PEER, address, alive, member
 from tests.support.vectors import load
 from tests.support.wire import PLAIN, read
 
@@ -21,7 +23,7 @@ class Seed:
     """The member that the others join."""
 
     def __init__(self, *peers: str, reply_size: int = 0) -> None:
-        self.node = SerfDriver(*peers)
+        self.node = SerfDriver(*peers, swim_config=replace(LAN, validate_addresses=True))
         self._batches = JoinBatches(
             self.node.serf.swim,
             lambda _, request: self.node.request(request),
@@ -69,6 +71,19 @@ async def test_simultaneous_joins_end_with_the_last_one_and_get_the_full_table(a
     assert [listed(reply) for reply in replies] == [{"me", "a", "b", "c"}] * 3
     assert isinstance(error, ErrorReply)
     assert trio.current_time() == 0.5
+
+
+async def test_earlier_members_get_a_large_batch_once_their_address_is_valid(autojump_clock: MockClock) -> None:
+    seed = Seed()
+    real, forged = address(2), address(3)
+    seed.node.receive(alive("real", at=real), alive("forged", at=forged))
+    names = {f"n{number}" for number in range(REGOSSIP_MAX)}
+    await seed.join_together([join_of(name) for name in names], apart=0.001)
+    assert seed.node.opened(PushPull) == []
+    seed.node.answers("real")
+    (stream,) = seed.node.opened(PushPull)
+    assert stream.to == real
+    assert listed(stream.first) > names
 
 
 async def test_single_joins_do_not_wait(autojump_clock: MockClock) -> None:
