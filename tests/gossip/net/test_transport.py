@@ -83,14 +83,17 @@ async def test_the_ipv6_wildcard_address_is_used_for_ipv4_too() -> None:
             assert (await end.receive())[0] == b"reply"
 
 
-async def test_a_batch_of_packets_is_limited_by_number_and_time(mock_clock: MockClock) -> None:
+async def test_a_batch_of_packets_is_limited_by_number_and_cpu_time(
+    mock_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     end = End(HOST)
     received: list[bytes] = []
 
     def handle(data: bytes, source: Address) -> None:
         received.append(data)
-        mock_clock.jump(0.002)
+        mock_clock.jump(60)
 
+    monkeypatch.setattr("time.thread_time", lambda: 0.002 * len(received))
     for number in range(20):
         end.send(b"%d" % number, end.address)
     end.transport.drain(handle, 2, 60)
