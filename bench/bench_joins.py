@@ -44,7 +44,7 @@ def measure(poller: Poller, size: int, profile: str) -> Figures:
     with MeasuredPool(poller, ["moot"] * size, profile) as pool:
         cpu_before, began = pool.cpu_seconds(), time.monotonic()
         pool.request_joins(pool.agents[1:])
-        agree = pool.time_to_agree(began, JOIN_TIMEOUT)
+        agree = pool.time_to_agree(began, JOIN_TIMEOUT, lasting=0.0)  # the crash must follow at once
         cpu = pool.cpu_seconds() - cpu_before
         victim = pool.agents.pop()
         victim.process.kill(signal.SIGKILL)

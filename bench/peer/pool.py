@@ -22,6 +22,10 @@ START_TIMEOUT = 60.0
 JOIN_TIMEOUT = 150.0
 CONCURRENT_JOINS = 8
 POLL_INTERVAL = 0.05
+CONFIRM_INTERVAL = 0.5
+"""Seconds between the polls of an agent whose last answer was right."""
+AGREEMENT_TIME = 3.0
+"""For how many seconds all must stay right. A resumed agent can be right before it has read its backlog."""
 
 # Each pattern matches moot's log line and serf's.
 FAILED = re.compile(rb"(?:member failed: name=|EventMemberFailed: )(\S+)")
@@ -85,28 +89,32 @@ class MeasuredPool(ExitStack):
                 self.poller.sleep(0.005)
         raise OSError(f"{agent.name} did not start: {agent.log.read_text(errors='replace')[-500:]}")
 
-    def time_to_agree(self, began: float, timeout: float, *, failed: int = 0) -> float:
+    def time_to_agree(
+        self, began: float, timeout: float, *, failed: int = 0, lasting: float = AGREEMENT_TIME
+    ) -> float:
         """Seconds from `began` until every agent counts all agents as alive, or infinity after the timeout.
 
-        `failed` is the number of further members, which they must count as failed.
+        They must then agree for `lasting` seconds. `failed` is the number of further members, which they must count
+        as failed.
         """
         expected = {b"members": len(self.agents) + failed, b"failed": failed, b"left": 0}
-        waiting = {agent.rpc: agent.rpc.call("stats") for agent in self.agents}
-        last = began
-        while waiting:
+        calls = {agent.rpc: agent.rpc.call("stats") for agent in self.agents}
+        right_since = dict.fromkeys(calls, math.inf)
+        confirmed_at = dict.fromkeys(calls, -math.inf)
+        while min(confirmed_at.values()) < (agreed_at := max(right_since.values())) + lasting:
             now = time.monotonic()
-            if now - began > timeout:
+            if min(now, agreed_at) - began > timeout or now - agreed_at > timeout + lasting:
                 return math.inf
-            for rpc, call in list(waiting.items()):
+            for rpc, call in calls.items():
                 if call.answered is None:
                     continue
-                if {key: int(call.body[b"serf"][key]) for key in expected} == expected:
-                    del waiting[rpc]
-                    last = max(last, call.answered)
-                elif now >= call.sent + POLL_INTERVAL:
-                    waiting[rpc] = rpc.call("stats")
+                is_right = {key: int(call.body[b"serf"][key]) for key in expected} == expected
+                right_since[rpc] = min(right_since[rpc], call.answered) if is_right else math.inf
+                confirmed_at[rpc] = call.sent
+                if now >= call.sent + (CONFIRM_INTERVAL if is_right else POLL_INTERVAL):
+                    calls[rpc] = rpc.call("stats")
             self.poller.poll(0.005)
-        return last - began
+        return agreed_at - began
 
     def request_joins(self, agents: Sequence[MeasuredAgent]) -> list[PendingCall]:
         """Ask these agents to join the first agent."""
