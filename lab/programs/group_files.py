@@ -9,6 +9,7 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
+from moot.gossip.errors import ConfigError
 from moot.lab.model.selectors import check_name
 from moot.lab.model.spec import ClusterSpec, Group
 from moot.lab.programs.moot.group_file import MootFile
@@ -49,7 +50,10 @@ def with_location(spec: ClusterSpec, group: Group) -> Group:
 
     def default(key: str) -> str | None:
         name = file.location.get(key)
-        return check_name(name, f"{key} in a cluster") if name else None
+        try:
+            return check_name(name, f"{key} in a cluster") if name else None
+        except ConfigError as error:
+            raise ConfigError(f"{group.config}: {error}, or override it with --region or --dc") from None
 
     return replace(
         group, region=group.region or default("region"), datacenter=group.datacenter or default("datacenter")

@@ -5,6 +5,7 @@ including the addresses to join, and cannot turn a role off again. All functions
 """
 
 import json
+import re
 import shutil
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
@@ -22,7 +23,7 @@ COPIES: Final = ".moot-config"
 class UserConfig:
     """A file in HCL or JSON, or a directory of them. `ignores` are dotted keys. Raises ConfigError."""
 
-    def __init__(self, path: Path, ignores: Collection[str]) -> None:
+    def __init__(self, path: Path, ignores: Collection[str], suffixes: Collection[str] = SUFFIXES) -> None:
         from moot.agent.config import hcl  # loading the parser takes 0.1 s
 
         self.path = path
@@ -33,7 +34,7 @@ class UserConfig:
         self._is_directory = path.is_dir()
         file = path
         try:
-            for file in filter(_is_config_file, sorted(path.iterdir())) if self._is_directory else [path]:
+            for file in _files_in(path, suffixes) if self._is_directory else [path]:
                 with open_regular(file) as opened:
                     original = opened.read().decode("utf-8-sig", "surrogateescape")
                 text, found = hcl.without(original, ignores)
@@ -60,6 +61,11 @@ class UserConfig:
         """Like `value`, but empty unless that is a string."""
         value = self.value(keys)
         return str(value) if isinstance(value, str) else ""
+
+    def paths_in_run(self) -> list[str]:
+        """The paths in /run that the copy names, such as a volume or a secret. A host would hide them."""
+        texts = (content.decode(errors="surrogateescape") for content in self._contents.values())
+        return [path for text in texts for path in re.findall(r'"((?:/var)?/run/[^"\0\n]+)"', text)]
 
     def copy_to(self, agent_folder: Path) -> None:
         """Write the copy at `path_in(agent_folder)`, in place of any earlier one. Raises OSError."""
@@ -94,5 +100,6 @@ def _values_at(document: object, path: Sequence[str]) -> Iterator[object]:
                 yield from _values_at(item, path[1:])
 
 
-def _is_config_file(entry: Path) -> bool:
-    return entry.suffix in SUFFIXES and not entry.name.startswith(".#") and not entry.is_dir()  # Emacs's locks
+def _files_in(directory: Path, suffixes: Collection[str]) -> list[Path]:
+    entries = [entry for entry in sorted(directory.iterdir()) if not entry.name.startswith(".#")]  # Emacs's locks
+    return [entry for entry in entries if entry.suffix in suffixes and not entry.is_dir()]

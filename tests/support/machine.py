@@ -7,7 +7,7 @@ STAND_INS = "mount -n -t tmpfs none /run && mount -n -t tmpfs none /sys/fs/cgrou
 
 def on_stand_in_machine(*, user: int) -> list[str]:
     """Begins a command that runs with this user id, and has an empty /run and /sys/fs/cgroup to write to."""
-    script = f'{STAND_INS} && exec unshare --map-user={user} --map-group={user} "$@"'
+    script = f'{STAND_INS} && exec unshare --mount --map-user={user} --map-group={user} "$@"'
     return ["unshare", "--map-root-user", "--mount", "sh", "-c", script, "sh"]
 
 

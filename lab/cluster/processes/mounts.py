@@ -19,6 +19,7 @@ from moot.lab.cluster.processes import linux
 from moot.lab.cluster.processes.linux import Namespace
 
 RUN: Final = Path("/run")
+IN_MEMORY: Final = ("tmpfs", "ramfs")
 
 
 def mount_files(mounts: HostMounts, needed: Sequence[str]) -> None:
@@ -75,21 +76,21 @@ def _prepare_run(own: Path, needed: Collection[Path], *, shared: Collection[Path
     outermost = [path for path in needed if not any(parent in needed for parent in path.parents)]
     sources = _prepare_entries(RUN, own, outermost)
     # A disk, as in /run/media, holds the user's files, and would take long to search.
-    disks = [path for path, kind in linux.mount_types().items() if RUN in path.parents and kind != "tmpfs"]
-    sockets = [socket for path in sources for socket in _sockets_in(path, skipped=[*shared, *disks])]
+    disks = [path for path, kind in linux.mount_types().items() if RUN in path.parents and kind not in IN_MEMORY]
+    sockets = [socket for path in sources for socket in _sockets_in(path, shared=shared, disks=disks)]
     return sources | dict.fromkeys(sockets, Path(os.devnull))
 
 
-def _sockets_in(path: Path, *, skipped: Collection[Path]) -> Iterator[Path]:
-    if any(map(path.is_relative_to, skipped)):
+def _sockets_in(path: Path, *, shared: Collection[Path], disks: Collection[Path]) -> Iterator[Path]:
+    if path in shared:
         return
     with suppress(OSError):  # it has just been removed, or belongs to another user
         mode = path.lstat().st_mode
         if stat.S_ISSOCK(mode):
             yield path
-        elif stat.S_ISDIR(mode):
+        elif stat.S_ISDIR(mode) and not any(map(path.is_relative_to, disks)):
             for entry in path.iterdir():
-                yield from _sockets_in(entry, skipped=skipped)
+                yield from _sockets_in(entry, shared=shared, disks=disks)
 
 
 def _prepare_entries(place: Path, own: Path, entries: Iterable[Path]) -> dict[Path, Path]:

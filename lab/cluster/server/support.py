@@ -103,11 +103,15 @@ class Support:
         for group in {(group.program, group.role): group for group in groups}.values():
             name = program_name(group.program)
             for key in self._programs(group).traits.same:
-                if len({other.location[key] for other in groups if other.program == group.program}) > 1:
+                values = sorted({other.location[key] for other in groups if other.program == group.program})
+                if len(values) > 1:
                     cluster = (
                         f"a cluster with clients of {name}" if group.role == "client" else f"a cluster of {name}"
                     )
-                    raise ConfigError(f"{cluster} can have only one {key}; start a cluster for each {key}")
+                    raise ConfigError(
+                        f"{cluster} can have only one {key}, but its groups or files have {' and '.join(values)}; "
+                        f"give all groups the same one, or start a cluster for each {key}"
+                    )
 
     def check(self, operation: Operation, roster: Roster, active: ActiveFaults = ()) -> None:
         """Raises Unsupported if a resolved operation cannot take effect, or ConfigError for a missing program."""

@@ -90,6 +90,38 @@ def test_a_host_has_the_files_that_it_needs_from_run_and_only_shared_sockets(tmp
         assert seen == [*sockets, "media/disk", "store/bin", "user/1000", "unset /run/open/ssh.sock"], process
 
 
+LINKED_FILES = """
+mkdir /run/resolve
+echo "nameserver 127.0.0.53" > /run/resolve/resolv.conf
+touch /run/resolve/hosts /run/resolve/other
+mount -n -t tmpfs none /etc
+ln -s ../run/resolve/resolv.conf ../run/resolve/hosts /etc
+moot cluster run 1 --network namespaces -- moot cluster exec 1 -- sh -ec '
+    grep nameserver /etc/resolv.conf; grep moot-1 /etc/hosts; test ! -e /run/resolve/other'
+test ! -s /run/resolve/hosts
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces", "own_state_folder")
+def test_files_in_etc_can_be_links_into_run(tmp_path: Path) -> None:
+    run_script(LINKED_FILES, tmp_path, user=0)
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces", "own_state_folder")
+@pytest.mark.parametrize("user", [0, 1000])
+def test_only_roots_members_cannot_create_cgroup_namespaces(user: int, tmp_path: Path) -> None:
+    script = """
+        ! grep -q " /proc/sys proc ro" /proc/mounts || exit 77
+        moot cluster run 1 --network namespaces -- moot cluster exec 1 -- sh -c 'unshare -UC true; echo $? > code'
+    """
+    run_script(script, tmp_path, user=user)
+    assert (tmp_path / "code").read_text() == ("1\n" if user == 0 else "0\n")
+
+
 CGROUPS_RECIPE = """
 command = ["sh", "-c", "umount /sys/fs/cgroup; echo changed > /sys/fs/cgroup/cpus; touch done; exec sleep 600"]
 ready = { run = "test -e done" }

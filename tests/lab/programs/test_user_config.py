@@ -98,6 +98,11 @@ def test_the_location_in_a_file_is_the_default(program: str, given: str | None, 
     assert config_warnings(spec, group) == (overridden if given else [])
 
 
+def test_only_the_settings_in_effect_need_their_paths_in_run(tmp_path: Path) -> None:
+    (tmp_path / "a.hcl").write_text('dir = "/run/real"\nvolume { path = "/var/run/docker.sock" }\nlog = "/tmp/run/a"')
+    assert UserConfig(tmp_path, IGNORES).paths_in_run() == ["/var/run/docker.sock"]
+
+
 def test_the_keyring_of_a_moot_agent_supplies_the_keys(tmp_path: Path) -> None:
     (tmp_path / "keyring").write_text(json.dumps([KEY, OTHER_KEY]))
     (tmp_path / "agent.hcl").write_text(f'moot {{ keyring_file = "{tmp_path}/keyring" }}')
@@ -106,7 +111,7 @@ def test_the_keyring_of_a_moot_agent_supplies_the_keys(tmp_path: Path) -> None:
 
 def test_serf_does_not_start_unencrypted_if_its_keyring_is_missing(tmp_path: Path) -> None:
     (tmp_path / "serf.json").write_text(json.dumps({"keyring_file": f"{tmp_path}/missing"}))
-    spec = local_spec(program="serf", config=str(tmp_path))
+    spec = build_spec(program="serf", config=str(tmp_path))
     with pytest.raises(ConfigError, match=r"keyring file .*missing.*name a copy"):
         config_warnings(spec, spec.groups[0])
 
@@ -114,7 +119,10 @@ def test_serf_does_not_start_unencrypted_if_its_keyring_is_missing(tmp_path: Pat
 @pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("serf_binary", "own_state_folder")
-def test_serf_changes_only_copies_of_its_files_and_joins_no_other_pool(tmp_path: Path) -> None:
+@pytest.mark.parametrize("has_cluster_keys", [True, False])
+def test_serf_changes_only_copies_of_its_files_and_joins_no_other_pool(
+    has_cluster_keys: bool, tmp_path: Path
+) -> None:
     real, config = tmp_path / "real", tmp_path / "serf.json"
     real.mkdir()
     files = {"keyring_file": json.dumps([KEY]), "tags_file": '{"rack": "a"}', "snapshot_path": ""}
@@ -125,14 +133,19 @@ def test_serf_changes_only_copies_of_its_files_and_joins_no_other_pool(tmp_path:
         paths = {name: str(real / name) for name in files}
         config.write_text(json.dumps({**paths, **joins, "rpc_auth": "secret", "enable_syslog": True}))
         options: dict[str, Any] = {"config": str(config), "network": "loopback", "tags": {"lab": "yes"}}
+        if not has_cluster_keys:  # as in a scenario, or with several groups
+            options["keys"] = ()
         with run_cluster(size=1, pool="serf", program="serf", **options) as cluster:
             address = cluster.status().agents[0].rpc
-            with RpcClient(address, "secret") as client:
+            token = cluster.token_for(address)
+            assert (cluster.status().encrypted, token != "secret") == (has_cluster_keys, has_cluster_keys)
+            assert f"SERF_RPC_AUTH={token}" in moot("cluster", "env").stdout
+            with RpcClient(address, token) as client:
                 client.call("tags", Tags={"new": "b"}, DeleteTags=[])
             for operation in ("key install new", "key use new", f"key remove {KEY}", "restart 1", "add"):
                 do(cluster, operation)
             reach(cluster, "agreed")
-            with RpcClient(address, "secret") as client:
+            with RpcClient(address, token) as client:
                 tags = {member.name: set(member.tags) for member in client.members()}
         assert select.select([trap], [], [], 0)[0] == []
     assert tags == {"moot-1": {"rack", "lab", "new"}, "moot-2": {"rack", "lab"}}

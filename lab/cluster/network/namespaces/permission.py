@@ -21,6 +21,7 @@ def enter_user_namespace() -> None:
     id, except that root appears as `nobody`: a program that sees the id 0 counts on rights that it lacks here, as
     Nomad's client does with cgroups, or refuses to run, as PostgreSQL does.
     """
+    is_root = os.geteuid() == 0
     try:
         linux.unshare_user(os.geteuid() or NOBODY, os.getegid() or NOBODY)
         linux.unshare(Namespace.HOST_NAME)  # AppArmor grants a user namespace, but then denies its use
@@ -34,5 +35,6 @@ def enter_user_namespace() -> None:
             "  or use --network loopback, where link faults work only between moot agents, and other users can "
             "reach the members"
         ) from None
-    with suppress(OSError):  # containers forbid this
-        CGROUP_NAMESPACES_MAX.write_text("0")  # in such a namespace, a host's root could mount the machine's cgroups
+    if is_root:  # in a cgroup namespace of its own, a member could mount the machine's cgroups again
+        with suppress(OSError):  # containers forbid this
+            CGROUP_NAMESPACES_MAX.write_text("0")
