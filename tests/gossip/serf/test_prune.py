@@ -1,10 +1,11 @@
 """Pruned members: when they are removed, and how they return if they are running."""
 
+from dataclasses import replace
 from unittest.mock import ANY
 
 import pytest
 
-from moot.gossip.config import SerfConfig
+from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent
 from moot.gossip.messages.swim import Ack, PacketMessage, Ping, User
@@ -13,8 +14,9 @@ from moot.gossip.serf import membership
 from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.membership import PRUNED_MAX, Pruned
+from moot.gossip.serf.returns import ATTEMPTS
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.pings import PINGS_MAX, RETRYING_MAX
+from moot.gossip.swim.pings import PINGS_MAX, RETRYING_MAX, RETRYING_PER_NAME_MAX, UNVALIDATED_PER_SECOND
 from tests.support.serf import SERF_TIMERS, SerfDriver, push_pull
 from tests.support.swim import Opened, address, alive, member
 
@@ -188,9 +190,9 @@ def pinged(node: SerfDriver) -> list[Address]:
 @pytest.mark.parametrize("transport", ["udp", "tcp"])
 def test_forged_alive_messages_do_not_keep_the_real_address_from_being_pinged(transport: str) -> None:
     node = after_prune()
-    node.receive(alive("b", 9, at=FORGED), alive("b", 1, at=HERE), alive("b", 9, at=OTHER), alive("b", 9, at=FORGED))
+    node.receive(alive("b", 9, at=FORGED), alive("b", 1, at=HERE), alive("b", 9, at=FORGED))
     node.run(1.0)
-    assert sorted(pinged(node), key=str) == [HERE, FORGED, OTHER]
+    assert sorted(pinged(node), key=str) == [HERE, FORGED]
     if transport == "udp":
         node.answers("b", HERE)
     else:
@@ -201,10 +203,30 @@ def test_forged_alive_messages_do_not_keep_the_real_address_from_being_pinged(tr
 @pytest.mark.slow
 def test_a_member_returns_while_forged_messages_use_up_all_pings() -> None:
     node = after_prune()
-    node.receive(*(alive("b", 1 + number, at=FORGED) for number in range(PINGS_MAX)))
+    node.receive(*(alive("b", 9, at=address(3, 1 + number)) for number in range(PINGS_MAX)))
     node.receive(alive("b", 1, at=HERE))
     node.answers("b", HERE)
     assert node.member("b").address == HERE
+
+
+def test_forged_addresses_of_one_member_get_few_pings_and_leave_room_for_others() -> None:
+    node = SerfDriver(swim_config=replace(LAN, validate_addresses=True))
+    for name in "bc":
+        node.in_status(name, LEFT)
+        node.serf.swim.members.drop(name)
+    node.receive(*(alive("b", port, at=address(3, port)) for port in range(1, 300)), alive("c"))
+    node.run(1.0, *SERF_TIMERS)
+    assert len([ping for _, ping in node.sent(Ping) if ping.node == "b"]) <= 2 * UNVALIDATED_PER_SECOND
+    assert len(pings(node)) == RETRYING_PER_NAME_MAX == len(node.opened(Ping)) - 1
+
+
+def test_a_late_answer_from_another_address_does_not_move_a_member_that_has_returned() -> None:
+    node = after_prune()
+    node.receive(alive("b", 2, at=HERE), alive("b", 1, at=OTHER))
+    node.answers("b", HERE)
+    node.dies("b")
+    node.answers("b", OTHER)
+    assert (node.status("b"), node.member("b").address) == (FAILED, HERE)
 
 
 def test_a_forged_ack_brings_no_member_back() -> None:
@@ -226,13 +248,15 @@ def test_a_join_intent_does_not_vouch_for_an_old_address(node: SerfDriver, inten
     assert (node.status("b"), node.member("b").address) == (ALIVE, HERE)
 
 
-def test_a_message_that_arrives_during_a_failing_ping_gets_its_own() -> None:
+def test_a_member_that_does_not_answer_is_pinged_again_a_few_times() -> None:
     node = after_prune()
-    node.receive(alive("b", 3))
-    node.run(1.0)
     node.receive(alive("b", 4))
-    node.run(1.0)
-    assert len(pings(node)) == 2
+    failed = 0
+    for _ in range(40):
+        node.run(5.0, *SERF_TIMERS)
+        node.fail(*pings(node)[failed:])
+        failed = len(pings(node))
+    assert failed == ATTEMPTS
 
 
 def test_an_answer_from_before_a_newer_leave_does_not_count() -> None:
