@@ -14,7 +14,7 @@ from moot.lab.model.selectors import check_name
 from moot.lab.model.spec import ClusterSpec, Group
 from moot.lab.programs.moot.group_file import MootFile
 from moot.lab.programs.recipe.file import load_recipe
-from moot.lab.programs.recipe.group_file import RecipeFile
+from moot.lab.programs.recipe.group_file import RecipeFile, user_config
 from moot.lab.programs.recipe.requirements import recipe_for
 from moot.lab.programs.serf.group_file import SerfFile
 
@@ -39,7 +39,8 @@ def file_of(spec: ClusterSpec, group: Group) -> GroupFile | None:
     if group.program == "serf":
         return SerfFile(spec, group.config)
     recipe = recipe_for(load_recipe(group.program), group.role)
-    return RecipeFile(recipe, group.config) if recipe.config_ignores else None
+    config = user_config(recipe, group)
+    return None if config is None else RecipeFile(recipe, config)
 
 
 def with_location(spec: ClusterSpec, group: Group) -> Group:

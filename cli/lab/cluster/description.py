@@ -10,7 +10,8 @@ import click
 from click.core import ParameterSource
 from msgspec.structs import replace
 
-from moot.cli.console import echo, pairs_of, parsed_by, usage_errors
+from moot.cli.console import pairs_of, parsed_by, usage_errors
+from moot.cli.lab.cluster.tables import print_warnings
 from moot.cli.lab.options import network_option, program_option, serf_option
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.pools import PoolKind
@@ -165,8 +166,7 @@ class Description:
             spec = replace(
                 spec, network=self.network or spec.network, join=spec.join and not self.no_join, start=start
             )
-        for warning in spec.warnings():
-            echo(f"warning: {warning}", err=True)
+        print_warnings(spec.warnings())
         warn_about_groups(spec, spec.groups)
         return spec
 
@@ -174,8 +174,7 @@ class Description:
 def warn_about_groups(spec: ClusterSpec, groups: Sequence[Group]) -> None:
     """Print the warnings about agents that are about to start. Raises ConfigError."""
     about_configs = [warning for group in groups for warning in config_warnings(spec, group)]
-    for warning in dict.fromkeys([*about_configs, *network_warnings(spec, groups)]):
-        echo(f"warning: {warning}", err=True)
+    print_warnings(dict.fromkeys([*about_configs, *network_warnings(spec, groups)]))
 
 
 def _refuse_options() -> None:

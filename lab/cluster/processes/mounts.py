@@ -31,12 +31,13 @@ def mount_files(mounts: HostMounts, needed: Sequence[str]) -> None:
     sources: dict[Path, Path] = {}
     for name, own in mounts.replacements.items():
         place = Path(name)
-        inside = [path for path in paths if place in path.parents]
+        depth = len(place.parts)
+        inside = [path for path in paths if path.parts[:depth] == place.parts and path != place]
         sources[place] = Path(own)
         if place == RUN:
             sources |= _prepare_run(Path(own), inside, shared=[Path(path) for path in mounts.shared])
         else:
-            entries = {place / path.relative_to(place).parts[0] for path in inside}
+            entries = {place / path.parts[depth] for path in inside}
             sources |= _prepare_entries(place, Path(own), entries)
     _bind_all(sources)
     with suppress(OSError):
@@ -75,6 +76,8 @@ def _prepare_run(own: Path, needed: Collection[Path], *, shared: Collection[Path
             _imitate(entry, at=own / entry.name)
     outermost = [path for path in needed if not any(parent in needed for parent in path.parents)]
     sources = _prepare_entries(RUN, own, outermost)
+    if not sources:  # the usual case; every command of a recipe comes here
+        return sources
     # A disk, as in /run/media, holds the user's files, and would take long to search.
     disks = [path for path, kind in linux.mount_types().items() if RUN in path.parents and kind not in IN_MEMORY]
     sockets = [socket for path in sources for socket in _sockets_in(path, shared=shared, disks=disks)]
