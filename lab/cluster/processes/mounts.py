@@ -124,7 +124,13 @@ def _bind_all(sources: dict[Path, Path]) -> None:
     with ExitStack() as stack:
         opened: dict[Path, int] = {}
         for target, source in sources.items():
-            opened[target] = os.open(source, os.O_PATH)  # type: ignore[attr-defined, unused-ignore]  # Linux only
-            stack.callback(os.close, opened[target])
+            try:
+                descriptor = os.open(source, os.O_PATH)  # type: ignore[attr-defined, unused-ignore]  # Linux only
+            except FileNotFoundError:
+                if source == target:  # an entry of the machine has just been removed
+                    continue
+                raise
+            opened[target] = descriptor
+            stack.callback(os.close, descriptor)
         for target, descriptor in opened.items():
             linux.bind(descriptor, target)
