@@ -124,11 +124,13 @@ class _Traffic:
     def __init__(self, review: Review, samples: list[Sample], counter: Literal["messages", "datagrams"]) -> None:
         self.counter = counter
         self._review = review
-        self._readings: dict[str, list[tuple[float, int]]] = {agent: [] for agent in review.observers}
+        self._readings: dict[str, list[tuple[float, int]]] = {}
+        """Only for the observers that have this counter. In a mixed pool, some may lack it."""
+        observers = set(review.observers)
         for sample in samples:
             sent = getattr(sample, counter)
-            if sent is not None and sample.agent in self._readings:
-                self._readings[sample.agent].append((sample.at, sent))
+            if sent is not None and sample.agent in observers:
+                self._readings.setdefault(sample.agent, []).append((sample.at, sent))
 
     def rate(self, since: float, until: float) -> float | None:
         """The mean rate per second of the members that ran throughout an interval, or None without samples."""
