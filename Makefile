@@ -10,7 +10,7 @@
 #   make lab-quick  run their quick versions, with two seeds each
 #   make lab-programs  run one short scenario on each of moot, Serf, Nomad, Consul and Alertmanager (PROGRAMS)
 #   make findings   run eight scenarios three times on each of them, and the examples, and write docs/findings.md (FINDINGS_ARGS)
-#   make explore    search for violations and crashes for 40 minutes (EXPLORE_SEEDS, EXPLORE_EXAMPLES, FUZZ_SECONDS)
+#   make explore    search for violations and crashes for 50 minutes (EXPLORE_SEEDS, EXPLORE_EXAMPLES, FUZZ_SECONDS)
 #   make fuzz       run only the fuzzers, for 10 minutes (FUZZ_SECONDS for each of the FUZZ_TARGETS)
 #   make bench      compare moot with serf and write docs/benchmarks.md (BENCH_ARGS)
 PYTHON ?= python3
@@ -89,12 +89,13 @@ findings: env
 bench: env
 	$(BIN)/python -m bench --write $(BENCH_ARGS)
 
-# for nightly runs: every scenario with many seeds, generated cases, a long Hypothesis search, and the fuzzers
+# for nightly runs: every scenario with many seeds, generated cases, planted lies, a long Hypothesis search, and the fuzzers
 explore: env
 	@status=0; \
 	$(BIN)/moot lab explore --all --seeds $(EXPLORE_SEEDS) --out explored || status=1; \
 	$(BIN)/moot lab explore --seeds 3000 --out explored || status=1; \
 	MOOT_EXAMPLES=$(EXPLORE_EXAMPLES) $(BIN)/python -m pytest -q --timeout 0 tests/lab/runs/test_pool_machine.py || status=1; \
+	MOOT_CASES=300 $(BIN)/python -m pytest -q tests/lab/checks/test_properties.py || status=1; \
 	$(BIN)/python -m tests.fuzz --seconds $(FUZZ_SECONDS) || status=1; \
 	exit $$status
 

@@ -12,7 +12,7 @@ import trio
 from moot.lab.cluster.client import Cluster
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
-from moot.lab.runs.results import result_of
+from moot.lab.runs.judge import judge
 from tests.lab.page.pages import shows, until
 from tests.support.agents import do, run_cluster
 from tests.support.chromium import Chromium, chromium
@@ -64,7 +64,7 @@ async def live_pictures(browser: Chromium) -> None:
 
 
 async def report_picture(browser: Chromium) -> None:
-    result = result_of(library.scenario("servers-return"), library.history_of(CONSUL_RUN), logs={})
+    result = judge(library.scenario("servers-return"), library.history_of(CONSUL_RUN))
     with tempfile.TemporaryDirectory() as folder:
         await browser.open(write_report([result], Path(folder)).as_uri())
         await shows(browser, "#cell", "✗")

@@ -31,7 +31,7 @@ from moot.lab.model.symptoms import Truth
 from moot.lab.model.views import Status
 from moot.lab.model.world import World
 from moot.lab.model.world.processes import Span
-from moot.lab.model.world.rumours import Doubt, Rumour
+from moot.lab.model.world.rumours import ALWAYS_EXCUSING, Doubt, Rumour
 
 
 @dataclass
@@ -53,9 +53,8 @@ class Accuracy(Checker):
     limits them for each observer and member, and `suspicions` limits false suspicions.
 
     An accusation is excused if the observer can have heard a rumour whose cause ended at most `grace` seconds ago.
-    With `direct-only`, the cause must have affected the observer or the accused member. A pause or cut must last
-    `shortest` seconds, by default 1 s times the program's pace. If `healthy-only` is set, members that are slow or
-    have a clock fault may be accused too.
+    With `direct-only`, the cause must have affected the observer or the accused member. If `healthy-only` is set,
+    members that are slow or have a clock fault may be accused too.
     """
 
     most: Count = 0
@@ -64,7 +63,6 @@ class Accuracy(Checker):
     healthy_only: bool = False
     direct_only: bool = False
     grace: Seconds = 30.0
-    shortest: Seconds | None = None
 
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS] if self.suspicions is None else [Observable.MEMBERS, Observable.SUSPICIONS]
@@ -74,10 +72,6 @@ class Accuracy(Checker):
         watched = _count_views(review)
         if not watched:
             return nothing_to_judge("no member observed another one")
-        if self.shortest is not None:
-            review = review.with_shortest(self.shortest)
-        if self.healthy_only:
-            review = review.also_excusing(Doubt.AILMENT)
         failures = self._sort(review, _failures(review))
         suspicions = self._sort(review, _suspicions(review))
         phantoms = list(_phantoms(review))
@@ -112,7 +106,7 @@ class Accuracy(Checker):
     def _sort(self, review: Review, accusations: Iterable[Seen]) -> _Accusations:
         found = _Accusations()
         for seen in accusations:
-            if not _is_untrue(review, seen):
+            if not _is_untrue(review, seen) or review.blames_lab(seen.at):
                 continue
             rumour = self._excuse(review, seen)
             if rumour is None:
@@ -125,7 +119,12 @@ class Accuracy(Checker):
         return found
 
     def _excuse(self, review: Review, seen: Seen) -> Rumour | None:
-        rumours = review.rumours.explaining(seen, review.excusing, self.grace)
+        excusing = set(ALWAYS_EXCUSING)
+        if review.is_lenient:
+            excusing.add(Doubt.NOISE)
+        if self.healthy_only:
+            excusing.add(Doubt.AILMENT)
+        rumours = review.rumours.explaining(seen, excusing, self.grace)
         return next((rumour for rumour in rumours if seen.observer in rumour.origin or not self.direct_only), None)
 
     def _calm_at(self, failures: _Accusations) -> float:

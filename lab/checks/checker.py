@@ -1,11 +1,12 @@
 """The base class of checkers."""
 
 import re
-from typing import Annotated, Any, Final, TypeAlias, get_args
+from collections.abc import Mapping
+from copy import copy
+from functools import cache
+from typing import Annotated, Any, Final, Self, TypeAlias, dataclass_transform, get_args, get_type_hints
 
-import msgspec
-from msgspec import Meta, Struct
-from msgspec.structs import replace
+from msgspec import Meta
 
 from moot.gossip.text import count
 from moot.lab.checks.gaps import (
@@ -17,11 +18,12 @@ from moot.lab.checks.gaps import (
     explained,
     unreadable_list,
 )
+from moot.lab.checks.promises import Slowdown, TimeLimit
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, end_not_judged, took
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
-from moot.lab.model.world.rumours import Doubt
+from moot.lab.model.scenario import TIME_DIGITS
 
 Count: TypeAlias = Annotated[int, Meta(ge=0)]
 _POLLED: Final = frozenset({Observable.MEMBERS, Observable.VALUES})
@@ -29,13 +31,29 @@ _LIMITS: Final = ("within", "grace")
 """The bounds that are more lenient if they are longer."""
 
 
-class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
+@dataclass_transform(kw_only_default=True, eq_default=False)
+class Checker:
     """Tests one property of a simulated or real run.
 
     The fields of a subclass are its bounds, such as a `Count` or `Seconds`, each with a default. None means no limit.
     Scenario files spell the class and its fields with hyphens, such as `left-stays-left` and `healthy-only`. Reports
     show the first paragraph of the subclass's docstring.
+
+    A bound that the caller sets is exact. One that it leaves out follows the program's recipe and its pace.
     """
+
+    def __init__(self, **bounds: object) -> None:
+        known = _field_types(type(self))
+        if unknown := bounds.keys() - known.keys():
+            raise TypeError(
+                f"{type(self).__name__} has no bound {min(unknown)}; it has: {', '.join(known) or 'none'}"
+            )
+        vars(self).update(bounds)
+        self.given = bounds
+        """The bounds that the caller has set."""
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({', '.join(f'{name}={value!r}' for name, value in self.given.items())})"
 
     def needs(self) -> list[Observable]:
         """The observables that an agent must supply in order to be one of the `observers` that `judge` gets."""
@@ -59,7 +77,7 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
         if verdict.outcome is Outcome.VIOLATED:
             verdict = self._beyond_doubt(observed, verdict)
         if Observable.MEMBERS in self.needs():
-            if verdict and Doubt.NOISE in review.excusing and review.epochs.last.noise:
+            if verdict and review.is_lenient and review.epochs.last.noise:
                 verdict = end_not_judged(
                     "the end of the run could not be judged, because the network was still noisy"
                 )
@@ -75,7 +93,7 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
     def _beyond_doubt(self, review: Review, violation: Verdict) -> Verdict:
         """Judge a run again in the program's favour, and return the violation only if it remains."""
         if review.overloads:
-            review = review.also_excusing(Doubt.OVERLOAD)
+            review = review.doubting_lab()
             excused = self.judge(review)
             if excused.outcome is not Outcome.VIOLATED:
                 return explained(violation, describe_overloads(review.overloads), excused.decided_at)
@@ -93,18 +111,28 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
             return violation
         cause = max(delays, key=delays.__getitem__)
         slack = sum(delays.values())
-        lenient = replace(self, **{name: seconds + slack for name, seconds in limits.items()}).judge(review)
+        lenient = self._with_durations({name: seconds + slack for name, seconds in limits.items()}).judge(review)
         return violation if lenient.outcome is Outcome.VIOLATED else explained(violation, cause, lenient.decided_at)
 
-    def slowdown(self, review: Review, pace: float) -> float:
-        """How many times longer than usual a correct program of this pace may need in a run. It is at least 1."""
-        return 1.0
+    def at_pace(self, pace: float) -> Self:
+        """A copy in which the durations that the caller has not set are `pace` times as long."""
+        unset = {name: seconds for name, seconds in self.durations().items() if name not in self.given}
+        return self._with_durations({name: round(seconds * pace, TIME_DIGITS) for name, seconds in unset.items()})
+
+    def time_limit(self, slowdown: Slowdown) -> TimeLimit:
+        """The bound `within`. Unless the caller has set it, a deadline gets extra time while the pool is slow."""
+        within = self.durations()["within"]
+        return TimeLimit(within) if "within" in self.given else TimeLimit(within, cache(slowdown))
 
     def durations(self) -> dict[str, float]:
         """The bounds that are durations, in seconds, including those that have their default values."""
-        kind: object = Seconds
-        fields = [info for info in msgspec.structs.fields(self) if kind in (info.type, *get_args(info.type))]
-        return {info.name: getattr(self, info.name) for info in fields if getattr(self, info.name) is not None}
+        names = (name for name, kind in _field_types(type(self)).items() if Seconds in (kind, *get_args(kind)))
+        return {name: getattr(self, name) for name in names if getattr(self, name) is not None}
+
+    def _with_durations(self, durations: Mapping[str, float]) -> Self:
+        changed = copy(self)
+        vars(changed).update(durations)
+        return changed
 
     @classmethod
     def check_name(cls) -> str:
@@ -114,7 +142,11 @@ class Checker(Struct, kw_only=True, rename="kebab", forbid_unknown_fields=True):
     @classmethod
     def bound_types(cls) -> dict[str, Any]:
         """The type of each bound, keyed as in scenario files."""
-        return {info.encode_name: info.type for info in msgspec.structs.fields(cls)}
+        return {name.replace("_", "-"): kind for name, kind in _field_types(cls).items()}
+
+
+def _field_types(checker: type[Checker]) -> dict[str, Any]:
+    return get_type_hints(checker, include_extras=True)
 
 
 def exceeds(amount: float, limit: float | None) -> bool:

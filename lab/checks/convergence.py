@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Set
 from functools import cache, cached_property, partial
 from math import inf
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -23,41 +24,37 @@ from moot.lab.model.world.epochs import Disturbance, Epoch
 from moot.lab.model.world.processes import Process, Span
 from moot.lab.model.world.rumours import Doubt, Rumour
 
+REPAIR_TIME: Final = 150.0
+"""The seconds for five push/pulls, or five attempts to reconnect, at the pace 1."""
+
 
 class Convergence(Checker):
     """At most `within` seconds after a disturbance, views list exactly the running members of their pool as alive.
 
     Views must stay right until the next disturbance. A member counts as alive only at its current address, and
     until a view has suspected it for 30 s (times the program's pace). If `listed` is set, views must also agree
-    about the status of members that are gone. With `excuse-splits`, parts of a pool are judged separately if
-    operations have left them no way to find each other, as when they have forced each other out.
+    about the status of members that are gone.
     """
 
-    within: Seconds = 150.0
+    within: Seconds = REPAIR_TIME
     listed: bool = False
-    excuse_splits: bool = False
 
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
 
-    def slowdown(self, review: Review, pace: float) -> float:
-        """An attempt to reconnect goes to a random failed member, so each one that is down wastes its share."""
-        usual = self.within * pace
-        lasting = (epoch for epoch in review.epochs if epoch.span.lasts(usual))
-        targets = (
-            _reconnect_targets(review.world, epoch, observer, epoch.began + usual)
-            for epoch in lasting
-            for observer in epoch.awake
-        )
-        return max([1, *targets])
-
     def judge(self, review: Review) -> Verdict:
-        alive = RunningIsAlive(review, self.within, excuses_splits=self.excuse_splits)
+        alive = RunningIsAlive(review, self.within)
         gone = DownIsListedAlike(review) if self.listed else DownIsGone(review)
-        tally = kept(review, [alive, gone], self.within)
+        tally = kept(review, [alive, gone], self.time_limit(partial(reconnect_slowdown, review)))
         success = holds(f"views agreed at most {took(tally.slowest)} after a disturbance", slowest=tally.slowest)
         verdict = tally.agreement(success, failure=f"views did not converge within {took(self.within)}")
         return verdict.noting(describe_outsiders(review))
+
+
+def reconnect_slowdown(review: Review, epoch: Epoch) -> float:
+    """An attempt to reconnect goes to a random failed member, so each one that is down wastes its share."""
+    at = min(epoch.began + REPAIR_TIME * review.pace, epoch.ended)
+    return max([1, *(_reconnect_targets(review.world, epoch, observer, at) for observer in epoch.awake)])
 
 
 def _reconnect_targets(world: World, epoch: Epoch, observer: str, at: float) -> int:
@@ -74,10 +71,9 @@ def _reconnect_targets(world: World, epoch: Epoch, observer: str, at: float) -> 
 class RunningIsAlive(ViewPromise):
     """A running member of the observer's pool is alive, unless the observer keeps hearing that it is not."""
 
-    def __init__(self, review: Review, within: float, *, excuses_splits: bool) -> None:
+    def __init__(self, review: Review, within: float) -> None:
         super().__init__(review)
         self._within = within
-        self._excuses_splits = excuses_splits
         self._silences: Callable[[Epoch, str], list[Rumour]] = cache(self._find_silences)
         self._not_among: Callable[[frozenset[str]], set[str]] = cache(lambda members: self._listable - members)
         self._first_refutation: Callable[[Epoch], float] = cache(self._find_first_refutation)
@@ -104,12 +100,14 @@ class RunningIsAlive(ViewPromise):
         processes = [process for process in epoch.processes_of(member) if process.agent in pool]
         if not processes:
             return None
+        if all(process.agent in epoch.starting for process in processes):
+            return Hindrance(f"the start of {member}")
         for rumour in self._silences(epoch, member):
             if self.review.rumours.has_heard(observer.agent, rumour, epoch.began):
                 return Hindrance(rumour.cause.text)
         if epoch.is_isolated(observer.agent):
             return Hindrance(self.world.name_of(epoch.cut_of(observer.agent)))
-        if self._excuses_splits and not any(
+        if self.review.is_lenient and not any(
             each.agent in self.review.sides(epoch).of(observer.agent) for each in processes
         ):
             return Hindrance("a split that no member can repair")

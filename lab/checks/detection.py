@@ -25,8 +25,8 @@ class Detection(Checker):
     """Every observer marks a member that has crashed, or that nobody can hear, as gone in at most `within` seconds.
 
     Gone means failed, left or unlisted. Nobody can hear a member that is paused, or whose messages to all others are
-    blocked. The figures are the minimum, median, 99th percentile and maximum latency in seconds. If several members
-    are lost, each figure is the highest of them.
+    blocked. If a view takes such a member back, its time starts again. The figures are the minimum, median, 99th
+    percentile and maximum latency in seconds. If several members are lost, each figure is the highest of them.
     """
 
     within: Seconds = 45.0
@@ -34,15 +34,9 @@ class Detection(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
 
-    def slowdown(self, review: Review, pace: float) -> float:
-        """After a mass outage, each survivor has to probe several members, one after the other."""
-        epochs = [epoch for epoch in review.epochs if epoch.awake and epoch.span.lasts(review.shortest)]
-        lost = {epoch: len(epoch.crashed) + len(epoch.up) - len(epoch.awake) for epoch in epochs}
-        return max([1.0, *(lost[epoch] / len(epoch.awake) for epoch in epochs)])
-
     def judge(self, review: Review) -> Verdict:
         promise = LossIsNoticed(review)
-        tally = kept(review, [promise], self.within)
+        tally = kept(review, [promise], self.time_limit(_probing_slowdown))
         figures = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
         for latencies in _latencies(promise, tally.reactions):
             figures = {name: max(figures[name], value) for name, value in _statistics(latencies).items()}
@@ -51,6 +45,12 @@ class Detection(Checker):
             success = nothing_to_judge("there was no crash to judge")
         failure = f"{count(len(tally.late), 'view')} did not show within {took(self.within)} that a member was lost"
         return tally.verdict(success, failure=failure, subject="crash")
+
+
+def _probing_slowdown(epoch: Epoch) -> float:
+    """After a mass outage, each survivor has to probe several members, one after the other."""
+    lost = len(epoch.crashed) + len(epoch.up) - len(epoch.awake)
+    return max(1.0, lost / max(1, len(epoch.awake)))
 
 
 class MarkedAsGone(ViewPromise):
@@ -88,7 +88,7 @@ class MarkedAsGone(ViewPromise):
 
 
 class LossIsNoticed(MarkedAsGone):
-    """It is enough to notice once. Whether the member may then return is the concern of `resurrection`."""
+    """A member that returns to a view must be noticed again. Whether it may return is up to `resurrection`."""
 
     def __init__(self, review: Review) -> None:
         super().__init__(review)
@@ -108,27 +108,19 @@ class LossIsNoticed(MarkedAsGone):
     def _find_loss(self, epoch: Epoch, member: str) -> Disturbance | None:
         if last := epoch.last_exit(member):
             return None if last.has_left else Disturbance(last.ended, "the crash")
-        silences = [self._silence(epoch, process) for process in epoch.processes_of(member)]
-        return max(filter(None, silences)) if silences and all(silences) else None
-
-    def _silence(self, epoch: Epoch, process: Process) -> Disturbance | None:
-        agent = process.agent
-        if pause := epoch.pause_of(process):
-            return Disturbance(pause.began, f"{agent} was paused")
-        if not epoch.is_unheard(agent):
-            return None
-        fault = epoch.cut_of(agent)
-        return Disturbance(epoch.faults[fault], f"`{self.world.name_of(fault)}` began")
+        return epoch.silence_of(member)
 
     def truth(self, term: Term, member: str) -> Truth:
         truth = term.epoch.truth(member)
         return Truth.UNREACHABLE if truth is Truth.RUNNING else truth
 
     def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:
-        if first := next(super().mistakes(term, subject), None):
-            noticed_at = self.world.claims.first_time(term.observer.agent, subject, GONE, term.span)
-            if first.span.began < noticed_at:
-                yield Mistake(Span(first.span.began, noticed_at), first.describe)
+        comeback, wrong_until = None, term.span.began
+        for mistake in super().mistakes(term, subject):
+            if mistake.span.began > max(wrong_until, term.disturbance.at):
+                comeback = Disturbance(mistake.span.began, "it came back to that list")
+            wrong_until = mistake.span.ended
+            yield mistake._replace(cause=comeback)
 
 
 def _latencies(promise: LossIsNoticed, reactions: Sequence[Reaction]) -> Iterator[list[float]]:

@@ -81,14 +81,14 @@ def list_gaps(review: Review, process: Process, longer_than: float = BRIEF_GAP) 
 
 def describe_brief_gaps(review: Review) -> str:
     """A remark about the brief gaps in member lists, or an empty string if there are none."""
-    seconds = [gap.seconds for process in _observed(review) for gap in list_gaps(review, process, longer_than=-inf)]
+    seconds = [gap.seconds for process in review.processes for gap in list_gaps(review, process, longer_than=-inf)]
     brief = [each for each in seconds if each <= BRIEF_GAP + review.polling]
     return f"a member list was unreadable {count(len(brief), 'time')}, for {took(sum(brief))} in all" if brief else ""
 
 
 def unreadable_list(review: Review) -> Verdict | None:
     """An unknown verdict if an observer's member list was unreadable for more than a moment, and otherwise None."""
-    for process in _observed(review):
+    for process in review.processes:
         for gap in list_gaps(review, process):
             return _unknown(f"the member list of {process.agent}", gap)
     return None
@@ -100,7 +100,7 @@ def unreadable_list(review: Review) -> Verdict | None:
 def reporters(review: Review, name: str) -> list[Process]:
     """The processes of the observers whose programs have a value with this name."""
     names = review.world.value_names
-    return [process for process in _observed(review) if name in names.get(process.start.coverage.program, ())]
+    return [process for process in review.processes if name in names.get(process.start.coverage.program, ())]
 
 
 def value_gaps(review: Review, process: Process, name: str, longer_than: float = BRIEF_GAP) -> list[Span]:
@@ -125,7 +125,8 @@ def unreadable_value(review: Review, name: str, longer_than: float = BRIEF_GAP) 
         for gap in value_gaps(review, process, name, longer_than):
             return _unknown(subject, gap)
         readings = _value_readings(process, name)
-        for start in while_running(review, process, Span(process.began, readings[0].at if readings else inf)):
+        first_read_at = readings[0].at if readings else inf
+        for start in while_running(review, process, Span(process.startup.ended, first_read_at)):
             if start.seconds > max(allowance, longer_than + review.polling):
                 return _unknown(subject, start)
             if not readings and start.ended == end:
@@ -145,10 +146,6 @@ def only_default(review: Review, name: str) -> Verdict | None:
 
 
 # both
-
-
-def _observed(review: Review) -> list[Process]:
-    return [process for observer in review.observers for process in review.world.by_agent[observer]]
 
 
 def _unknown(subject: str, gap: Span) -> Verdict:

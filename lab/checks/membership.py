@@ -1,30 +1,29 @@
 """Checkers for the order of membership changes: old news never overrides newer news."""
 
-from collections import Counter
 from collections.abc import Iterator
-from itertools import dropwhile, pairwise
+from itertools import product
 from math import inf
 
-from moot.gossip.config import LOCAL
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
+from moot.lab.checks.returns import Returns, absences
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Verdict, excused_by, holds, nothing_to_judge, violated, wrong_view
 from moot.lab.model.amounts import Seconds
 from moot.lab.model.coverage import Observable
-from moot.lab.model.history.records import RESOLUTION, Life, LifeEvent, Refuted, Sample, Seen
+from moot.lab.model.history.records import Life, LifeEvent, Refuted, Sample, Seen
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.model.views import GONE, RUNNING, Status
-from moot.lab.model.world.processes import Process, Span
-from moot.lab.model.world.rumours import Doubt
+from moot.lab.model.world.processes import Span
 
 
 class Resurrection(Checker):
-    """Once a view shows a dead member as gone, it never shows it as running unless the member restarts.
+    """Once a view shows a lost member as gone, it never shows it as running until the member is back.
 
-    A violation means that a stale message overrode newer state. But if there was a rumour about the member in its
-    last `grace` seconds, it had a reason to say that it is alive. That news may still arrive once, up to `grace`
-    seconds after the exit, or after a fault or a pause has ended.
+    A member is lost while it is down, paused, or cut off from all others. A violation means that a stale message
+    overrode newer state. But if there was a rumour about the member in its last `grace` seconds, it had a reason to
+    say that it is alive. That news may still arrive once, up to `grace` seconds after the loss, or after a fault or a
+    pause has ended.
     """
 
     grace: Seconds = 30.0
@@ -33,89 +32,20 @@ class Resurrection(Checker):
         return [Observable.MEMBERS]
 
     def judge(self, review: Review) -> Verdict:
+        returns = Returns(review, self.grace)
         evidence = []
-        excused: Counter[str] = Counter()
-        judged = 0
-        for gone in (process for process in review.world.processes if process.exit):
-            for course in _views_while_down(review, gone):
-                judged += any(seen.status in GONE for seen in course)
-                returns = [
-                    seen
-                    for before, seen in pairwise(course)
-                    if before.status in GONE and seen.status in RUNNING and not self._is_chaotic(review, seen)
-                ]
-                if returns and (cause := self._true_news(review, gone, returns[0])):
-                    excused[cause] += 1
-                    del returns[0]
-                if returns:
-                    truth = Truth.LEFT if gone.has_left else Truth.DEAD
-                    when = f"again although it {truth.predicate}"
-                    evidence.append(wrong_view(returns[0].at, returns[0], truth, when))
+        for absence, observer in product(absences(review), review.processes):
+            if back := returns.first_wrong(observer, absence.process.member, absence.span, GONE, absence):
+                truth = absence.truth
+                evidence.append(wrong_view(back.at, back, truth, f"again although it {truth.predicate}"))
         if evidence:
-            summary = f"{count(len(evidence), 'view')} showed a dead member as running"
+            summary = f"{count(len(evidence), 'view')} showed a lost member as running"
             verdict = violated(summary, evidence, views=len(evidence))
-        elif judged:
-            verdict = holds(f"{count(judged, 'view')} never revived a dead member", views=judged)
+        elif returns.judged:
+            verdict = holds(f"{count(returns.judged, 'view')} kept a lost member gone", views=returns.judged)
         else:
-            verdict = nothing_to_judge("no view showed a dead member as gone")
-        return verdict.noting(*excused_by(excused, "revival"))
-
-    def _is_chaotic(self, review: Review, back: Seen) -> bool:
-        """Whether messages may be held up so badly that they revive a member any number of times."""
-        doubts = {Doubt.NOISE, Doubt.OVERLOAD} & review.excusing
-        return any(
-            each.doubt in doubts for each in review.rumours.during(back.subject, back.at - self.grace, back.at)
-        )
-
-    def _true_news(self, review: Review, gone: Process, back: Seen) -> str | None:
-        """Why a view's return to `alive` can be news that the member sent before its exit, if it can."""
-        claims = review.world.claims
-        left_at = claims.first_time(back.observer, gone.member, [Status.LEFT], Span(gone.stopped_at, back.at))
-        has_clone = len([each for each in review.world.by_member[gone.member] if each.covers(gone.stopped_at)]) > 1
-        if gone.leaves and gone.stopped_at < left_at < inf and not has_clone:
-            return None  # the view knew of this very exit, so no news is newer
-        recently = Span(back.at - self.grace, back.at)
-        is_held_up = any(each.faults or each.up.keys() - each.awake for each in review.epochs.during(recently))
-        if gone.ended < recently.began and not is_held_up:
-            return None
-        for rumour in review.rumours.during(gone.member, gone.ended - self.grace, _last_news_at(review, gone, back)):
-            # a process that is paused after the exit passes on its old news when it resumes
-            is_reason = rumour.span.began < gone.stopped_at or rumour.doubt is Doubt.CONFUSION
-            if (
-                is_reason
-                and rumour.doubt is not Doubt.OVERLOAD
-                and review.rumours.has_heard(back.observer, rumour, back.at)
-            ):
-                return rumour.cause.text
-        if claims.at(back.observer, gone.member, gone.ended).status in GONE:
-            return "news that was still on its way"
-        return None
-
-
-def _last_news_at(review: Review, gone: Process, back: Seen) -> float:
-    """Until when a process can have got news of a member that looks new to an observer.
-
-    Usually that is the member's last message. But to a view that has forgotten the member, any news looks new.
-    """
-    claims, last_message_at = review.world.claims, gone.ended + review.shortest
-    if claims.at(back.observer, gone.member, back.at - 2 * RESOLUTION).status is not Status.NONE:
-        return last_message_at
-    return max(last_message_at, claims.first_time(back.observer, gone.member, GONE, Span(gone.ended, back.at)))
-
-
-def _views_while_down(review: Review, gone: Process) -> Iterator[list[Seen]]:
-    """Yield the entries that each process had for a member, from an exit until the member's next start."""
-    world = review.world
-    back_at = world.next_start(gone.member, gone.ended)
-    for observer in review.observers:
-        for process in world.by_agent[observer]:
-            down = Span(max(gone.ended, process.began), min(back_at, process.ended))
-            if down.seconds > 0 and world.claims.changes(observer, gone.member):
-                course = [seen for _, seen in world.claims.course(observer, gone.member, down)]
-                if world.claims.first_time(observer, gone.member, RUNNING, Span(process.began, down.began)) == inf:
-                    # it has only just started, and may first hear that the member is running
-                    course = list(dropwhile(lambda seen: seen.status not in RUNNING, course))
-                yield course
+            verdict = nothing_to_judge("no view showed a lost member as gone")
+        return verdict.noting(*excused_by(returns.excused, "revival"))
 
 
 class NeverFalls(Checker):
@@ -123,11 +53,8 @@ class NeverFalls(Checker):
 
     Members distinguish new messages from old ones by incarnations and Lamport times. So a member that a view lists as
     gone returns only with a higher incarnation (SWIM, section 4.2). A view may forget the incarnation of a member
-    that it has listed as gone for `memory` seconds. The default is the `gossip_to_the_dead_time` of the profile
-    `local`, which is the shortest.
+    that it has listed as gone for the cluster's `gossip_to_the_dead_time`.
     """
-
-    memory: Seconds = LOCAL.gossip_to_the_dead_time
 
     def needs(self) -> list[Observable]:
         return [Observable.INCARNATIONS]
@@ -159,7 +86,7 @@ class NeverFalls(Checker):
 
     def _still_counts(self, review: Review, old: Seen, at: float) -> bool:
         """Whether a view must still know an old incarnation. SWIM forgets a member some time after it is gone."""
-        running_at = review.world.claims.first_time(old.observer, old.subject, RUNNING, Span(at - self.memory, at))
+        running_at = review.world.claims.first_time(old.observer, old.subject, RUNNING, Span(at - review.memory, at))
         is_forgotten = old.status in GONE and running_at == inf
         return not (is_forgotten or _predates_restart(review, old, at))
 

@@ -7,6 +7,7 @@ news that a running process still has, and that has a path to it.
 from collections.abc import Callable, Collection, Mapping
 from functools import cache
 from math import inf
+from operator import itemgetter
 
 from moot.gossip.faults.model import MessageKind
 from moot.lab.checks.promises import Hindrance
@@ -38,28 +39,33 @@ class News:
         self._sources = sources
         self._shown_at = shown_at
         self._kind = kind
-        self._within_reach: Callable[[Epoch], set[str]] = cache(self._find_within_reach)
+        self._within_reach: Callable[[Epoch], dict[str, Disturbance]] = cache(self._find_within_reach)
         self._hindrance: Callable[[Epoch], Hindrance] = cache(self._find_hindrance)
 
     def premise(self, epoch: Epoch, observer: str) -> Disturbance | Hindrance:
-        return self.disturbance if observer in self._within_reach(epoch) else self._hindrance(epoch)
+        return self._within_reach(epoch).get(observer) or self._hindrance(epoch)
 
-    def _find_within_reach(self, epoch: Epoch) -> set[str]:
-        links = epoch.links_for(self._kind)
+    def _find_within_reach(self, epoch: Epoch) -> dict[str, Disturbance]:
+        """The agents that the news can reach during an epoch, each with the time from which it can."""
 
         def is_awake(process: Process) -> bool:
             return process.covers(epoch.began) and process.agent in epoch.gossiping
 
-        holders = [each.agent for each, at in self._shown_at.items() if at <= epoch.began and is_awake(each)]
-        reached = links.connected_to(holders, epoch.gossiping)
+        found: dict[str, Disturbance] = {}
         if self._sources and all(map(is_awake, self._sources)):
-            sources = [process.agent for process in self._sources]
-            together = links.connected_to(sources[:1], epoch.gossiping)
-            if together.issuperset(sources):
-                reached |= together
-                holders += sources
-        sides = self._review.sides(epoch)  # no news crosses a split that nobody can repair
-        return {agent for side in sides.split(sorted(reached)) if not set(side).isdisjoint(holders) for agent in side}
+            first, *others = (process.agent for process in self._sources)
+            if (reached := self._reached_from(first, epoch)).issuperset(others):
+                found = dict.fromkeys(reached, self.disturbance)
+        for holder, at in sorted(self._shown_at.items(), key=itemgetter(1)):
+            if at < epoch.ended and is_awake(holder) and holder.agent not in found:
+                since = self.disturbance if at <= epoch.began else Disturbance(at, f"{holder.agent} had the news")
+                found |= dict.fromkeys(self._reached_from(holder.agent, epoch), since)
+        return found
+
+    def _reached_from(self, holder: str, epoch: Epoch) -> set[str]:
+        """No news crosses a split that nobody can repair."""
+        connected = epoch.links_for(self._kind).connected_to([holder], epoch.gossiping)
+        return connected.intersection(self._review.sides(epoch).of(holder))
 
     def _find_hindrance(self, epoch: Epoch) -> Hindrance:
         for source in self._sources:

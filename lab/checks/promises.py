@@ -2,7 +2,7 @@
 
 A promise says: while this premise holds, an observer is right about a subject after at most `within` seconds, and
 stays right. `kept` follows each pair of an observer and a subject through the epochs. A *term* is a time in which the
-premise holds without a change, and in which the observer is awake and can be read. Each term has its own deadline:
+premise holds without a change, and in which the observer is ready, awake and readable. Each has its own deadline:
 
 | the observer is             | the term                          | result                                     |
 | --------------------------- | --------------------------------- | ------------------------------------------ |
@@ -39,9 +39,8 @@ from moot.lab.checks.verdicts import (
 )
 from moot.lab.model.history.records import RESOLUTION, Seen
 from moot.lab.model.symptoms import Claim, Truth
-from moot.lab.model.world.epochs import Disturbance, Epoch
+from moot.lab.model.world.epochs import Disturbance, Epoch, Epochs
 from moot.lab.model.world.processes import Process, Span
-from moot.lab.model.world.rumours import Doubt
 
 _ROUNDING: Final = 2 * RESOLUTION
 """The effect of a request can be recorded this much earlier than the request."""
@@ -59,6 +58,27 @@ Premise: TypeAlias = Disturbance | Hindrance | None
 """The disturbance to which an observer must react, or the reason why it need not. None if it is not concerned."""
 
 
+Slowdown: TypeAlias = Callable[[Epoch], float]
+"""How many times longer than usual a correct program may need during an epoch. It is at least 1."""
+
+
+class TimeLimit(NamedTuple):
+    """An observer has `within` seconds, on a clock that runs slower during the epochs that have a `slowdown`."""
+
+    within: float
+    slowdown: Slowdown = lambda epoch: 1.0
+
+    def deadline(self, epochs: Epochs, since: float) -> float:
+        remaining = self.within
+        for epoch in epochs.during(Span(since, inf)):
+            deadline = since + remaining * self.slowdown(epoch)
+            if deadline <= epoch.ended:  # the last epoch never ends
+                break
+            remaining -= (epoch.ended - since) / self.slowdown(epoch)
+            since = epoch.ended
+        return deadline
+
+
 class Term(NamedTuple):
     """During `span`, a process has to react to a disturbance. `epoch` is the one in which that begins.
 
@@ -72,10 +92,14 @@ class Term(NamedTuple):
 
 
 class Mistake(NamedTuple):
-    """An observer was wrong during `span`, which ends at `inf` if it was still wrong at the end of the term."""
+    """An observer was wrong during `span`, which ends at `inf` if it was still wrong at the end of the term.
+
+    If the mistake has a `cause` of its own, the observer's time starts with that, and not with the term.
+    """
 
     span: Span
     describe: Callable[[], Evidence]
+    cause: Disturbance | None = None
 
 
 class Promise(ABC, Generic[Subject]):
@@ -103,8 +127,8 @@ class Promise(ABC, Generic[Subject]):
 
     def noise_in(self, epoch: Epoch) -> Hindrance | None:
         """The fault that makes the network unreliable, if this review takes that as an excuse."""
-        is_excused = Doubt.NOISE in self.review.excusing and epoch.noise
-        return Hindrance(self.world.name_of(epoch.noise[0])) if is_excused else None
+        is_excused = self.review.is_lenient and epoch.noise
+        return Hindrance(self.world.name_of(next(iter(epoch.noise)))) if is_excused else None
 
 
 class ViewPromise(Promise[str]):
@@ -208,21 +232,20 @@ class _Shift(NamedTuple):
     hindrance: Hindrance | None
 
 
-def kept(review: Review, promises: Iterable[Promise[Any]], within: float) -> Tally:
-    """Judge promises, each of which gives an observer `within` seconds."""
+def kept(review: Review, promises: Iterable[Promise[Any]], limit: TimeLimit) -> Tally:
+    """Judge promises, each of which gives an observer the same time."""
     tally = Tally()
     for promise in promises:
-        for observer in review.observers:
-            for process in review.world.by_agent[observer]:
-                shifts = list(_shifts(review, process, promise.gaps(process)))
-                for subject in promise.subjects(observer):
-                    _follow(tally, promise, shifts, subject, within)
+        for process in review.processes:
+            shifts = list(_shifts(review, process, promise.gaps(process)))
+            for subject in promise.subjects(process.agent):
+                _follow(tally, promise, shifts, subject, limit)
     return tally
 
 
 def _shifts(review: Review, process: Process, gaps: Sequence[Span]) -> Iterator[_Shift]:
     """Divide the time in which a process was up, and not on its way out."""
-    outages = [(Span(each.began, each.at), "an overload of the lab") for each in review.excusing_overloads()]
+    outages = [(span, "an overload of the lab") for span in review.excusing_overloads]
     outages += [(gap, f"unreadable answers of {process.agent}") for gap in gaps]
     for epoch in review.epochs.during(Span(process.began, process.ended)):
         if not process.covers(epoch.began):
@@ -230,8 +253,9 @@ def _shifts(review: Review, process: Process, gaps: Sequence[Span]) -> Iterator[
         if process.agent not in epoch.awake or process.is_leaving(epoch.began):
             verb = "leave" if process.agent in epoch.awake else "pause"
             yield _Shift(epoch.span, epoch, process, Hindrance(f"{verb} {process.agent}"))
-            continue
-        if outages:
+        elif process.agent in epoch.starting:
+            yield _Shift(epoch.span, epoch, process, Hindrance(f"the start of {process.agent}"))
+        elif outages:
             yield from _between_outages(epoch, process, outages, review.world.end)
         else:
             yield _Shift(epoch.span, epoch, process, None)
@@ -252,7 +276,7 @@ def _between_outages(
 
 
 def _follow(
-    tally: Tally, promise: Promise[Subject], shifts: Sequence[_Shift], subject: Subject, within: float
+    tally: Tally, promise: Promise[Subject], shifts: Sequence[_Shift], subject: Subject, limit: TimeLimit
 ) -> None:
     """Judge each term of one process and one subject."""
 
@@ -264,14 +288,14 @@ def _follow(
         first, *others = group
         span = Span(first.span.began, others[-1].span.ended) if others else first.span
         if isinstance(premise, Disturbance):
-            _judge(tally, promise, Term(span, first.process, premise, first.epoch), subject, within)
-        elif premise is not None and span.seconds > within:
+            _judge(tally, promise, Term(span, first.process, premise, first.epoch), subject, limit)
+        elif premise is not None and span.seconds > limit.within:
             tally.hindrances[premise.cause] = None
             if span.ended == inf:
                 tally.last_hindrance = tally.last_hindrance or premise.cause
 
 
-def _judge(tally: Tally, promise: Promise[Subject], term: Term, subject: Subject, within: float) -> None:
+def _judge(tally: Tally, promise: Promise[Subject], term: Term, subject: Subject, limit: TimeLimit) -> None:
     if term.span.seconds <= _ROUNDING:
         return
     is_last = term.span.ended == inf
@@ -281,25 +305,29 @@ def _judge(tally: Tally, promise: Promise[Subject], term: Term, subject: Subject
     if not mistakes:
         tally.kept += 1
         return
-    deadline = max(term.span.began, term.disturbance.at) + within
-    overdue = [
-        each for each in mistakes if each.span.began <= until and min(each.span.ended, until) > deadline + RESOLUTION
-    ]
-    if overdue:
-        tally.late.append(_evidence(max(overdue, key=lambda mistake: mistake.span), term, deadline))
+
+    def deadline_of(mistake: Mistake) -> float:
+        return limit.deadline(promise.review.epochs, max(term.span.began, (mistake.cause or term.disturbance).at))
+
+    begun = (each for each in mistakes if each.span.began <= until)
+    if overdue := [each for each in begun if min(each.span.ended, until) > deadline_of(each) + RESOLUTION]:
+        latest = max(overdue, key=lambda mistake: mistake.span)
+        tally.late.append(_evidence(latest, term, deadline_of(latest)))
         return
     right_at = max(mistake.span.ended for mistake in mistakes)
     if right_at < inf:
         tally.kept += 1
         tally.reactions.append(Reaction(right_at, term, subject))
     elif is_last:
-        tally.decided_at = max(deadline, tally.decided_at or 0.0, *(mistake.span.began for mistake in mistakes))
+        due_at = max(max(mistake.span.began, deadline_of(mistake)) for mistake in mistakes)
+        tally.decided_at = max(due_at, tally.decided_at or 0.0)
 
 
 def _evidence(mistake: Mistake, term: Term, deadline: float) -> Evidence:
     evidence = mistake.describe()
     at = max(deadline, mistake.span.began)
-    text = f"{evidence.text}, {took(at - term.disturbance.at)} after {term.disturbance.text}"
+    cause = mistake.cause or term.disturbance
+    text = f"{evidence.text}, {took(at - cause.at)} after {cause.text}"
     if mistake.span.ended < inf:
         text += f", and for {took(mistake.span.ended - at)} more"
     return replace(evidence, at=at, text=text)

@@ -2,10 +2,8 @@
 
 from typing import Final
 
-from moot.gossip.decoding import convert
 from moot.lab.checks import accuracy, convergence, detection, membership, removals, services, traffic, values
 from moot.lab.checks.checker import Checker
-from moot.lab.model.amounts import decode_seconds
 from moot.lab.model.scenario import Expect
 
 _BUILT_IN: Final[tuple[type[Checker], ...]] = (
@@ -33,4 +31,10 @@ CHECKERS: Final[dict[str, type[Checker]]] = {checker.check_name(): checker for c
 
 def checker_for(expect: Expect) -> Checker:
     """The built-in checker that an expectation names, with the expectation's bounds."""
-    return convert(expect.bounds, CHECKERS[expect.check], dec_hook=decode_seconds)
+    return CHECKERS[expect.check](**{key.replace("-", "_"): value for key, value in expect.bounds.items()})
+
+
+def expect_for(checker: Checker) -> Expect:
+    """The expectation that names a built-in checker, with the bounds that were set."""
+    bounds = {name.replace("_", "-"): value for name, value in checker.given.items()}
+    return Expect(check=checker.check_name(), bounds=bounds)

@@ -2,7 +2,7 @@
 
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Set
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from itertools import filterfalse
 from math import inf
 from typing import NamedTuple
@@ -10,9 +10,11 @@ from typing import NamedTuple
 from moot.gossip.faults.model import MessageKind
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker
+from moot.lab.checks.convergence import REPAIR_TIME, reconnect_slowdown
 from moot.lab.checks.detection import MarkedAsGone
 from moot.lab.checks.news import News, shown_after
-from moot.lab.checks.promises import Premise, Term, ViewPromise, kept
+from moot.lab.checks.promises import Hindrance, Premise, Term, ViewPromise, kept
+from moot.lab.checks.returns import Absence, Returns
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, wrong_view
 from moot.lab.model.amounts import Seconds
@@ -24,7 +26,6 @@ from moot.lab.model.views import GONE, Status
 from moot.lab.model.world import Removal, World
 from moot.lab.model.world.epochs import Disturbance, Epoch
 from moot.lab.model.world.processes import Process, Span
-from moot.lab.model.world.rumours import Doubt
 
 
 class Zombie(Checker):
@@ -33,7 +34,7 @@ class Zombie(Checker):
     If even one view keeps the member, the stale entry can spread to all the others again.
     """
 
-    within: Seconds = 60.0
+    within: Seconds = REPAIR_TIME
 
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
@@ -42,7 +43,7 @@ class Zombie(Checker):
         return self._judge_prunes(review, PrunedIsUnlisted(review), "prune of a dead member")
 
     def _judge_prunes(self, review: Review, promise: "PrunedIsUnlisted", subject: str) -> Verdict:
-        tally = kept(review, [promise], self.within)
+        tally = kept(review, [promise], self.time_limit(partial(reconnect_slowdown, review)))
         returns = list(promise.returns())
         returned = {piece.record for piece in returns}
         tally.late = [*returns, *(piece for piece in tally.late if piece.record not in returned)]
@@ -62,6 +63,8 @@ class StaysOut(Zombie):
     removal is final. In moot, a running member returns by design.
     """
 
+    within: Seconds = 60.0
+
     def judge(self, review: Review) -> Verdict:
         promise = PrunedStaysOut(review)
         verdict = self._judge_prunes(review, promise, "prune")
@@ -75,18 +78,19 @@ class LeftStaysLeft(Checker):
     """A member that leaves, or is forced to while it is down, is left or unlisted everywhere `within` seconds later.
 
     The member must stay left or unlisted until it restarts, because the others keep trying to reconnect to a failed
-    one. But `failed` is accepted from a program that has no status `left`, and from an observer that was out of
-    touch with the member when it left.
+    one. But `failed` is accepted from a program that has no status `left`, and from an observer that the news
+    cannot reach.
     """
 
-    within: Seconds = 30.0
+    within: Seconds = REPAIR_TIME
 
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
 
     def judge(self, review: Review) -> Verdict:
         world = review.world
-        tally = kept(review, [LeftIsGone(review), LeaveIsShown(review), ForcedLeaveIsShown(review)], self.within)
+        promises = [LeftIsGone(review), LeaveIsShown(review), ForcedLeaveIsShown(review)]
+        tally = kept(review, promises, self.time_limit(partial(reconnect_slowdown, review)))
         success = holds("all views showed that a member left", judged=tally.kept)
         failure = f"{count(len(tally.late), 'view')} did not show that a member left"
         coverages = [world.as_shown(world.coverage[observer]) for observer in review.observers]
@@ -164,17 +168,15 @@ class _RemovalIsShown(ViewPromise):
     def subjects(self, observer: str) -> Iterable[str]:
         return dict.fromkeys(ban.removal.member for ban in self.bans)
 
-    def concerns(self, ban: _Ban, epoch: Epoch, observer: Process) -> bool:
-        """A process that starts later may never hear of the removal."""
-        return observer.began <= ban.removal.at
+    def exemption(self, ban: _Ban, epoch: Epoch, observer: Process) -> Hindrance | None:
+        """Why an observer need not show a removal, even if the news can reach it."""
+        return _later_start(observer, ban.removal.at)
 
     def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
         premises = [
-            ban.news.premise(epoch, observer.agent)
+            self.exemption(ban, epoch, observer) or ban.news.premise(epoch, observer.agent)
             for ban in self.bans
-            if ban.removal.member == member != observer.member
-            and ban.span.covers(epoch.began)
-            and self.concerns(ban, epoch, observer)
+            if ban.removal.member == member != observer.member and ban.span.covers(epoch.began)
         ]
         return next((each for each in premises if isinstance(each, Disturbance)), premises[0] if premises else None)
 
@@ -196,35 +198,15 @@ class PrunedIsUnlisted(_RemovalIsShown):
 
     def returns(self) -> Iterator[Evidence]:
         """Yield evidence for each view that has removed a member and lists it again. No deadline applies to that."""
-        claims = self.world.claims
+        returns = Returns(self.review, self.review.aftermath)
         found: dict[Seen, Evidence] = {}
         for span, removal, _ in self.bans:
-            for observer in self.review.observers:
-                process = self.world.process_at(observer, span.began)
-                if process is None or process.member == removal.member:
-                    continue
-                until = min(span.ended, process.ended)
-                unlisted = self.shows(process)
-                listed = set(Status) - unlisted
-                # an observer has not removed a process of which it has yet to hear
-                both_began = max(process.began, self._last_start_at(removal))
-                known_at = claims.first_time(observer, removal.member, listed, Span(both_began, until))
-                since = max(span.began, known_at, self._last_news_at(removal))
-                removed_at = claims.first_time(observer, removal.member, unlisted, Span(since, until))
-                back_at = claims.first_time(observer, removal.member, listed, Span(removed_at, until))
-                if back_at < until:
-                    seen = claims.at(observer, removal.member, back_at)
-                    found[seen] = wrong_view(back_at, seen, Truth.PRUNED, "again after it was pruned")
+            exited = self.review.epochs.at(removal.at).last_exit(removal.member)
+            absence = None if exited is None else Absence.after(self.world, exited)
+            for observer in (process for process in self.review.processes if process.covers(removal.at)):
+                if back := returns.first_wrong(observer, removal.member, span, self.shows(observer), absence):
+                    found[back] = wrong_view(back.at, back, Truth.PRUNED, "again after it was pruned")
         yield from found.values()
-
-    def _last_start_at(self, prune: Removal) -> float:
-        starts = (each.began for each in self.world.by_member.get(prune.member, ()) if each.began <= prune.at)
-        return max(starts, default=-inf)
-
-    def _last_news_at(self, prune: Removal) -> float:
-        """Until when the last messages of a member that has exited before its prune can be on their way."""
-        exits = (each.ended for each in self.world.by_member.get(prune.member, ()) if each.ended <= prune.at)
-        return max(exits, default=-inf) + self.review.shortest
 
 
 class PrunedStaysOut(PrunedIsUnlisted):
@@ -238,9 +220,20 @@ class PrunedStaysOut(PrunedIsUnlisted):
         returns += [join.began for join in joins if removal.member in names_in(join.operation)]
         return Span(removal.at, min((at for at in returns if at > removal.at), default=inf))
 
-    def concerns(self, ban: _Ban, epoch: Epoch, observer: Process) -> bool:
+    def exemption(self, ban: _Ban, epoch: Epoch, observer: Process) -> Hindrance | None:
         """An observer that is pruned itself gets no more news."""
-        return not any(each.removal.member == observer.member and each.span.covers(epoch.began) for each in self.bans)
+        pruned = (each.removal.member for each in self.bans if each.span.covers(epoch.began))
+        return Hindrance(f"prune {observer.member}") if observer.member in pruned else None
+
+
+def _later_start(observer: Process, removed_at: float) -> Hindrance | None:
+    """A process that starts after a leave or a removal may never hear of it."""
+    return Hindrance(f"the later start of {observer.agent}") if observer.began > removed_at else None
+
+
+def _next_prune(world: World, member: str, since: float) -> float:
+    prunes = (each.at for each in world.removals if each.is_prune and each.member == member)
+    return min((at for at in prunes if at >= since), default=inf)
 
 
 def _as_left(world: World, observer: Process) -> Set[Status]:
@@ -258,10 +251,9 @@ class ForcedLeaveIsShown(_RemovalIsShown):
         return Truth.LEFT
 
     def in_force(self, removal: Removal) -> Span | None:
-        if removal.is_prune or self.review.epochs.at(removal.at).truth(removal.member) is not Truth.DEAD:
+        if removal.is_prune or self.review.epochs.at(removal.at).last_exit(removal.member) is None:
             return None
-        prunes = (each for each in self.world.removals if each.is_prune and each.member == removal.member)
-        pruned_at = min((prune.at for prune in prunes if prune.at >= removal.at), default=inf)
+        pruned_at = _next_prune(self.world, removal.member, removal.at)
         return Span(removal.at, min(pruned_at, self.world.next_start(removal.member, removal.at)))
 
 
@@ -283,42 +275,38 @@ class LeftIsGone(MarkedAsGone):
 
     def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
         left = epoch.last_exit(member)
-        return None if left is None or observer.began > left.ended else super().condition(epoch, observer, member)
+        if left is None or not left.has_left:
+            return None
+        return _later_start(observer, left.ended) or super().condition(epoch, observer, member)
 
 
 class LeaveIsShown(LeftIsGone):
-    """It is not listed as failed by the witnesses of its leave, or by those that have already shown the leave."""
+    """It is not listed as failed by those that the news of its leave can reach, until a prune takes over."""
 
     def __init__(self, review: Review) -> None:
         super().__init__(review)
-        self._witnesses: Callable[[Process], set[Process]] = cache(self._find_witnesses)
-        self._shown_at: Callable[[Process], dict[Process, float]] = cache(
-            lambda left: shown_after(self.world, left.member, lambda _: [Status.LEFT, Status.NONE], left.stopped_at)
-        )
-        self._news: Callable[[Process], News] = cache(
-            lambda left: News(review, _departure(left), self._witnesses(left), self._shown_at(left))
-        )
+        self._news: Callable[[Process], News] = cache(self._find_news)
 
     def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
-        premise = super().condition(epoch, observer, member)
         left = epoch.last_exit(member)
-        if isinstance(premise, Disturbance) and left is not None and observer in self._witnesses(left):
-            return self._news(left).premise(epoch, observer.agent)
-        return premise
+        if left is None or _next_prune(self.world, member, left.ended) <= epoch.began:
+            return None
+        premise = super().condition(epoch, observer, member)
+        return self._news(left).premise(epoch, observer.agent) if isinstance(premise, Disturbance) else premise
 
     def flaw(self, seen: Seen, term: Term) -> Claim | None:
-        left = term.epoch.last_exit(seen.subject)
-        assert left is not None
-        has_news = term.observer in self._witnesses(left) or self._shown_at(left).get(term.observer, inf) <= seen.at
-        is_wrong = has_news and seen.status in GONE - _as_left(self.world, term.observer)
-        return Claim.of(seen.status) if is_wrong else None
+        return Claim.of(seen.status) if seen.status in GONE - _as_left(self.world, term.observer) else None
+
+    def _find_news(self, left: Process) -> News:
+        shown_at = shown_after(self.world, left.member, lambda _: [Status.LEFT], left.stopped_at)
+        return News(self.review, _departure(left), self._find_witnesses(left), shown_at)
 
     def _find_witnesses(self, left: Process) -> set[Process]:
         """The processes that were in touch with a member throughout its leave, and for a moment afterwards."""
         span = Span(left.stopped_at, left.ended + self.review.shortest)
         epochs = self.review.epochs.during(span)
-        is_noisy = Doubt.NOISE in self.review.excusing and any(epoch.noise for epoch in epochs)
-        if is_noisy or self.review.excusing_overloads(*span):
+        is_noisy = self.review.is_lenient and any(epoch.noise for epoch in epochs)
+        if is_noisy or self.review.blames_lab(*span):
             return set()
         agents = set(epochs[0].pool_of(left.agent)) - {left.agent}
         for epoch in epochs:

@@ -1,38 +1,47 @@
 """A run as one checker sees it: whose claims count, and what counts as an excuse."""
 
-from collections.abc import Callable, Collection, Sequence, Set
+from collections.abc import Callable, Collection, Sequence
 from copy import copy
 from functools import cache, cached_property, partial
-from math import inf
 from operator import attrgetter
 
 from msgspec.structs import replace
 
+from moot.gossip.config import LAN, LOCAL, SwimConfig
 from moot.lab.checks.splits import sides_of
 from moot.lab.checks.verdicts import NotApplicable
 from moot.lab.model.coverage import Observable
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Overload
 from moot.lab.model.pools import Pools
-from moot.lab.model.world import World
+from moot.lab.model.world import AFTERMATH, World
 from moot.lab.model.world.epochs import SHORTEST, Epoch, Epochs
-from moot.lab.model.world.processes import Span
-from moot.lab.model.world.rumours import ALWAYS_EXCUSING, Doubt, Rumours
+from moot.lab.model.world.processes import Process, Span
+from moot.lab.model.world.rumours import Rumours
 
 
 class Review:
     """The world of a history, whose records must be in chronological order.
 
+    `swim` has the protocol settings of the members, if the lab has chosen them.
+
     The methods that return a Review make a copy that shares the world, so all checkers of a run read it only once.
     """
 
-    def __init__(self, history: History) -> None:
+    def __init__(self, history: History, swim: SwimConfig | None = None) -> None:
         self.history = history
         self.world = World.of(history)
         self.observers = list(self.world.by_agent)
         """The agents whose claims count."""
-        self.excusing: Set[Doubt] = ALWAYS_EXCUSING
-        """The kinds of rumours that excuse any wrong claim."""
+        self.pace = max(self.world.pace, _suspicion_time(swim) / _suspicion_time(LAN) if swim else 0.0)
+        """How many times longer than with the profile `lan` the slowest members may take to notice things."""
+        self.aftermath = AFTERMATH * self.pace
+        self.memory = (swim or LOCAL).gossip_to_the_dead_time
+        """For how many seconds the members remember the incarnation of one that is gone."""
+        self.is_lenient = False
+        """Whether noise, a split that no member can repair, and a name conflict count as excuses."""
+        self.doubts_lab = False
+        """Whether overloads count as excuses. They do only in a second look at a violation, which never passes."""
         self.shortest = SHORTEST * self.world.pace
         """A pause, fault or stall that lasts fewer seconds than this excuses nothing."""
         self.overloads = _merged(self.world.overloads)
@@ -43,9 +52,7 @@ class Review:
         self.sides: Callable[[Epoch], Pools] = cache(partial(sides_of, self.world))
         """The sets of agents that can still find each other at the end of an epoch."""
         self._epochs: Callable[[float], Epochs] = cache(lambda shortest: Epochs(self.world, shortest))
-        self._rumours: Callable[[Epochs], Rumours] = cache(
-            lambda epochs: Rumours(self.world, epochs, self.serious_overloads)
-        )
+        self._rumours: Callable[[Epochs], Rumours] = cache(partial(Rumours, self.world))
 
     @property
     def epochs(self) -> Epochs:
@@ -69,17 +76,35 @@ class Review:
 
     # excuses
 
-    def also_excusing(self, doubt: Doubt) -> "Review":
+    def leniently(self) -> "Review":
         changed = copy(self)
-        changed.excusing = {*self.excusing, doubt}
+        changed.is_lenient = True
         return changed
 
-    def excusing_overloads(self, since: float = -inf, until: float = inf) -> list[Overload]:
-        """The failures of the lab during an interval, if they count as excuses."""
-        overloads = self.serious_overloads if Doubt.OVERLOAD in self.excusing else []
-        return [each for each in overloads if each.began <= until and since <= each.at]
+    def doubting_lab(self) -> "Review":
+        changed = copy(self)
+        changed.doubts_lab = True
+        return changed
+
+    def overloads_behind(self, since: float, until: float) -> list[Overload]:
+        """The overloads that can explain what happened in an interval: those during it, or an aftermath before."""
+        return [each for each in self.serious_overloads if each.began <= until and since <= each.at + self.aftermath]
+
+    def blames_lab(self, since: float, until: float | None = None) -> bool:
+        """Whether an overload excuses what happened at a time, or in an interval."""
+        return self.doubts_lab and bool(self.overloads_behind(since, since if until is None else until))
+
+    @property
+    def excusing_overloads(self) -> list[Span]:
+        """The times after which each deadline starts again."""
+        return [Span(each.began, each.at) for each in self.serious_overloads if self.doubts_lab]
 
     # observers
+
+    @property
+    def processes(self) -> list[Process]:
+        """All processes of the observers."""
+        return [process for observer in self.observers for process in self.world.by_agent[observer]]
 
     def supplying(self, needs: Collection[Observable]) -> list[str]:
         """The observers that supply all of `needs`. Raises NotApplicable if there are observers, but none does."""
@@ -110,6 +135,10 @@ class Review:
     def value_names(self) -> list[str]:
         """The names of all values that have been reported."""
         return sorted(set[str]().union(*self.world.value_names.values()))
+
+
+def _suspicion_time(swim: SwimConfig) -> float:
+    return swim.probe_interval * swim.suspicion_mult
 
 
 def _merged(overloads: Sequence[Overload]) -> list[Overload]:

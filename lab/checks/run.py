@@ -23,7 +23,6 @@ from moot.lab.model.history.records import FaultBegan, FaultEnded, Introduced, L
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.views import Views
 from moot.lab.model.world import World
-from moot.lab.model.world.rumours import Doubt
 
 
 @dataclass
@@ -204,9 +203,8 @@ class Run:
         `checker` call this.
         """
         if verdict.outcome is Outcome.VIOLATED:
-            review = self._review.also_excusing(Doubt.OVERLOAD)
-            times = [(piece.at - review.world.aftermath, piece.at) for piece in verdict.evidence] or [(0.0, self.end)]
-            causes = [review.excusing_overloads(since, until) for since, until in times]
+            times = [(piece.at, piece.at) for piece in verdict.evidence] or [(0.0, self.end)]
+            causes = [self._review.overloads_behind(since, until) for since, until in times]
             return explained(verdict, describe_overloads(causes[0])) if all(causes) else verdict
         if not verdict:
             return verdict

@@ -14,7 +14,7 @@ from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
 from moot.lab.checks.gaps import doubted, list_gaps, unreadable_list
 from moot.lab.checks.news import News
-from moot.lab.checks.promises import Hindrance, Mistake, Premise, Promise, Term, kept
+from moot.lab.checks.promises import Hindrance, Mistake, Premise, Promise, Term, TimeLimit, kept
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, nothing_to_judge, too_early, took, unknown, violated
 from moot.lab.model.amounts import Seconds
@@ -60,7 +60,7 @@ class Delivery(Checker):
             repeats += _repeats(review.world, agent, sends, deliveries)
             expected = [sent for sent in sends if review.world.process_at(agent, sent.at)]
             dues.setdefault(agent, []).extend(map(_Due, expected, self._matched(expected, deliveries)))
-        tally = kept(review, [EventArrives(review, dues)], self.within)
+        tally = kept(review, [EventArrives(review, dues)], TimeLimit(self.within))
         tally.late += repeats
         success = holds(f"every event was delivered within {took(self.within)}", judged=tally.kept)
         failure = f"events were missing, late or repeated {count(len(tally.late), 'time')}"
@@ -236,7 +236,7 @@ class Answered(Checker):
         """Whether the agent exited, or was paused for half of the time limit, before its answer was due."""
         review = review.with_shortest(min(review.shortest, self.within / 2))
         due = probe.at + min(self.within, inf if probe.seconds is None else probe.seconds)
-        return not review.runs(probe.agent, Span(probe.at, due)) or bool(review.excusing_overloads(probe.at, due))
+        return not review.runs(probe.agent, Span(probe.at, due)) or review.blames_lab(probe.at, due)
 
 
 class Commands(Checker):
@@ -254,7 +254,7 @@ class Commands(Checker):
         commands = review.history.of(Command)
         if not commands:
             return unknown("no command was run")
-        commands = [command for command in commands if not review.excusing_overloads(command.began, command.at)]
+        commands = [command for command in commands if not review.blames_lab(command.began, command.at)]
         failures = [
             command for command in commands if command.error and not (self.strict_only and command.is_excused)
         ]
@@ -285,14 +285,14 @@ class Commands(Checker):
 class Exits(Checker):
     """At most `most` processes exit although no operation asked them to.
 
-    A process that crashes while it leaves counts too, and `call` does not count as asking. With `clones`, a clone may
-    exit, and with `twins`, so may the member whose name it has taken. A member of a program with a recipe may also
-    exit within 30 s (times the program's pace) of learning that it was removed.
+    A process that crashes while it leaves, or while `restart` or `move` stops it, counts too. After a signal, it may
+    die of that signal, or exit with 0, 1, the signal's number, or 128 plus that number, but not with a panic or an
+    uncaught exception. `call` does not count as asking. With `clones`, a clone may exit. A member of a program with a
+    recipe may also exit within 30 s (times the program's pace) of learning that it was removed.
     """
 
     most: Count = 0
     clones: bool = False
-    twins: bool = False
 
     def judge(self, review: Review) -> Verdict:
         world = review.world
@@ -320,15 +320,15 @@ class Exits(Checker):
         world = review.world
         aftermath = Span(ended.at - world.aftermath, ended.at)
         if ended.agent != original_of(ended.agent):
-            has_conflict = self.clones
+            has_conflict = self.clones or review.is_lenient
         else:
             clones = [process for process in world.by_member.get(ended.agent, ()) if process.agent != ended.agent]
-            has_conflict = self.twins and any(aftermath.overlaps(clone.began, clone.ended) for clone in clones)
+            has_conflict = review.is_lenient and any(aftermath.overlaps(clone.began, clone.ended) for clone in clones)
         if has_conflict:
             return "a name conflict"
         if _follows_removal(review, ended):
             return "its removal"
-        return "an overload of the lab" if review.excusing_overloads(*aftermath) else ""
+        return "an overload of the lab" if review.blames_lab(ended.at) else ""
 
 
 def _describe_exit(life: Life) -> str:
@@ -365,7 +365,7 @@ def _follows_removal(review: Review, ended: Life) -> bool:
     in_touch = (
         epoch
         for epoch in review.epochs.during(since_removal)
-        if agent in epoch.awake and not epoch.intact_links.cuts(agent).either_way
+        if agent in epoch.awake - epoch.starting and not epoch.intact_links.cuts(agent).either_way
     )
     learned_at = next((epoch.began for epoch in in_touch), inf)
     return ended.at <= learned_at + world.aftermath
@@ -408,9 +408,7 @@ class Reached(Checker):
 def _reasons(review: Review, wait: Waited) -> Iterator[Evidence]:
     """Yield the obstacles of a missed goal, except those that an unreadable list or the next poll puts in doubt."""
     next_poll = wait.at + review.polling
-    if next_poll > review.world.end or review.excusing_overloads(
-        wait.at - wait.seconds - review.world.aftermath, wait.at
-    ):
+    if next_poll > review.world.end or review.blames_lab(wait.at - wait.seconds, wait.at):
         return
     goal = "ready" if wait.is_startup else format_goal(wait.goal)
     later_values = [value for value in review.history.of(Value) if wait.at < value.at <= next_poll]

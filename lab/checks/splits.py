@@ -4,7 +4,7 @@ A member can contact only those that it reaches and whose current addresses it h
 contact one that has left. So a pool stays split if, for example, both sides of a partition force each other out.
 """
 
-from moot.lab.model.operations import ForceLeave, Join, Leave, Prune
+from moot.lab.model.operations import Join
 from moot.lab.model.pools import Pools
 from moot.lab.model.views import Status
 from moot.lab.model.world import World
@@ -15,7 +15,7 @@ from moot.lab.model.world.processes import Process, Span
 def sides_of(world: World, epoch: Epoch) -> Pools:
     """Divide the agents that are awake into the sets that can still find each other at the end of an epoch."""
     until = epoch.ended
-    removed = _removed_members(world, until)
+    removed = _removed_members(world, epoch)
     sides = Pools(())
     processes = [epoch.up[agent] for agent in sorted(epoch.awake) if not world.is_turned_away(epoch.up[agent], until)]
     for pool in {epoch.pool_of(process.agent) for process in processes}:
@@ -33,13 +33,12 @@ def sides_of(world: World, epoch: Epoch) -> Pools:
     return sides
 
 
-def _removed_members(world: World, until: float) -> set[str]:
-    removed: set[str] = set()
-    for command in world.commands:
-        match command.operation:
-            case Leave(members) | ForceLeave(members) | Prune(members) if command.began < until:
-                removed.update(members)
-    return removed
+def _removed_members(world: World, epoch: Epoch) -> set[str]:
+    """The members whose leave, force-leave or prune has happened by an epoch, and still stands."""
+    left = (each for each in world.processes if each.has_left or each.stopped_at < each.ended)
+    done = [(each.member, each.ended) for each in left if each.stopped_at < epoch.ended]
+    done += [(each.member, each.done_at) for each in world.removals if each.at < epoch.ended]
+    return {member for member, at in done if member in world.by_agent and epoch.is_still_removed(member, at)}
 
 
 def _has_moved(world: World, process: Process) -> bool:

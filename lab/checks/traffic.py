@@ -52,6 +52,25 @@ class Quiet(Checker):
         disturbances = _disturbances(review)
         if not disturbances:
             return nothing_to_judge("there was no disturbance")
+        if disturbances[0] - self.window >= (review.world.formed_at or 0.0):
+            return self._judge_from(review, disturbances)
+        # A later lull may be a storm that never ended. So it can expose a worse one, but cannot prove the promise.
+        later = self._after_first_lull(review, disturbances)
+        if later and not (verdict := self._judge_from(review, later)):
+            return verdict
+        return self._without_idle_rate()
+
+    def _without_idle_rate(self) -> Verdict:
+        return nothing_to_judge(f"the idle rate is unknown; begin the first step after more than {took(self.window)}")
+
+    def _after_first_lull(self, review: Review, disturbances: list[float]) -> list[float]:
+        for index, (at, following) in enumerate(pairwise(disturbances), 1):
+            if following - at >= self.within + self.window and review.epochs.at(at + RESOLUTION).is_calm:
+                return disturbances[index:]
+        return []
+
+    def _judge_from(self, review: Review, disturbances: list[float]) -> Verdict:
+        """The idle rate is that before the first of these disturbances."""
         samples = review.history.of(Sample)
         verdicts = [self._judge_traffic(review, _Traffic(review, samples, "messages"), disturbances)]
         if any(sample.datagrams for sample in samples):
@@ -62,10 +81,8 @@ class Quiet(Checker):
 
     def _judge_traffic(self, review: Review, traffic: "_Traffic", disturbances: list[float]) -> Verdict:
         idle = traffic.rate(disturbances[0] - self.window, disturbances[0])
-        if idle is None or disturbances[0] - self.window < (review.world.formed_at or 0.0):
-            return nothing_to_judge(
-                f"the idle rate is unknown; begin the first step after more than {took(self.window)}"
-            )
+        if idle is None:
+            return self._without_idle_rate()
         idle_peers = max(1, len(review.epochs.at(disturbances[0] - self.window).up) - 1)
         loud = []
         rates = []
@@ -80,7 +97,7 @@ class Quiet(Checker):
             deadline = at + self.within + self.window
             for end in sorted({min(deadline, until), until}):
                 # an overload makes members suspect each other, often just before the lab notices it
-                is_judged = end - self.window >= at and not review.excusing_overloads(end - self.window, end)
+                is_judged = end - self.window >= at and not review.blames_lab(end - self.window, end)
                 rate = traffic.rate(end - self.window, end) if is_judged else None
                 if rate is not None and rate <= self.factor * growth * max(idle, IDLE_MIN):
                     rates.append(rate)
@@ -112,7 +129,7 @@ def _disturbances(review: Review) -> list[float]:
     """The beginnings of the epochs, and the times at which requests and overloads began and ended."""
     world = review.world
     spans = [Span(each.began, each.at) for each in world.commands if isinstance(each.operation, Request)]
-    spans += [Span(each.began, each.at) for each in review.excusing_overloads()]
+    spans += review.excusing_overloads
     times = {at for span in spans for at in span}
     times.update(epoch.began for epoch in review.epochs if epoch.disturbance.text != STARTED)
     return sorted(times)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count
 from moot.lab.checks.gaps import doubted, only_default, reporters, unreadable_value, value_gaps, while_running
-from moot.lab.checks.promises import Hindrance, Mistake, Premise, Promise, Term, kept
+from moot.lab.checks.promises import Hindrance, Mistake, Premise, Promise, Term, TimeLimit, kept
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, not_yet_due, took, unknown, violated
 from moot.lab.model.amounts import Seconds
@@ -53,7 +53,7 @@ class SameValue(Checker):
         if not values:
             known = ", ".join(review.value_names) or "none"
             return unknown(f"no member reported a value for `{self.name}`; the values are: {known}")
-        tally = kept(review, [MajorityAgrees(review, self)], self.within)
+        tally = kept(review, [MajorityAgrees(review, self)], TimeLimit(self.within))
         subject = f"values of {self.name}"
         remark = "" if self.equals or named_by(values[-1], review.world.processes) else ", which names no member"
         success = holds(f"{subject} agreed at most {took(tally.slowest)} after a disturbance", slowest=tally.slowest)
@@ -90,7 +90,7 @@ class MajorityAgrees(Promise[str]):
 
     def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:
         agent = term.observer.agent
-        for span, describe in self._dissent(term.epoch, term.epoch.electorate_of(agent)).get(agent, ()):
+        for span, describe, _ in self._dissent(term.epoch, term.epoch.electorate_of(agent)).get(agent, ()):
             if span.ended > term.span.began:
                 yield Mistake(Span(span.began, span.ended if span.ended < term.span.ended else inf), describe)
 
@@ -151,7 +151,7 @@ class _Vote:
                 holders = {agent for agent, record in values.items() if record.value == value} | self._unreadable
                 clique = links.clique(holders)
                 is_maximal = all(clique & links.cuts(agent).either_way for agent in self._electorate.voters - holders)
-                if is_maximal and 2 * len(clique) > self._electorate.size:
+                if is_maximal and self._electorate.is_majority(clique):
                     return True
         return False
 
@@ -217,15 +217,12 @@ class AtMost(Checker):
         held = [(process, span) for process in reporters(review, self.name) for span in self._held(review, process)]
         if not held and (self.most or self.name not in review.value_names):
             return unknown(f"no member ever had the {self.name} {self.equals!r}")
-        systems: dict[System, list[tuple[Process, Span]]] = {}
-        for process, span in held:
-            systems.setdefault(review.epochs.last.system_of(process.agent), []).append((process, span))
-        excesses = [excess for system in systems.values() for excess in self._excesses(system)]
+        excesses = self._excesses(review, held)
         excesses = [(span, processes) for span, processes in excesses if _has_unique_names(review.world, span)]
         evidence = [
             self._evidence(review, span, processes)
             for span, processes in excesses
-            if span.seconds > self.grace and not review.excusing_overloads(span.began - self.grace, span.ended)
+            if span.seconds > self.grace and not review.blames_lab(*span)
         ]
         longest = max((span.seconds for span, _ in excesses), default=0.0)
         limit = f"{count(self.most, 'member')} had the {self.name} {self.equals!r}"
@@ -247,18 +244,21 @@ class AtMost(Checker):
             if value == self.equals:
                 yield from while_running(review, process, Span(max(began, since), ended))
 
-    def _excesses(self, held: Sequence[tuple[Process, Span]]) -> list[tuple[Span, list[Process]]]:
+    def _excesses(self, review: Review, held: Sequence[tuple[Process, Span]]) -> list[tuple[Span, list[Process]]]:
         """The unbroken intervals in which too many members had the value, each with the first such members."""
         found: list[tuple[Span, list[Process]]] = []
-        for began, ended in pairwise(sorted({at for _, span in held for at in span})):
-            processes = [process for process, span in held if span.covers(began)]
-            if len(processes) <= self.most:
-                continue
-            if found and found[-1][0].ended == began:
-                earlier, processes = found.pop()
-                found.append((Span(earlier.began, ended), processes))
-            else:
-                found.append((Span(began, ended), processes))
+        marks = {at for _, span in held for at in span} | {epoch.began for epoch in review.epochs}
+        for began, ended in pairwise(sorted(marks)):
+            system_of = review.epochs.at(began).system_of
+            holders: dict[System, list[Process]] = {}
+            for process in (process for process, span in held if span.covers(began)):
+                holders.setdefault(system_of(process.agent), []).append(process)
+            crowded = {system: processes for system, processes in holders.items() if len(processes) > self.most}
+            for index, (span, first) in enumerate(found):
+                if span.ended == began and (system := system_of(first[0].agent)) in crowded:
+                    del crowded[system]
+                    found[index] = Span(span.began, ended), first
+            found += [(Span(began, ended), processes) for processes in crowded.values()]
         return found
 
     def _evidence(self, review: Review, span: Span, processes: Sequence[Process]) -> Evidence:

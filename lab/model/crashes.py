@@ -48,6 +48,7 @@ _TRACEBACK: Final = "Traceback (most recent call last):"
 _GROUP_BORDER: Final = re.compile(r"^ +(?:\| ?|\+-[-+ \d]*$)")
 """Python draws these around the tracebacks of an exception group."""
 _PYTHON_FRAME: Final = re.compile(r' +File ".*", line \d+, in (\w+)')
+_ANY_FRAME: Final = re.compile(r'\s+(?:File "|at )')
 _GO_FRAME: Final = re.compile(r"(?:[\w.-]+/)*(?!runtime\.)([\w-]+\.[\w.()*]+)\([^()]*\)")
 
 
@@ -63,6 +64,11 @@ class LastOutput(Struct, frozen=True, forbid_unknown_fields=True):
     def is_fatal(self) -> bool:
         """Whether the message is a panic or a failed assertion, which no program prints for a deliberate exit."""
         return bool(_FATAL.search(self.lines[0]))
+
+    @property
+    def ends_in_stack_trace(self) -> bool:
+        """Like `ends_in_exception`, but a plain message such as `Error: context canceled` does not count."""
+        return self.ends_in_exception and any(map(_ANY_FRAME.match, self.lines))
 
 
 def last_output(text: str) -> LastOutput | None:

@@ -23,6 +23,10 @@ class Aborted(ClusterError):
     """A run must end before its time, as after Ctrl-C or a timeout."""
 
 
+class NotReady(ClusterError):
+    """A new process is running, but has not become ready in time."""
+
+
 class Refused(ClusterError):
     """An operation was not started, so nothing has changed. For example, `kill` names a member that has exited."""
 

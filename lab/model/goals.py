@@ -20,7 +20,7 @@ class Agreed(_Goal, frozen=True, tag="agreed"):
     """Every running agent sees all running agents, and no other agents, as alive.
 
     A member without a process must be gone, so not even `leaving`. The agents also agree on which external members
-    are alive. Those are members that the cluster did not start. An entry does not count as alive if it has an old
+    are alive. Those are members that the cluster did not start. An entry does not count as alive if it has a wrong
     address, or has been under suspicion for `SUSPICION_MAX`.
 
     In all goals, a client that sends heartbeats counts only in the views of a connected majority of the servers.
@@ -52,7 +52,10 @@ class HasValue(_Goal, frozen=True, tag="value"):
 
 
 class HasLeader(_Goal, frozen=True, tag="leader"):
-    """More than half of the running members report the same running member as their `leader`, and can reach it."""
+    """A connected majority of the servers reports the same running member as its `leader`, and can reach it.
+
+    Majorities are those of the checker `same-value`: servers that are down count too, and each pool needs its own.
+    """
 
 
 MemberGoal: TypeAlias = HasStatus | HasValue

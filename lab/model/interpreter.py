@@ -19,8 +19,8 @@ from moot.lab.model import operations as op
 from moot.lab.model.backend import Backend, ProcessState, Scheduler, Signal, Startup, first_startups, supported
 from moot.lab.model.builds import Build
 from moot.lab.model.coverage import Observable
-from moot.lab.model.crashes import LastOutput
-from moot.lab.model.errors import ClusterError, Refused
+from moot.lab.model.errors import ClusterError, NotReady, Refused
+from moot.lab.model.exits import Exit
 from moot.lab.model.force_leave import PATIENCE, Removal, RemovalWatch, possible_senders
 from moot.lab.model.history.records import (
     Command,
@@ -77,6 +77,7 @@ class _Job:
     is_done: bool = False
     error: GossipError | None = None
     is_interrupted: bool = False
+    is_unready: bool = False
     watch: RemovalWatch | None = None
 
 
@@ -96,8 +97,8 @@ class Interpreter:
         self._add = add
         self._jobs: list[_Job] = []
         """The unfinished operations, oldest first."""
-        self._signalled: dict[str, float] = {}
-        """The time at which each process was sent a signal that has not taken effect yet."""
+        self._signalled: dict[str, tuple[Signal, float]] = {}
+        """For each process, the signal that has not taken effect yet, and the time at which it was sent."""
         self._starts: Counter[str] = Counter()
         self._joining: dict[str, tuple[str, ...]] = {}
         """The members whose pool each agent that is about to start will join."""
@@ -212,31 +213,24 @@ class Interpreter:
         )
         self._record(start)
 
-    def on_change(
-        self, name: str, *, exit_code: int | None = None, output: LastOutput | None = None, is_orderly: bool = True
-    ) -> None:
-        """Record that a process has paused, resumed or exited. `exit_code` and `output` are as in `Life`.
-
-        `is_orderly` is false if the exit code shows that the process has crashed.
-        """
-        signalled_at = self._signalled.pop(name, None)
+    def on_change(self, name: str, how: Exit | None = None) -> None:
+        """Record that a process has paused, resumed or exited. `how` describes the exit of a real one."""
+        now = self._scheduler.now
+        # A process may be affected as soon as the signal is sent, but is certain to run only once that is reported.
+        signal, signalled_at = self._signalled.pop(name, (None, now))
         match self._backend.state(name):
             case ProcessState.PAUSED:
-                event = LifeEvent.PAUSED
+                self._record(Life(signalled_at, name, LifeEvent.PAUSED))
             case ProcessState.RUNNING:
-                event = LifeEvent.RESUMED
-            case _ if signalled_at is not None:
-                event, exit_code = LifeEvent.KILLED, None
-            case _ if is_orderly:
-                event = LifeEvent.LEFT if self._may_have_left(name) else LifeEvent.ENDED
+                self._record(Life(now, name, LifeEvent.RESUMED))
             case _:
-                event = LifeEvent.KILLED if (exit_code or 0) < 0 else LifeEvent.ENDED
-        # A process may be affected as soon as the signal is sent, but is certain to run only once that is reported.
-        at = self._scheduler.now if signalled_at is None or event is LifeEvent.RESUMED else signalled_at
-        is_unasked = event is LifeEvent.KILLED and signalled_at is None
-        output = output if is_unasked or event is LifeEvent.ENDED else None
-        self._record(Life(at, name, event, is_unasked=is_unasked, exit_code=exit_code, output=output))
+                self._record((how or Exit()).record(signalled_at, name, self._expected_exit(name, signal)))
         self._scheduler.notify()
+
+    def _expected_exit(self, name: str, signal: Signal | None) -> LifeEvent:
+        if signal in (Signal.KILL, Signal.TERMINATE):
+            return LifeEvent.KILLED
+        return LifeEvent.LEFT if self._may_have_left(name) else LifeEvent.ENDED
 
     def _may_have_left(self, name: str) -> bool:
         """Whether a process is leaving. A leave that has just timed out, or reported an error, may still finish."""
@@ -393,6 +387,7 @@ class Interpreter:
                 await self._dispatch(job)
             except GossipError as error:
                 job.error = ClusterError(str(error))
+                job.is_unready = isinstance(error, NotReady)
         if job.calls_left:
             job.has_begun = True
             self._scheduler.notify()
@@ -401,7 +396,8 @@ class Interpreter:
         error_text = "" if job.error is None else str(job.error)
         is_excused = job.error is not None and (job.is_lenient or job.is_interrupted)
         reply = op.combine_replies(job.replies)
-        self._record(Command(now, without_key(job.operation), now - began, error_text, reply, is_excused))
+        operation = without_key(job.operation)
+        self._record(Command(now, operation, now - began, error_text, reply, is_excused, is_unready=job.is_unready))
         if job.watch is not None and job.error is None:
             lag = self._backend.coverage(job.watch.sender).interval  # of a view that is polled
             await self._scheduler.until(job.watch.has_settled, PATIENCE + lag)
@@ -478,7 +474,7 @@ class Interpreter:
                 await self._set_faults(apply(self.faults, operation))
 
     async def _signal(self, names: Sequence[str], signal: Signal) -> None:
-        self._signalled |= dict.fromkeys(names, self._scheduler.now)
+        self._signalled |= dict.fromkeys(names, (signal, self._scheduler.now))
         try:
             await self._backend.signal(names, signal)
         finally:

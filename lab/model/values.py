@@ -5,7 +5,7 @@ program's own identifier of a member, and `leader` names a member by its name, i
 """
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, Protocol, TypeVar
 
 from moot.gossip.errors import ConfigError
@@ -76,20 +76,21 @@ class CurrentValues:
         """A value of each running member whose program has it."""
         return {each.agent: each.values[name] for each in self._reporters if name in each.values}
 
-    def leader(self, counts: Callable[[str, str], bool] = lambda voter, named: True) -> str | None:
-        """The running member that is the `leader` of more than half of the members that have this value.
+    def followers(self) -> dict[str, list[str]]:
+        """The members that name each running member as their `leader`.
 
         It must be among them itself, because after a quick restart the others still name the process that has ended.
-        `counts(voter, named)` says whether a vote is valid.
         """
-        votes = self.of(LEADER)
-        voters: dict[str, list[str]] = {}
-        for voter, value in votes.items():
-            named = named_by(value or "", self._reporters)
-            if len(named) == 1 and counts(voter, named[0].agent):
-                voters.setdefault(named[0].agent, []).append(voter)
-        leaders = (agent for agent, names in voters.items() if 2 * len(names) > len(votes) and agent in names)
-        return next(leaders, None)
+        found: dict[str, list[str]] = {}
+        for follower, value in self.of(LEADER).items():
+            if len(named := named_by(value or "", self._reporters)) == 1:
+                found.setdefault(named[0].agent, []).append(follower)
+        return {leader: followers for leader, followers in found.items() if leader in followers}
+
+    def leader(self) -> str | None:
+        """The member that the selector `leader` means: the one that most members with this value follow."""
+        votes = len(self.of(LEADER))
+        return next((leader for leader, followers in self.followers().items() if 2 * len(followers) > votes), None)
 
     def describe(self, name: str) -> str:
         """The members by value, such as `moot-1, moot-2: 'master'; moot-3: unreadable`."""

@@ -119,7 +119,7 @@ class GoalCheck:
         votes = values.of(LEADER)
         if not votes:
             yield _unreported(LEADER)
-        elif self.present.leader is None:
+        elif not all(self.present.leaders):
             text = f"no majority has a leader that is running and within reach: {values.describe(LEADER)}"
             is_hidden = 2 * sum(value is None for value in votes.values()) >= len(votes)
             claim = Claim.UNREADABLE if is_hidden else Claim.DIFFERENT

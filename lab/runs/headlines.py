@@ -2,16 +2,14 @@
 
 from collections import Counter
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.model.scenario import Expect
 from moot.lab.programs.known_problems import known_problems
 from moot.lab.programs.problems import KnownProblem
 from moot.lab.runs.results import INCONCLUSIVE, Conclusion, Result
-
-_ABOUT_STEPS: Final = ("reached", "commands")
-"""These checkers judge a scenario's steps, and not what its program promises."""
+from moot.lab.runs.standing import ABOUT_STEPS
 
 
 class Headline(NamedTuple):
@@ -105,7 +103,7 @@ def _doubt(result: Result) -> str:
 def _kept(result: Result) -> str:
     """A sentence with the promises that a passed run has kept. If its end was not judged, it adds the reason."""
     held = list(dict.fromkeys(expect.name for expect, verdict in result.verdicts if verdict))
-    names = [name for name in held if name not in _ABOUT_STEPS] or held
+    names = [name for name in held if name not in ABOUT_STEPS] or held
     if len(names) == 1:
         kept = f"the promise {names[0]} was kept"
     else:

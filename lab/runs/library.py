@@ -27,9 +27,10 @@ from moot.lab.model.operations import StartOperation
 from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.model.spec import program_name
 from moot.lab.programs.recipe.file import joins_peers, load_recipe
-from moot.lab.runs.results import Result, result_of
+from moot.lab.runs.judge import judge
+from moot.lab.runs.results import Result
 from moot.lab.runs.scenario_file import load
-from moot.lab.runs.standing import STANDING, promised_by_recipes, recipes_of
+from moot.lab.runs.standing import is_switched_off, promised_by_recipes, recipes_of
 
 SCENARIOS: Final = files("moot.lab.runs") / "scenarios"
 TEMPLATE: Final = files("moot.lab.runs") / "template.toml"
@@ -92,7 +93,7 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
     """A copy in which all members run `program`, which is a name or the absolute path of a recipe.
 
     Built-in scenarios are timed for moot, so the recipe's `pace` stretches them, and they know no roles, so its
-    `scenario_servers` assigns those. Raises ConfigError.
+    `scenario_servers` assigns those. They also lose the expectations that it switches off. Raises ConfigError.
     """
     first, *others = scenario.cluster.groups
     if others:
@@ -101,11 +102,15 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
     if not abilities_of(program).has_recipe:
         return changed
     recipe = load_recipe(program)
-    if built_in and recipe.scenario_servers is not None:
+    if not built_in:
+        return changed
+    promised = promised_by_recipes(changed)
+    changed = replace(changed, expects=tuple(each for each in changed.expects if not is_switched_off(each, promised)))
+    if recipe.scenario_servers is not None:
         changed = replace(changed, cluster=changed.cluster.with_servers(recipe.scenario_servers))
-    if built_in and not joins_peers(recipe) and len(changed.cluster.pools) == 1:
+    if not joins_peers(recipe) and len(changed.cluster.pools) == 1:
         changed = replace(changed, steps=tuple(map(_without_incidental_via, changed.steps)))
-    return _stretched(changed, recipe.pace) if built_in and recipe.pace != 1.0 else changed
+    return _stretched(changed, recipe.pace) if recipe.pace != 1.0 else changed
 
 
 def _without_incidental_via(step: AnyStep) -> AnyStep:
@@ -157,7 +162,7 @@ def _values_in(scenario: Scenario) -> Iterator[tuple[str, str]]:
 
 
 def _stretched(scenario: Scenario, pace: float) -> Scenario:
-    """A copy in which the steps' times, the time limits and the built-in checkers' durations are `pace` times longer.
+    """A copy in which the steps' times, the time limits and the expectations' durations are `pace` times longer.
 
     Durations inside operations, such as that of `delay 40ms`, stay as they are.
     """
@@ -175,9 +180,8 @@ def _stretched(scenario: Scenario, pace: float) -> Scenario:
 
     def stretch_expect(expect: Expect) -> Expect:
         durations = {} if expect.is_own else checker_for(expect).durations()
-        if expect.check in STANDING:  # the bounds that it does not set are the program's own
-            durations = {key: value for key, value in durations.items() if key in expect.bounds}
-        return replace(expect, bounds={**expect.bounds, **{key: stretch(value) for key, value in durations.items()}})
+        stated = {key: stretch(seconds) for key, seconds in durations.items() if key in expect.bounds}
+        return replace(expect, bounds={**expect.bounds, **stated})
 
     return replace(
         scenario,
@@ -250,7 +254,7 @@ def judge_file(file: Path, by: str | None = None) -> Result:
     recorded = history_of(file)
     judge_by = scenario(by) if by else _scenario_recorded_in(file, recorded)
     try:
-        return result_of(judge_by, recorded, logs=logs_beside(file), trusted=bool(by))
+        return replace(judge(judge_by, recorded, trusted=bool(by)), logs=logs_beside(file))
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from None
 

@@ -10,8 +10,9 @@ from moot.lab.model.operations import Operation, Request, inverse
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import TIME_DIGITS, Scenario, Step, Wait
+from moot.lab.runs.judge import judge
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.results import Result, concluded, judge_so_far
+from moot.lab.runs.results import Result
 from moot.lab.session.session import Session
 
 
@@ -46,10 +47,10 @@ class Player:
 
     def result(self, within: float, *, trusted: bool = True) -> Result:
         """Judge the run, which goes on for up to `within` seconds if it is undecided. `trusted` is as for `judge`."""
-        history, verdicts = self._session.decide(
-            lambda history: judge_so_far(self._scenario, self.labelled(history), trusted=trusted), within
+        result = self._session.decide(
+            lambda history: judge(self._scenario, self.labelled(history), trusted=trusted), within
         )
-        return replace(concluded(self._scenario, self.labelled(history), verdicts), omitted=tuple(self.omitted))
+        return replace(result, omitted=tuple(self.omitted))
 
     def labelled(self, history: History) -> History:
         """A copy of the session's history that names the scenario and the seed."""

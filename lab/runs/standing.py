@@ -1,42 +1,39 @@
-"""The standing promises of a program, by which every one of its runs is judged.
+"""Decides which checkers judge a run, and with which bounds.
 
-They are the checkers in `STANDING`, whose default bounds the program's pace stretches, and the `[[expect]]` tables of
-its recipe. A scenario's `[[expect]]` adds a checker, changes the bounds of a promise, or switches it off.
+A program's standing promises judge each of its runs. They are the checkers in `STANDING`, and the `[[expect]]` tables
+of its recipe. A scenario's `[[expect]]` adds a checker, changes the bounds of a promise, or switches it off. Each
+bound comes from the scenario, or else from the recipe, or else it is the checker's default at the program's pace.
 
-A standing promise is more lenient than an `[[expect]]`, because nobody has chosen it for the run. It says nothing if
-its premise never lasted for its bound, as when nobody crashed. It promises nothing about views or values while the
-network is noisy. And it has the options in `STANDING`.
+A standing promise is lenient, because nobody has chosen it for the run; `Review.is_lenient` says what that excuses.
+It also says nothing if its premise never lasted for its bound, as when nobody crashed.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from moot.gossip.config import LAN, PROFILES, SerfConfig
-from moot.lab.checks.registry import CHECKERS
+from moot.lab.checks.registry import CHECKERS, checker_for
 from moot.lab.checks.review import Review
 from moot.lab.model.abilities import abilities_of
-from moot.lab.model.scenario import TIME_DIGITS, Expect, Scenario
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, Waited
+from moot.lab.model.scenario import Expect, Scenario, Wait
 from moot.lab.model.walk import final_roster
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.scenario_file import expects_of
 
-STANDING: Final[Mapping[str, Mapping[str, object]]] = {
-    "convergence": {"excuse-splits": True},
-    "detection": {},
-    "accuracy": {},
-    "resurrection": {},
-    "quiet": {},
-    "exits": {"clones": True, "twins": True},
-}
-"""The checkers that judge every run, and their options while no scenario names them."""
+STANDING: Final = ("convergence", "detection", "accuracy", "resurrection", "quiet", "exits")
+ABOUT_STEPS: Final = ("reached", "commands")
+"""These checkers judge a scenario's steps, and not what its program promises."""
+IMPLICIT_CHECKS: Final = (*ABOUT_STEPS, *STANDING)
+"""The checkers that can judge a run although neither its scenario nor a recipe names them."""
 
 
 class Duty(NamedTuple):
-    """A checker that judges a run. `expect` is as it was written, and `bounds` adds the program's own."""
+    """A checker that judges a run. `expect` is as it was written, and `bounds` adds those of the recipe."""
 
     expect: Expect
     bounds: Mapping[str, object]
-    is_standing: bool
+    is_lenient: bool
 
 
 def recipes_of(scenario: Scenario) -> list[str]:
@@ -51,50 +48,57 @@ def promised_by_recipes(scenario: Scenario, *, import_checkers: bool = False) ->
     return [expect for recipe in recipes for expect in expects_of(recipe, import_checkers=import_checkers)]
 
 
-def duties(scenario: Scenario, promised: list[Expect], review: Review) -> Iterator[Duty]:
-    """Yield the scenario's expectations, and then the standing promises that they do not replace."""
+def duties(scenario: Scenario, promised: Sequence[Expect], review: Review) -> Iterator[Duty]:
+    """Yield the scenario's expectations, and then the promises and the checks of steps that they do not replace."""
     source = review.history.source
-    stated = [expect for expect in scenario.expects if expect.on in (None, source)]
     promised = [expect for expect in promised if expect.on in (None, source)]
-    bounds = {check: _default_bounds(check, scenario, review) for check in STANDING}
-    standing = [Expect(check=check) for check in STANDING if not _names(promised, check)] + promised
+    stated = [expect for expect in scenario.expects if expect.on in (None, source)]
     for expect in stated:
-        own = next((each.bounds for each in promised if _is_same_promise(each, expect)), {})
+        if not (expect.off or (expect.lenient and is_switched_off(expect, promised))):
+            own = next((each.bounds for each in promised if is_same_promise(each, expect)), {})
+            yield Duty(expect, {**own, **expect.bounds}, expect.lenient)
+    standing = [*_not_replaced([Expect(check=check) for check in STANDING], promised, review), *promised]
+    for expect in _not_replaced(standing, stated, review):
         if not expect.off:
-            yield Duty(expect, {**bounds.get(expect.check, {}), **own, **expect.bounds}, is_standing=expect.lenient)
-    for expect in standing:
-        if not (expect.off or any(_is_same_promise(expect, each) for each in stated)):
-            options = STANDING.get(expect.check, {})
-            yield Duty(expect, {**bounds.get(expect.check, {}), **options, **expect.bounds}, is_standing=True)
+            yield Duty(expect, expect.bounds, is_lenient=True)
+    for expect in _not_replaced(list(_about_steps(scenario, review.history)), stated, review):
+        yield Duty(expect, expect.bounds, is_lenient=False)
 
 
-def _names(expects: list[Expect], check: str) -> bool:
-    return any(expect.check == check for expect in expects)
+def is_switched_off(expect: Expect, promised: Sequence[Expect]) -> bool:
+    """Whether a recipe says that its program does not make this promise."""
+    return any(each.off and is_same_promise(each, expect) for each in promised)
 
 
-def _is_same_promise(promise: Expect, stated: Expect) -> bool:
+def is_same_promise(one: Expect, other: Expect) -> bool:
     """Whether both name the same checker, and ask about the same value."""
-    if promise.check != stated.check:
-        return False
-    defaults = CHECKERS[promise.check]() if promise.check in CHECKERS else None
-    return all(
-        promise.bounds.get(key, getattr(defaults, key, None)) == stated.bounds.get(key, getattr(defaults, key, None))
+    defaults = CHECKERS.get(one.check)
+    return one.check == other.check and all(
+        one.bounds.get(key, getattr(defaults, key, None)) == other.bounds.get(key, getattr(defaults, key, None))
         for key in ("name", "equals")
     )
 
 
-def _default_bounds(check: str, scenario: Scenario, review: Review) -> dict[str, object]:
-    checker, pace = CHECKERS[check](), _pace(scenario, review)
-    factor = pace * checker.slowdown(review, pace)
-    return {name: round(seconds * factor, TIME_DIGITS) for name, seconds in checker.durations().items()}
+def _not_replaced(promises: Sequence[Expect], expects: Sequence[Expect], review: Review) -> list[Expect]:
+    return [promise for promise in promises if not any(_replaces(expect, promise, review) for expect in expects)]
 
 
-def _pace(scenario: Scenario, review: Review) -> float:
-    """That of the slowest program. For moot and Serf, it follows from the time that a suspicion lasts."""
-    cluster = scenario.cluster
-    if all(group.abilities.has_recipe for group in cluster.groups):
-        return review.world.pace
-    swim, _ = cluster.apply_settings(PROFILES[cluster.profile], SerfConfig())
-    return max(
-        review.world.pace, swim.probe_interval * swim.suspicion_mult / (LAN.probe_interval * LAN.suspicion_mult)
-    )
+def _replaces(expect: Expect, promise: Expect, review: Review) -> bool:
+    """An expectation replaces a promise only if it applies to every member to which the promise does."""
+    if not is_same_promise(promise, expect):
+        return False
+    if expect.off or expect.is_own:
+        return True
+    needed, needed_before = set(checker_for(expect).needs()), set(checker_for(promise).needs())
+    supplies = (set(coverage.observables) for coverage in review.world.coverage.values())
+    return all(needed <= supplied for supplied in supplies if needed_before <= supplied)
+
+
+def _about_steps(scenario: Scenario, history: History) -> Iterator[Expect]:
+    """Yield `reached` if the run has waited for a goal, and `commands` if a command has failed."""
+    waits = history.of(Waited)  # a cluster that was operated by hand records no waits
+    has_waited = bool(waits) and any(isinstance(step, Wait) for step in scenario.steps)
+    if has_waited or any(not wait.reached for wait in waits):
+        yield Expect(check="reached")
+    if any(command.error and not command.is_excused for command in history.of(Command)):
+        yield Expect(check="commands", bounds={"strict-only": True})

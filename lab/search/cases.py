@@ -4,8 +4,8 @@ As in Hypothesis's stateful tests, the next operation on a member depends on its
 switches most kinds of faults off.
 
 The program's standing promises judge a case. It adds that counters never fall, if the program shows any, and
-expectations for members that have left or were pruned, and for the leader. These fail if something is still wrong
-after `PATIENCE` intervals of repair.
+expectations for members that have left or were pruned, and for the leader. A recipe can change the bounds of
+these, or switch them off.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -16,7 +16,6 @@ from typing import Final, NamedTuple, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
-from moot.gossip.config import LAN
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.directory import Purpose
 from moot.lab.model import operations as op
@@ -31,6 +30,8 @@ from moot.lab.model.world.fates import Fate
 from moot.lab.programs.recipe.file import has_fixed_peers, load_recipe
 from moot.lab.runs.applicability import possible_sizes
 from moot.lab.runs.nemesis import ATTEMPTS, KINDS, Cast, Nemesis
+from moot.lab.runs.scenario_file import expects_of
+from moot.lab.runs.standing import is_same_promise
 from moot.lab.search.variations import renumber
 
 RETURN: Final = "return"
@@ -92,7 +93,8 @@ CLEANUP_SHARE: Final = 0.6
 # All times are seconds at the pace 1, which is that of memberlist's profile `lan`.
 REPAIR_INTERVAL: Final = 30.0
 """The time between push/pulls, and between attempts to reconnect."""
-PATIENCE: Final = 5
+LEADER_WITHIN: Final = 5 * REPAIR_INTERVAL
+"""Servers may have to find each other again before they can elect a leader."""
 IDLE_WAIT: Final = (13, 35)
 """Before the first operation, the gossip about the start dies down, and `quiet` measures the idle rate."""
 NO_WAIT: Final = (0, 0)
@@ -133,6 +135,8 @@ class Target(Struct, frozen=True):
     sizes: Sequence[int] = (3, 4, 5)
     has_members: bool = True
     has_leader: bool = False
+    promised: tuple[Expect, ...] = ()
+    """The `[[expect]]` tables of its recipe."""
 
     def cluster(self, size: int, *, snapshots: bool = False) -> ClusterSpec:
         if not abilities_of(self.program).has_recipe:
@@ -158,6 +162,7 @@ def examine(program: str) -> Target:
         recipe = load_recipe(program)
         has_members = recipe.members is not None
         target = replace(target, pace=recipe.pace, has_members=has_members, has_leader=LEADER in recipe.values)
+        target = replace(target, promised=tuple(expects_of(recipe)))
         if has_fixed_peers(recipe):  # the others may keep sending to the old address
             target = replace(target, kinds=tuple(kind for kind in target.kinds if kind != "move"))
     if not (target.has_members or target.has_leader):
@@ -309,18 +314,18 @@ def _timed(rng: Random, operations: Sequence[Operation], wait: Wait, tempo: Temp
 
 def _expectations(target: Target, operations: Sequence[Operation], end: Outlook) -> Iterator[Expect]:
     absent = [member for member in end.members if end.absence(member)]
-    # an attempt to reconnect goes to a random failed member, so those that are absent waste most attempts
-    within = {"within": PATIENCE * max(1, len(absent)) * REPAIR_INTERVAL * target.pace}
     if target.has_members:
-        yield Expect(check="never-falls", bounds={"memory": LAN.gossip_to_the_dead_time}, lenient=True)
+        yield Expect(check="never-falls", lenient=True)
         if any(isinstance(operation, op.Leave | op.ForceLeave) for operation in operations):
-            yield Expect(check="left-stays-left", bounds=within, lenient=True)
+            yield Expect(check="left-stays-left", lenient=True)
         if any(isinstance(operation, op.Prune) for operation in operations):
-            yield Expect(check="zombie", bounds=within, lenient=True)
+            yield Expect(check="zombie", lenient=True)
     # A consensus protocol can lose its quorum for good if members stay down, or lose their files or addresses.
     # It may also drop a voter that is out of touch, so the lab cannot count a majority until all are back.
     if target.has_leader and not absent and not any(map(_replaces_member, operations)):
-        yield Expect(check="same-value", bounds={**within, "calm-only": True})
+        one_leader = Expect(check="same-value", bounds={"within": LEADER_WITHIN * target.pace, "calm-only": True})
+        if not any(is_same_promise(one_leader, own) for own in target.promised):
+            yield one_leader
 
 
 def _replaces_member(operation: Operation) -> bool:

@@ -106,10 +106,15 @@ def _by_symptom(review: Review, expect: Expect, verdict: Verdict) -> Iterator[Fa
 def _hangs(review: Review) -> Iterator[Failure]:
     """A member that stops answering ends the run, unless it was the lab that stood still."""
     for ended in review.history.of(Ended):
-        if ended.unobservable and not review.serious_overloads:
+        if ended.unobservable and not review.overloads_behind(_last_read_at(review, ended.unobservable[0]), ended.at):
             symptom = Symptom("", ended.unobservable[0], Truth.RUNNING, Claim.UNREADABLE)
             evidence = Evidence(ended.at, ended.abort_reason, ended, symptom)
             yield _failure(review, _name_of(review, evidence), "a running member stops answering", [evidence], None)
+
+
+def _last_read_at(review: Review, agent: str) -> float:
+    process = review.world.latest[agent]
+    return process.listings[-1].at if process.listings else process.began
 
 
 def _failure(review: Review, name: str, summary: str, evidence: Sequence[Evidence], expect: Expect | None) -> Failure:

@@ -17,8 +17,9 @@ from msgspec.structs import replace
 
 from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.model.world import World
-from moot.lab.runs.results import IMPLICIT_CHECKS, Result, Trial
+from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.scenario_file import dump
+from moot.lab.runs.standing import IMPLICIT_CHECKS
 from moot.lab.search.categories import Category, category_of
 from moot.lab.search.failures import Failure
 from moot.lab.search.shrink import Size, guesses, reductions

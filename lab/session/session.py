@@ -18,13 +18,12 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from math import ceil, inf
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 from msgspec.structs import replace
 
 from moot.gossip.durations import format_duration
 from moot.gossip.errors import GossipError
-from moot.lab.checks.verdicts import Verdict
 from moot.lab.model import operations as op
 from moot.lab.model.errors import Aborted
 from moot.lab.model.goals import Goal, HasStatus, format_goal
@@ -35,7 +34,7 @@ from moot.lab.model.operations.faults import Change
 from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.scenario import TIME_DIGITS, Expect
+from moot.lab.model.scenario import TIME_DIGITS
 from moot.lab.model.selectors import select_with_external, with_agent_names
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.symptoms import Obstacle
@@ -52,7 +51,15 @@ OBSTACLES_MAX: Final = 2
 """How many obstacles a line of progress names."""
 Progress: TypeAlias = Callable[[float, str], None]
 """Receives the time and a line of text for each action."""
-Verdicts: TypeAlias = Sequence[tuple[Expect, Verdict]]
+
+
+class Judgement(Protocol):
+    @property
+    def undecided(self) -> Sequence[tuple[str, float]]:
+        """The checkers that more time would decide, each with the time until which the run would have to continue."""
+
+
+Judged = TypeVar("Judged", bound=Judgement)
 
 
 class Session(ABC):
@@ -229,23 +236,19 @@ class Session(ABC):
         history = self._history_until(end)
         return replace(history, records=[*history.records, Ended(end)])
 
-    def decide(self, judge: Callable[[History], Verdicts], within: float) -> tuple[History, Verdicts]:
+    def decide(self, judge: Callable[[History], Judged], within: float) -> Judged:
         """Let the cluster run until no checker needs more time, or for `within` seconds. Returns the last attempt."""
         began = self.now
         announced: set[str] = set()
         while True:
             history = self.history()
             end = history.records[-1].at
-            verdicts = judge(history)
-            needed = {
-                expect.name: verdict.decided_at
-                for expect, verdict in verdicts
-                if verdict.decided_at is not None and verdict.decided_at >= end
-            }
+            judged = judge(history)
+            needed = {name: decided_at for name, decided_at in judged.undecided if decided_at >= end}
             if not needed:
-                return history, verdicts
+                return judged
             if end >= began + within:
-                return replace(history, records=[*history.records[:-1], Ended(end, is_cut_short=True)]), verdicts
+                return judge(replace(history, records=[*history.records[:-1], Ended(end, is_cut_short=True)]))
             for name in needed.keys() - announced:
                 self.report(f"observing until {name} is decided, {format_duration(ceil(needed[name] - end))} at most")
             announced.update(needed)

@@ -81,10 +81,12 @@ class LocalCluster:
         return await to_thread.run_sync(self.blocking.until, condition, within, abandon_on_cancel=True)
 
     @overload
-    async def check(self, checker: Checker, /) -> Verdict: ...
+    async def check(self, checker: Checker | None = None, /) -> Verdict: ...
     @overload
     async def check(self, checker: OwnChecker[P], /, *args: P.args, **kwargs: P.kwargs) -> Verdict: ...
-    async def check(self, checker: Checker | OwnChecker[...], /, *args: object, **kwargs: object) -> Verdict:
+    async def check(
+        self, checker: Checker | OwnChecker[...] | None = None, /, *args: object, **kwargs: object
+    ) -> Verdict:
         """Async, cancellable version of `BlockingCluster.check`."""
         __tracebackhide__ = True
         check: Callable[..., Verdict] = self.blocking.check

@@ -17,7 +17,8 @@ from moot.lab.model.history.records import Ended, Life, LifeEvent, Record, Seen
 from moot.lab.model.scenario import Expect
 from moot.lab.model.views import Status
 from moot.lab.runs import library
-from moot.lab.runs.results import IMPLICIT_CHECKS, Result
+from moot.lab.runs.results import Result
+from moot.lab.runs.standing import IMPLICIT_CHECKS
 
 PROGRAM = {program.name: program for program in PROGRAMS}
 SCENARIO = library.scenario("servers-return")

@@ -5,7 +5,7 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 
 import msgspec
-from msgspec.structs import FieldInfo, fields
+from msgspec.structs import fields
 
 from moot.gossip.durations import format_duration
 from moot.lab.checks.checker import Checker
@@ -53,7 +53,10 @@ def checkers() -> str:
     rows, details = [], []
     for name, checker in CHECKERS.items():
         summary, _, detail = docstring(checker).partition("\n\n")
-        bounds = [f"`{bound.encode_name}` ({default(bound) or 'not set'})" for bound in fields(checker)]
+        bounds = [
+            f"`{key}` ({spelled(getattr(checker, key.replace('-', '_')), kind) or 'not set'})"
+            for key, kind in checker.bound_types().items()
+        ]
         rows.append((f"[`{name}`](#{name})" if detail else f"`{name}`", summary, ", ".join(bounds)))
         if detail:
             details += [f"### {name}", detail]
@@ -70,23 +73,25 @@ def keys(struct: type[msgspec.Struct], without: Collection[str] = ()) -> str:
     meanings = {field.partition(":")[0]: text for field, text in attributes(definition(struct).body)}
     own = [field for field in fields(struct) if field.name in inspect.get_annotations(struct)]
     rows = [
-        (f"`{field.encode_name}`", default(field), meanings[field.name])
+        (
+            f"`{field.encode_name}`",
+            "required" if field.required else spelled(field.default, field.type),
+            meanings[field.name],
+        )
         for field in own
         if field.encode_name not in without
     ]
     return table(["key", "default", "meaning"], rows)
 
 
-def default(field: FieldInfo) -> str:
+def spelled(default: object, kind: object) -> str:
     """A field's default as a scenario spells it, or an empty string if the default is empty."""
-    if field.required:
-        return "required"
-    match field.default:
+    match default:
         case None | "" | () | msgspec.NODEFAULT:
             return ""
         case bool(flag):
             return f"`{str(flag).lower()}`"
-        case float(seconds) if field.type is Seconds:
+        case float(seconds) if kind is Seconds:
             return f"`{format_duration(seconds)}`"
         case tuple(selector):
             return f"`{format_selector(selector)}`"

@@ -20,6 +20,8 @@ from moot.lab.model.world.epochs import Epochs
 from moot.lab.model.world.present import Present
 
 NAMES = ("a", "b", "c")
+WITHIN = {"convergence": 60.0, "zombie": 60.0, "left-stays-left": 30.0}
+"""Runs written by hand are too short for the default bounds."""
 POLLED = Coverage("polled", (Observable.MEMBERS, Observable.VALUES), 0.5, is_exact=False)
 
 
@@ -84,10 +86,11 @@ def outcome(run: History, checker: str, **bounds: float | str) -> Outcome:
 
 
 def verdict(run: History, checker: str, **bounds: float | str) -> Verdict:
-    """Runs written by hand are short, so `convergence` gets 60 s unless `within` is given."""
-    if checker == "convergence":
-        bounds.setdefault("within", 60.0)
-    return CHECKERS[checker](**bounds).verdict(Review(run))
+    """The key `lenient` is as in a scenario."""
+    review = Review(run).leniently() if bounds.pop("lenient", False) else Review(run)
+    if checker in WITHIN:
+        bounds.setdefault("within", WITHIN[checker])
+    return CHECKERS[checker](**bounds).verdict(review)
 
 
 def symptoms(run: History, checker: str, **bounds: float | str) -> list[str]:

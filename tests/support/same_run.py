@@ -8,17 +8,20 @@ from random import Random
 from msgspec.structs import replace
 
 from moot.lab.checks.accuracy import Accuracy
-from moot.lab.checks.registry import CHECKERS, checker_for
+from moot.lab.checks.registry import checker_for
 from moot.lab.checks.review import Review
-from moot.lab.checks.verdicts import Evidence, Outcome
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, unknown
 from moot.lab.model.coverage import Coverage, Observable
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Life, Record, Refuted, Seen
+from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.model.symptoms import Claim
 from moot.lab.model.views import Status
 from moot.lab.model.world import World
 from moot.lab.model.world.processes import Process, Span
+from moot.lab.runs.judge import judge
 from moot.lab.runs.results import Result
+from moot.lab.runs.standing import IMPLICIT_CHECKS
 from tests.support.runs import fault, pause
 
 INTERVAL = 0.2
@@ -75,23 +78,30 @@ def with_blips(history: History, moments: list[float]) -> Iterator[History]:
                 yield replace(history, records=sorted([*history.records, *blip], key=lambda record: record.at))
 
 
+def verdict_of(scenario: Scenario, expect: Expect, history: History) -> Verdict:
+    """The verdict of one expectation. The other checkers are switched off, which saves time."""
+    others = (Expect(check=check, off=True) for check in IMPLICIT_CHECKS)
+    verdicts = judge(replace(scenario, expects=(expect, *others)), history).verdicts
+    return verdicts[0][1] if verdicts else unknown("a lenient checker had nothing to say")
+
+
 def check_same_run(result: Result) -> None:
     """Assert that neither polling nor a blip turns a verdict around."""
-    history = result.history
-    checkers = [checker_for(expect) for expect, _ in result.verdicts] + [CHECKERS[check]() for check in ON_VIEWS]
-    full = Review(history)
-    reduced = Review(polled(history))
-    for checker in checkers:
-        verdict = checker.verdict(full)
-        less = checker.verdict(reduced)
+    scenario, history = result.scenario, result.history
+    expects = [each if each in scenario.expects else replace(each, lenient=True) for each, _ in result.verdicts]
+    world = World.of(history)
+    reduced = polled(history)
+    for expect in [*expects, *(Expect(check=check) for check in ON_VIEWS)]:
+        verdict, less = verdict_of(scenario, expect, history), verdict_of(scenario, expect, reduced)
         if verdict.outcome is Outcome.HOLDS:
-            assert less.outcome is not Outcome.VIOLATED, (checker, less)
+            assert less.outcome is not Outcome.VIOLATED, (expect, less)
         if verdict.outcome is not Outcome.VIOLATED:
             continue
+        checker = checker_for(expect)
         tolerated = checker.most if isinstance(checker, Accuracy) else 0
-        if sum(lasts_several_polls(full.world, evidence) for evidence in verdict.evidence) > tolerated:
-            assert less.outcome is not Outcome.HOLDS or less.figures.get("second_hand"), (checker, verdict, less)
+        if sum(lasts_several_polls(world, evidence) for evidence in verdict.evidence) > tolerated:
+            assert less.outcome is not Outcome.HOLDS or less.figures.get("second_hand"), (expect, verdict, less)
         first = verdict.evidence[0].at
-        for seen_as, before in ((history, verdict), (reduced.history, less)):
+        for seen_as, before in ((history, verdict), (reduced, less)):
             for changed in with_blips(seen_as, [first - 1, first - BLIP / 2]) if before.evidence else ():
-                assert checker.verdict(Review(changed)).outcome is not Outcome.HOLDS, (checker, before)
+                assert verdict_of(scenario, expect, changed).outcome is not Outcome.HOLDS, (expect, before)

@@ -117,6 +117,7 @@ class ProcessChange(Struct):
     state: ProcessState
     exit_code: int | None = None
     output: LastOutput | None = None
+    signals: frozenset[int] = frozenset()
     """After an exit. It may contain secrets."""
 
 
@@ -151,7 +152,16 @@ class _Child:
     is_pausing: bool = False
     log: Path = Path(os.devnull)
     log_start: int = 0
-    """The position in the log at which its output begins."""
+    """The position in the log from which its output can explain an exit."""
+    signals: frozenset[int] = frozenset()
+    """The signals that it has been sent, apart from pauses and resumes."""
+
+    def note_signal(self, number: int) -> None:
+        """An error that the process has survived until now says nothing about its reaction to the signal."""
+        if number not in (signal.SIGSTOP, signal.SIGCONT):
+            self.signals |= {number}
+            with contextlib.suppress(OSError):
+                self.log_start = logs.end_of(self.log)
 
     def last_output(self) -> LastOutput | None:
         try:
@@ -236,6 +246,7 @@ class ForkServer:
                     case SendSignal(names, number):
                         for child in self._children.values():
                             if child.name in names:
+                                child.note_signal(number)
                                 child.send_signal(number)
 
     def _receive(self) -> tuple[bytes, list[int]]:
@@ -287,6 +298,7 @@ class ForkServer:
             child.on_paused()
         if state is ProcessState.ENDED:
             change.exit_code = os.waitstatus_to_exitcode(status)
+            change.signals = child.signals
             change.output = child.last_output()
             del self._children[pid]
             if child.init is not None:  # an init cannot finish exiting before the agent has been reaped

@@ -21,7 +21,7 @@ from moot.lab.cluster.processes.secrets import Secrets
 from moot.lab.cluster.program import Program
 from moot.lab.cluster.server.scheduler import TrioScheduler
 from moot.lab.model.backend import ProcessState
-from moot.lab.model.errors import ClusterError
+from moot.lab.model.errors import ClusterError, NotReady
 from moot.lab.model.history.records import GeneratedFile, Record
 
 READY_TIMEOUT: Final = 60.0
@@ -206,7 +206,7 @@ class Launcher:
         with trio.move_on_after(within) as scope:
             await self._wait_for(lambda program: program.ready, processes, may_exit_after=True)
         if scope.cancelled_caught:
-            raise await self.not_ready(agents, within)
+            raise NotReady(str(await self.not_ready(agents, within)))
         for agent in agents:
             if self._fast_clock is not None and not agent.has_ended:
                 await trio.to_thread.run_sync(self._fast_clock.verify, agent.name, agent.pid)

@@ -89,7 +89,7 @@ class LifeEvent(enum.StrEnum):
     """It exited in good order after it was asked to leave."""
     KILLED = "killed"
     ENDED = "ended"
-    """It exited by itself, or with an error while it was leaving."""
+    """It exited by itself, or with an error while it was leaving or being stopped."""
 
 
 EXITS = (LifeEvent.LEFT, LifeEvent.KILLED, LifeEvent.ENDED)
@@ -166,6 +166,7 @@ class Command(_Record, frozen=True, tag="command"):
 
     `is_excused` marks a failure of a lenient step, or of a request whose agent exited meanwhile. `is_direct`
     marks a request that another program, such as curl, sent straight to an agent; its failure is always excused.
+    `is_unready` marks a start that has failed because a new process did not become ready in time.
     """
 
     operation: Operation
@@ -174,6 +175,7 @@ class Command(_Record, frozen=True, tag="command"):
     reply: Reply = None
     is_excused: bool = False
     is_direct: bool = False
+    is_unready: bool = False
 
     @property
     def began(self) -> float:

@@ -11,7 +11,7 @@ Two more modules use only the facts:
 
 - `epochs` divides the run at each disturbance. Nothing that the lab controls changes during an epoch, so each epoch
   has its awake members, its working links, and its majorities.
-- `rumours` finds the agents that have a reason to doubt a member. This is the only kind of excuse for a wrong claim.
+- `rumours` finds the agents that have a reason to doubt a member. That excuses an accusation.
 
 Three modules compare the claims with the facts:
 
@@ -20,8 +20,8 @@ Three modules compare the claims with the facts:
 - `moot.lab.checks.promises` says whether the claims were right in time.
 """
 
-from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise, product
 from math import inf
 from typing import Final, NamedTuple
 
@@ -112,6 +112,8 @@ class World:
         self._addresses: set[str] = set()
         self._hosts: set[str] = set()
         self._admits_outsiders = False
+        self._unexpected_addresses: set[tuple[str, str]] = set()
+        """The observer and the member of each entry that has had an address other than the member's own."""
 
     @classmethod
     def of(cls, history: History) -> "World":
@@ -182,6 +184,8 @@ class World:
 
     def _apply_seen(self, seen: Seen) -> None:
         self.claims.add(seen)
+        if seen.subject in self.by_member and seen.address not in ("", self.by_member[seen.subject][-1].address):
+            self._unexpected_addresses.add((seen.observer, seen.subject))
         if seen.status is Status.LEFT and seen.observer in self.coverage:
             self._programs_with_left.add(self.coverage[seen.observer].program)
         if seen.subject not in self.latest and seen.subject not in (*FORGED_NAMES, *self.names):
@@ -205,6 +209,10 @@ class World:
             self.removals += [
                 Removal(at, max(at, command.at), name, request.by[0], is_prune) for name in request.member
             ]
+        elif isinstance(request, op.StartOperation | op.Add):
+            for process in self.processes:
+                if command.began - RESOLUTION <= process.began <= command.at and not process.startup.seconds:
+                    process.startup = Span(process.began, min(command.at, process.ended))
 
     def _change_pools(self, pools: Pools, record: Record) -> bool:
         """Apply a record to pools, and return whether it may have changed them."""
@@ -327,6 +335,11 @@ class World:
         seen = self.view(observer, member, at)
         return seen.status is Status.ALIVE and self.misplacement(seen, at) is None
 
+    def is_back(self, member: str, pool: Iterable[str], at: float) -> bool:
+        """Whether a member is up, and all other members of a pool that are up list it as alive at its address."""
+        peers = (agent for agent in pool if self.latest[agent].member != member and self.process_at(agent, at))
+        return self.next_start(member, at) == at and all(self.is_in_touch(peer, member, at) for peer in peers)
+
     def as_shown(self, coverage: Coverage) -> Coverage:
         """A coverage that has the status `left` if the program has shown it, even if its recipe does not say so."""
         is_new = not coverage.has_left and coverage.program in self._programs_with_left
@@ -359,19 +372,20 @@ class World:
 
     def outdated(self, now: float) -> dict[tuple[str, str], Claim]:
         """The entries of running members that say `alive`, but do not count as such, by observer and member."""
-        found = dict(self._misplaced_after_moves(now))
+        found = dict(self._misplaced(now))
         shortest = SUSPICION_MAX * min((coverage.pace for coverage in self.coverage.values()), default=1.0)
         for pair, first in self.claims.open_suspicions.items():
             if first.at + shortest <= now and self.overdue_at(first, now) <= now:  # the first test is much faster
                 found.setdefault(pair, Claim.SUSPECT)
         return {pair: claim for pair, claim in found.items() if self.claims.at(*pair, inf).status is Status.ALIVE}
 
-    def _misplaced_after_moves(self, now: float) -> Iterator[tuple[tuple[str, str], Claim]]:
-        for member, processes in self.by_member.items():
-            if len(processes) > 1 and any(process.covers(now) for process in processes):
-                for observer in self.by_agent if len({process.address for process in processes}) > 1 else ():
-                    if claim := self.misplacement(self.claims.at(observer, member, inf), now):
-                        yield (observer, member), claim
+    def _misplaced(self, now: float) -> Iterator[tuple[tuple[str, str], Claim]]:
+        """A large pool has too many entries to look at each, so this skips those whose address cannot be wrong."""
+        moved = [member for member, own in self.by_member.items() if len({each.address for each in own}) > 1]
+        for observer, member in self._unexpected_addresses.union(product(self.by_agent, moved)):
+            is_up = any(process.covers(now) for process in self.by_member[member])
+            if is_up and (claim := self.misplacement(self.claims.at(observer, member, inf), now)):
+                yield (observer, member), claim
 
 
 def sent_at(command: Command) -> float:

@@ -1,7 +1,7 @@
 """Names the operation, fault or exit that can have led to each claim.
 
 Being the latest operation is not enough. An accusation belongs to the cause of a rumour that explains it, and a
-return to the end of such a cause. A missing majority and an overloaded host can excuse a claim, but are no triggers.
+return to the end of such a cause. A missing majority can excuse a claim, but is no trigger.
 """
 
 from bisect import bisect_right
@@ -43,7 +43,7 @@ class Causes:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._rumours = Rumours(world, Epochs(world, shortest=0.0), overloads=[])
+        self._rumours = Rumours(world, Epochs(world, shortest=0.0))
 
     def of_view(self, seen: Seen) -> Trigger | None:
         """The trigger of a change in a member list. The world must keep the past of its claims."""

@@ -1,18 +1,19 @@
 """Divides a run into epochs, in which nothing that the lab controls changes.
 
-Each disturbance begins an epoch: a process starts, pauses, resumes, leaves or exits; a fault begins or ends; a member
-is asked to join, to force another one out, or to carry out a `call` that its recipe marks as disturbing. A pause or a
-fault that is shorter than `Epochs.shortest` is no disturbance, and the epochs ignore it. Brief faults
-that follow each other without a break count together.
+Each disturbance begins an epoch: a process starts, becomes ready, pauses, resumes, leaves or exits; a fault begins or
+ends; a member is asked to join, to force another one out, or to carry out a `call` that disturbs.
+
+A pause or a fault that is shorter than `Epochs.shortest` is a blip, and the epochs ignore it. But brief faults that
+follow each other without a break count together, and a series of blips with short breaks is noise.
 """
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence, Set
 from functools import cache, cached_property, lru_cache
 from itertools import pairwise
 from math import inf
 from operator import attrgetter
-from typing import Final, NamedTuple, assert_never
+from typing import Final, NamedTuple, TypeAlias, assert_never
 
 from msgspec.structs import replace
 
@@ -32,6 +33,7 @@ NOISY_DELAY: Final = 0.25
 STARTED: Final = "the cluster had started"
 """The text of the first disturbance, unless an operation has begun at the same moment."""
 _EXITS: Final = {LifeEvent.LEFT: "left", LifeEvent.KILLED: "was killed", LifeEvent.ENDED: "exited"}
+Trouble: TypeAlias = op.Fault | op.Pause
 
 
 class Disturbance(NamedTuple):
@@ -60,6 +62,9 @@ class Electorate(NamedTuple):
     """More than half of the members, which all reach each other on all ports. Empty if there are not so many."""
     quorum: frozenset[str]
     """The part of the majority that is certain to reach the leader, whichever member that is."""
+
+    def is_majority(self, voters: Set[str]) -> bool:
+        return 2 * len(voters) > self.size
 
 
 class Epoch:
@@ -94,6 +99,11 @@ class Epoch:
         return frozenset(agent for agent, process in self.up.items() if self.pause_of(process) is None)
 
     @cached_property
+    def starting(self) -> frozenset[str]:
+        """The agents that are not ready yet."""
+        return frozenset(each.agent for each in self._epochs.slow_starters if each.startup.covers(self.began))
+
+    @cached_property
     def gossiping(self) -> frozenset[str]:
         """The agents that can pass news on. Clients that only send heartbeats cannot."""
         return frozenset(agent for agent in self.awake if not self._world.coverage[agent].sends_heartbeats)
@@ -125,12 +135,35 @@ class Epoch:
             return Truth.LEFT if last.has_left else Truth.DEAD
         return Truth.DEAD if member in self._world.names else Truth.NONEXISTENT
 
+    def silence_of(self, member: str) -> Disturbance | None:
+        """Since when no peer can hear a member that is up, because it is paused or cut off. None if one can."""
+        silences = [self._silence_of(process) for process in self.processes_of(member)]
+        return max(filter(None, silences)) if silences and all(silences) else None
+
+    def _silence_of(self, process: Process) -> Disturbance | None:
+        if pause := self.pause_of(process):
+            return Disturbance(pause.began, f"{process.agent} was paused")
+        if not self.is_unheard(process.agent):
+            return None
+        fault = self.cut_of(process.agent)
+        return Disturbance(self.faults[fault].began, f"`{self._world.name_of(fault)}` began")
+
+    def is_still_removed(self, member: str, since: float) -> bool:
+        """Whether a leave or a removal that was done at `since` still stands.
+
+        It is over once an earlier epoch has ended with the member back in all lists.
+        """
+        earlier = self._epochs.during(Span(since + self._shortest, self.began))[:-1]
+        return not any(
+            self._world.is_back(member, epoch.pool_of(member), epoch.ended - 3 * RESOLUTION) for epoch in earlier
+        )
+
     # links
 
     @cached_property
-    def faults(self) -> dict[op.Fault, float]:
-        """The active faults, oldest first, and when each began."""
-        return {fault: span.began for span, fault in self._epochs.faults if span.covers(self.began)}
+    def faults(self) -> dict[op.Fault, Span]:
+        """The active faults, oldest first, and how long each lasts."""
+        return {fault: span for span, fault in self._epochs.faults if span.covers(self.began)}
 
     @cached_property
     def links(self) -> Connectivity:
@@ -162,8 +195,13 @@ class Epoch:
         return self._links_without[kind]
 
     @cached_property
-    def noise(self) -> list[op.Fault]:
-        """The faults that may or may not keep members from hearing each other in time, depending on the program."""
+    def flapping(self) -> dict[Trouble, Span]:
+        """The first blip of the series that is going on, if there is one, and how long the series lasts."""
+        return {blip: span for span, blip in self._epochs.flapping if span.covers(self.began)}
+
+    @cached_property
+    def noise(self) -> dict[Trouble, Span]:
+        """The troubles that may keep members from hearing each other in time, and how long each lasts."""
         found = []
         for fault in self.faults:
             is_idle = isinstance(fault, op.MemberOperation) and self.up.keys().isdisjoint(fault.members)
@@ -172,11 +210,13 @@ class Epoch:
         for agent in sorted(self.up) if self.intact_links.has_cuts else ():
             partly_blocked = self.intact_links.cuts(agent).either_way - self.links.cuts(agent).either_way
             found += self.intact_links.causes(agent, partly_blocked)
-        return list(dict.fromkeys(found))
+        return self.flapping | {fault: self.faults[fault] for fault in found}
 
     @property
     def is_calm(self) -> bool:
-        """Whether no process is paused or affected by a fault. A cut of a member that is down affects none."""
+        """Whether no process is starting, paused or affected by a fault. A cut of a dead member affects none."""
+        if self.starting or self.flapping:
+            return False
         is_cut = any(self.intact_links.cuts(agent).either_way & self.awake for agent in self.up)
         return self.awake == self.up.keys() and all(map(is_block, self.faults)) and not is_cut
 
@@ -254,7 +294,7 @@ class Epoch:
         size = len({process.member for process in counted})
         staying = (each for each in counted if each.covers(self.began) and not each.is_leaving(self.began))
         admitted = (each for each in staying if not self._world.is_turned_away(each, self.ended))
-        voters = frozenset(process.agent for process in admitted) & self.awake
+        voters = frozenset(process.agent for process in admitted) & (self.awake - self.starting)
         clique = self.intact_links.clique(voters)
         deciding = {process.agent for process in counted if self._decides(process)}
         has_clone = len({*map(original_of, voters)}) < len(voters)  # elections assume that names are unique
@@ -273,7 +313,9 @@ class Epoch:
         return all(last_value(name) == value for name, value in server.start.coverage.voters)
 
     def _is_retired(self, process: Process) -> bool:
-        """Whether a server no longer counts, because it was removed while a majority was there to record that."""
+        """Whether a server no longer counts, because a majority has recorded its removal, or a repair omits it."""
+        if any(process.ended <= at <= self.began for at in _repair_times(self._world, self.pool_of(process.agent))):
+            return True
         indexes = (self._epochs.index(at) for at in _removal_times(self._world, process) if at <= self.began)
         return any(
             not index or self._epochs.all[index - 1].electorate_of(process.agent).majority for index in indexes
@@ -311,6 +353,10 @@ class Epochs:
         self.shortest = SHORTEST * world.pace if shortest is None else shortest
         self.faults = _lasting(world.faults, self.shortest)
         """The faults that have an effect, in the order in which they began."""
+        self.flapping = list(_flapping(world, self.shortest))
+        """Each series of blips that counts as noise, and its first blip."""
+        startups = (process for process in world.processes if process.startup.seconds > RESOLUTION)
+        self.slow_starters = [process for process in startups if process.startup.lasts(self.shortest)]
         disturbances = [*_disturbances(world, self), Disturbance(inf, "")]
         self.all = [Epoch(world, self, disturbance, next_one.at) for disturbance, next_one in pairwise(disturbances)]
 
@@ -350,16 +396,44 @@ def is_disturbing(world: World, command: Command) -> bool:
 
 def _lasting(faults: Sequence[tuple[Span, op.Fault]], shortest: float) -> list[tuple[Span, op.Fault]]:
     """Leave out the brief faults, unless several of them last long enough without a break."""
+    brief = (span for span, _ in faults if not span.lasts(shortest))
+    together = {span for spans in _series(brief, _has_no_break) if _extent(spans).lasts(shortest) for span in spans}
+    return [(span, fault) for span, fault in faults if span.lasts(shortest) or span in together]
+
+
+def _flapping(world: World, shortest: float) -> Iterator[tuple[Span, Trouble]]:
+    """Yield each lasting series of blips whose breaks are shorter than they are, and its first blip."""
+    troubles: dict[Span, Trouble] = {
+        span: fault for span, fault in world.faults if is_block(fault) or _is_noise(fault, NOISY_DELAY * world.pace)
+    }
+    troubles |= {pause: op.Pause((process.agent,)) for process in world.processes for pause in process.pauses}
+    for spans in _series((span for span in troubles if not span.lasts(shortest)), _has_short_break):
+        if _extent(spans).lasts(shortest):
+            yield _extent(spans), troubles[spans[0]]
+
+
+def _series(spans: Iterable[Span], continues: Callable[[Span, Span], bool]) -> list[list[Span]]:
     series: list[list[Span]] = []
-    ended = -inf
-    for span in (span for span, _ in faults if not span.lasts(shortest)):
-        if span.began > ended + RESOLUTION:
+    last: Span | None = None
+    for span in sorted(spans):
+        if last is None or not continues(last, span):
             series.append([])
         series[-1].append(span)
-        ended = max(ended, span.ended)
-    unbroken = (spans for spans in series if Span(spans[0].began, max(each.ended for each in spans)).lasts(shortest))
-    together = {span for spans in unbroken for span in spans}
-    return [(span, fault) for span, fault in faults if span.lasts(shortest) or span in together]
+        if last is None or span.ended > last.ended:
+            last = span
+    return series
+
+
+def _has_no_break(earlier: Span, later: Span) -> bool:
+    return later.began <= earlier.ended + RESOLUTION
+
+
+def _has_short_break(earlier: Span, later: Span) -> bool:
+    return later.began - earlier.ended + RESOLUTION < (earlier.seconds + later.seconds) / 2
+
+
+def _extent(spans: Sequence[Span]) -> Span:
+    return Span(spans[0].began, max(span.ended for span in spans))
 
 
 def _disturbances(world: World, epochs: Epochs) -> list[Disturbance]:
@@ -380,6 +454,12 @@ def _operations(world: World, epochs: Epochs) -> Iterator[Disturbance]:
         yield Disturbance(span.began, f"`{name_of(fault)}` began")
         if span.ended < inf:
             yield Disturbance(span.ended, f"`{name_of(fault)}` ended")
+    for span, blip in epochs.flapping:
+        yield Disturbance(span.began, f"`{name_of(blip)}` began")
+        yield Disturbance(span.ended, f"the last repeat of `{name_of(blip)}`")
+    for process in epochs.slow_starters:
+        if process.startup.ended < process.ended:
+            yield Disturbance(process.startup.ended, f"the start of {process.agent}")
     for command in world.commands:
         if is_disturbing(world, command):
             yield Disturbance(sent_at(command), f"`{name_of(command.operation)}`")
@@ -410,3 +490,12 @@ def _removal_times(world: World, process: Process) -> Iterator[float]:
     for removal in world.removals:
         if removal.member == process.member and max(since, process.began) <= removal.at < back_at:
             yield max(removal.at, process.ended)
+
+
+def _repair_times(world: World, pool: Set[str]) -> Iterator[float]:
+    """Yield when a disturbing `call` changed the files of a member that was down, as in a recovery of a quorum."""
+    for command in world.commands:
+        match command.operation:
+            case op.Custom(by=[agent]) if agent in pool and is_disturbing(world, command) and not command.error:
+                if world.process_at(agent, sent_at(command)) is None:
+                    yield sent_at(command)

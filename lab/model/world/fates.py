@@ -84,10 +84,9 @@ def _has_recovered(world: World, epochs: Epochs, member: str, span: Span) -> boo
     inside = Span(span.began + world.aftermath, span.ended - world.aftermath)
     for epoch in epochs.during(inside) if inside.seconds > 0 else ():
         at = min(epoch.ended - RESOLUTION, inside.ended)
-        if len(processes := epoch.processes_of(member)) == 1:
-            peers = epoch.pool_of(processes[0].agent) & epoch.agents_up
-            if all(world.is_in_touch(peer, member, at) for peer in peers):
-                return True
+        processes = epoch.processes_of(member)
+        if len(processes) == 1 and world.is_back(member, epoch.pool_of(processes[0].agent), at):
+            return True
     return False
 
 

@@ -12,12 +12,12 @@ from moot.gossip.text import natural
 from moot.lab.model import operations as op
 from moot.lab.model.connectivity import Connectivity, is_block
 from moot.lab.model.coverage import Observable
-from moot.lab.model.selectors import original_of
+from moot.lab.model.selectors import LEADER, original_of
 from moot.lab.model.symptoms import Claim
 from moot.lab.model.values import CurrentValues
 from moot.lab.model.views import Status, Views, group_by_alive
 from moot.lab.model.world import World
-from moot.lab.model.world.epochs import Epoch
+from moot.lab.model.world.epochs import Electorate, Epoch
 
 Dissent = tuple[str, list[str]]
 """A member, and the observers that are wrong about it."""
@@ -49,7 +49,7 @@ class Present:
         return [agent for agent in self.views if not self.world.latest[agent].is_readable]
 
     def claim(self, observer: str, member: str) -> Claim:
-        """What an observer's entry says. It is not ALIVE if it has an old address, or an overdue suspicion."""
+        """What an observer's entry says. It is not ALIVE if it has a wrong address, or an overdue suspicion."""
         return self._outdated.get(observer, {}).get(member) or Claim.of(self._status(observer, member))
 
     def shows(self, observer: str, member: str, status: Status) -> bool:
@@ -182,7 +182,20 @@ class Present:
         """The values of the members that are running and not paused."""
         return CurrentValues([self.world.reporter(agent) for agent in self._awake_with(Observable.VALUES)])
 
+    @cached_property
+    def leaders(self) -> list[str | None]:
+        """For each electorate whose running members report a leader: the one that its majority follows, or None."""
+        electorates = dict.fromkeys(map(self.epoch.electorate_of, self.values.of(LEADER)))
+        return [self._leader_of(electorate) for electorate in electorates]
+
     @property
     def leader(self) -> str | None:
-        """The running member that more than half of the members name as their leader, and can reach."""
-        return self.values.leader(lambda voter, named: named not in self.epoch.links.cuts(voter).either_way)
+        """The leader of the first electorate that has one."""
+        return next(filter(None, self.leaders), None)
+
+    def _leader_of(self, electorate: Electorate) -> str | None:
+        for leader, followers in self.values.followers().items() if electorate.majority else ():
+            connected = self.epoch.intact_links.clique(electorate.voters.intersection(followers))
+            if electorate.is_majority(connected) and connected - self.epoch.links.cuts(leader).either_way:
+                return leader
+        return None

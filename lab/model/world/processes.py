@@ -51,6 +51,8 @@ class Process:
         self.pool_name = self.start.pool_name
         self.began = self.start.at
         self.ended = inf
+        self.startup = Span(self.began, self.began)
+        """The time for which an operation has waited until it was ready. The initial processes have none."""
 
     def apply(self, record: Life) -> None:
         """Apply a change of state other than the start."""

@@ -1,4 +1,4 @@
-"""Rumours are reasons to doubt a member. They are the only kind of excuse for a wrong claim.
+"""Rumours are reasons to doubt a member. They excuse the accusation of a member that is running.
 
 A cause, such as a cut, gives some agents a reason to think that a member is gone. They are the origin of a rumour. It
 spreads from them along the links that work, and a process that has only heard it forgets it when it exits.
@@ -16,10 +16,10 @@ from typing import Final, NamedTuple, TypeAlias
 from moot.gossip.faults.model import MessageKind
 from moot.lab.model import operations as op
 from moot.lab.model.coverage import Observable
-from moot.lab.model.history.records import RESOLUTION, Command, Overload, Seen
+from moot.lab.model.history.records import RESOLUTION, Command, Seen
 from moot.lab.model.views import Status
 from moot.lab.model.world import World
-from moot.lab.model.world.epochs import Epoch, Epochs, is_disturbing
+from moot.lab.model.world.epochs import Epoch, Epochs, Trouble, is_disturbing
 from moot.lab.model.world.processes import Process, Span
 
 
@@ -40,8 +40,6 @@ class Doubt(enum.Enum):
     """The member is slow, or has a wrong clock."""
     NOISE = enum.auto()
     """The network is unreliable; see `Epoch.noise`."""
-    OVERLOAD = enum.auto()
-    """The lab itself has failed."""
 
 
 ALWAYS_EXCUSING: Final = frozenset({Doubt.SILENCE, Doubt.CONFUSION, Doubt.HANDICAP})
@@ -88,16 +86,14 @@ _Reasons: TypeAlias = Mapping[Cause, frozenset[str]]
 
 
 class Rumours:
-    """The rumours of a world. `overloads` are the failures of the lab that can have misled the members."""
+    """The rumours of a world."""
 
-    def __init__(self, world: World, epochs: Epochs, overloads: list[Overload]) -> None:
+    def __init__(self, world: World, epochs: Epochs) -> None:
         self._world = world
         self._epochs = epochs
-        self._overloads = overloads
         self._everyone = frozenset(world.by_agent)
         self._has_drops = any(isinstance(fault, op.Drop) for _, fault in world.faults)
         self._name_of = cache(world.name_of)
-        self._fault_spans = {(fault, span.began): span for span, fault in epochs.faults}
         self._about_all = cache(lambda: list(self._causes_about_all()))
         self.about: Callable[[str], list[Rumour]] = cache(lambda member: [*self._causes(member), *self._about_all()])
         """The rumours about a member, with the most direct causes first."""
@@ -239,8 +235,6 @@ class Rumours:
         yield from self._while(Doubt.HANDICAP, self._without_majority)
         for rumour in self._while(Doubt.NOISE, self._noise):
             yield self._until_delivered(rumour)
-        for overload in self._overloads:
-            yield self._throughout(Doubt.OVERLOAD, Cause(str(overload), Span(overload.began, overload.at)))
 
     def _throughout(self, doubt: Doubt, cause: Cause, origin: Set[str] | None = None) -> Rumour:
         """A rumour that lasts as long as its cause. By default, all agents are its origin."""
@@ -270,7 +264,7 @@ class Rumours:
         return [Cause(f"pause {process.agent}", pause, process.agent) for pause in lasting]
 
     def _fault(self, fault: op.Fault, epoch: Epoch) -> Cause:
-        return Cause(self._name_of(fault), self._fault_spans[fault, epoch.faults[fault]], fault)
+        return Cause(self._name_of(fault), epoch.faults[fault], fault)
 
     def _cut_off(self, process: Process, epoch: Epoch) -> _Reasons:
         if not (process.covers(epoch.began) and epoch.links.has_cuts):
@@ -306,7 +300,8 @@ class Rumours:
 
     def _unable_to_refute_removal(self, process: Process, epoch: Epoch) -> _Reasons:
         """Unlike a suspicion, a removal is not refuted in a push/pull. So no view can be corrected: a SILENCE."""
-        is_removed = any(each.member == process.member and each.at <= epoch.began for each in self._world.removals)
+        removals = (each for each in self._world.removals if each.member == process.member and each.at <= epoch.began)
+        is_removed = any(epoch.is_still_removed(each.member, each.done_at) for each in removals)
         return self._unable_to_refute(_REMOVAL, process, epoch) if is_removed else {}
 
     def _lost_heartbeats(self, client: Process) -> Iterator[Rumour]:
@@ -342,7 +337,7 @@ class Rumours:
         return {_MISSING_MAJORITY: agents} if agents else {}
 
     def _noise(self, epoch: Epoch) -> _Reasons:
-        return {self._fault(fault, epoch): self._everyone for fault in epoch.noise}
+        return {Cause(self._name_of(each), span, each): self._everyone for each, span in epoch.noise.items()}
 
     def _until_delivered(self, noise: Rumour) -> Rumour:
         """Messages that were held up still arrive after the fault has ended. The delays of several faults add up."""
@@ -355,7 +350,7 @@ class Rumours:
         return replace(noise, span=Span(began, max(arrivals, default=ended)))
 
 
-def _longest_delay(fault: op.Fault) -> float:
+def _longest_delay(fault: Trouble) -> float:
     """For how many seconds a fault can hold up a message."""
     if not isinstance(fault, op.LinkOperation):
         return 0.0

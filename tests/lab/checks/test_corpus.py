@@ -11,26 +11,32 @@ import pytest
 from msgspec.structs import replace
 
 from moot.lab.checks.registry import CHECKERS
-from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Outcome
+from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.model.spec import build_spec
+from moot.lab.model.world import World
+from moot.lab.runs.judge import judge
 from moot.lab.runs.library import history_of
 
 CORPUS = Path(__file__).parents[2] / "fixtures" / "lab" / "corpus"
 VERDICTS = CORPUS / "verdicts.json"
-WITHIN = {"convergence": 30.0, "detection": 30.0, "left-stays-left": 20.0}
+WITHIN = {"convergence": 30.0, "detection": 30.0, "left-stays-left": 20.0, "zombie": 60.0}
 """The runs ended soon after the bounds of their scenarios, which are tighter than the defaults."""
 
 
 def verdicts_of(file: Path) -> dict[str, str]:
-    review = Review(history_of(file))
-    found = {}
-    for name, kind in CHECKERS.items():
-        durations = kind().durations() | ({"within": WITHIN[name]} if name in WITHIN else {})
-        checker = replace(kind(), **{key: seconds * review.world.pace for key, seconds in durations.items()})
-        verdict = checker.verdict(review)
+    history = history_of(file)
+    pace = World.of(history).pace
+    expects = [
+        Expect(check=name, bounds={"within": WITHIN[name] * pace} if name in WITHIN else {}) for name in CHECKERS
+    ]
+    # any recipe without promises of its own will do, because the history has the pace
+    scenario = Scenario(name=file.stem, cluster=build_spec(program="etcd"))
+    found: dict[str, str] = {"standing promises": judge(scenario, history).conclusion}
+    for expect, verdict in judge(replace(scenario, expects=tuple(expects)), history).verdicts:
         if verdict.outcome in (Outcome.HOLDS, Outcome.VIOLATED):
             symptoms = sorted({piece.symptom.name for piece in verdict.evidence if piece.symptom})
-            found[name] = " ".join([verdict.outcome, *symptoms])
+            found[expect.check] = " ".join([verdict.outcome, *symptoms])
     return found
 
 

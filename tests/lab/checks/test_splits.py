@@ -1,4 +1,4 @@
-"""`excuse-splits` excuses a split that operations have made final, and no other."""
+"""The standing promise `convergence` excuses a split that operations have made final, and no other."""
 
 import pytest
 from msgspec.structs import replace
@@ -16,7 +16,7 @@ from tests.support.simulated import do, scenario_of
 
 def outcomes(*steps: Step) -> list[Outcome]:
     """Without and with the excuse."""
-    expects = tuple(Expect(check="convergence", bounds={"excuse-splits": excuses}) for excuses in (False, True))
+    expects = tuple(Expect(check="convergence", lenient=excuses) for excuses in (False, True))
     result = run(scenario_of(*steps, do("heal", after=40.0), size=4, settle=70.0, expects=expects), 1)
     return [verdict.outcome for _, verdict in result.verdicts[:2]]
 
@@ -37,7 +37,7 @@ def test_a_moved_member_is_expected_back_only_if_it_has_an_address_to_join(
 ) -> None:
     noticed = saw(8, "a", "c", "failed"), saw(8, "b", "c", "failed")
     moved = started(11, "c", address="new:1", peers=peers), saw(11, "c", "c", "alive", address="new:1")
-    assert verdict(history(crash(5, "c"), *noticed, *moved), "convergence", excuse_splits=True).outcome is outcome
+    assert verdict(history(crash(5, "c"), *noticed, *moved), "convergence", lenient=True).outcome is outcome
 
 
 @pytest.mark.parametrize(
@@ -54,7 +54,7 @@ def test_a_member_may_stay_alone_only_if_the_lab_has_failed_to_add_it(
     noticed = saw(8, "a", "c", "failed"), saw(8, "b", "c", "failed")
     start = started(11, "c"), saw(11, "c", "c", "alive"), Command(12, Start(("c",), fresh=True), 2, error)
     alone = covered(history(crash(5, "c"), *noticed, *start), replace(MOOT, needs_admission=needs_admission))
-    assert verdict(alone, "convergence", excuse_splits=True).outcome is outcome
+    assert verdict(alone, "convergence", lenient=True).outcome is outcome
 
 
 @pytest.mark.parametrize(("peers", "outcome"), [(("b",), Outcome.HOLDS), (("a", "b"), Outcome.VIOLATED)])
@@ -62,7 +62,7 @@ def test_a_new_process_cannot_join_while_all_of_its_peers_are_down(peers: tuple[
     start = started(11, "c", address="new:1", peers=peers), saw(11, "c", "c", "alive", address="new:1")
     noticed = saw(8, "a", "c", "failed"), saw(18, "a", "b", "failed")
     alone = history(crash(5, "c"), *start, crash(11.5, "b"), *noticed)
-    assert verdict(alone, "convergence", excuse_splits=True).outcome is outcome
+    assert verdict(alone, "convergence", lenient=True).outcome is outcome
 
 
 def test_a_new_process_cannot_join_while_it_is_cut_off_from_its_peers() -> None:
@@ -82,11 +82,11 @@ def test_the_address_of_a_clone_that_has_exited_leads_nowhere() -> None:
     together = [saw(12, one, other, "alive", address=f"{other}:2") for one in "ab" for other in "ab"]
     lost = [saw(15, "c", each, "failed") for each in "ab"]
     run = history(clone, restart, at_clone, moved, together, lost)
-    assert verdict(run, "convergence", excuse_splits=True).outcome is Outcome.HOLDS
+    assert verdict(run, "convergence", lenient=True).outcome is Outcome.HOLDS
 
 
 @pytest.mark.parametrize(("resumed_at", "outcome"), [(200, Outcome.HOLDS), (20, Outcome.VIOLATED)])
 def test_a_member_that_stays_paused_connects_nobody(resumed_at: float, outcome: Outcome) -> None:
     removed = [force_leave(5, "b"), force_leave(5, "a"), saw(6, "a", "b", "left"), saw(6, "b", "a", "left")]
     paused = [record for record in pause(7, resumed_at, "c") if record.at < 100]
-    assert verdict(history(removed, paused), "convergence", excuse_splits=True).outcome is outcome
+    assert verdict(history(removed, paused), "convergence", lenient=True).outcome is outcome

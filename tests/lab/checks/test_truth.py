@@ -114,7 +114,6 @@ def test_the_shortest_excuse_follows_the_pace_unless_it_is_set() -> None:
     records = [*pause(40, 42, "c"), FALSE_FAILURE]
     assert outcome(polled(*records), "accuracy") == "holds"
     assert outcome(polled(*records, pace=5), "accuracy") == "violated"
-    assert outcome(polled(*records, pace=5), "accuracy", shortest=2.0) == "holds"
 
 
 @pytest.mark.parametrize(("status", "claim"), [("none", "unlisted"), ("left", "left"), ("leaving", "leaving")])
@@ -165,10 +164,10 @@ def test_a_clone_excuses_nothing_once_it_has_replaced_the_member() -> None:
     [
         ("c~2", 6, {"clones": True}, "holds"),
         ("c~2", 6, {}, "violated"),
-        ("c", 6, {"twins": True}, "holds"),
+        ("c", 6, {"lenient": True}, "holds"),
         ("c", 6, {"clones": True}, "violated"),
-        ("c", 90, {"twins": True}, "violated"),
-        ("b", 6, {"clones": True, "twins": True}, "violated"),
+        ("c", 90, {"lenient": True}, "violated"),
+        ("b", 6, {"clones": True, "lenient": True}, "violated"),
     ],
 )
 def test_only_a_clone_or_its_twin_may_exit_because_of_its_name(
@@ -258,7 +257,7 @@ def test_each_pool_is_judged_by_itself() -> None:
 
 def test_members_that_were_told_to_join_are_one_pool() -> None:
     join = Command(10, Join(("a",), ("c",)), reply=Joined(1, 1))
-    assert outcome(apart(join), "convergence", excuse_splits=True) == "violated"
+    assert outcome(apart(join), "convergence", lenient=True) == "violated"
     assert outcome(apart(replace(join, error="wrong label", reply=None)), "convergence") == "holds"
     added: list[Record] = [lasting(5, "delay 1ms"), saw(11, "e", "e", "alive")]
     assert outcome(apart(*added, started(10, "e")), "convergence") == "holds"
@@ -298,14 +297,14 @@ def test_a_sample_at_the_moment_of_a_restart_belongs_to_the_old_process() -> Non
     assert outcome(run, "never-falls") != "violated"
 
 
-def test_an_observer_that_missed_a_leave_may_see_a_failure_but_not_a_running_member() -> None:
+@pytest.mark.parametrize("operation", ["cut a", "drop leave-intent all>a"])
+def test_an_observer_that_missed_a_leave_must_learn_of_it_from_a_peer(operation: str) -> None:
     leave: list[Record] = [life(10, "c", "leaving"), life(12, "c", "left"), saw(12, "b", "c", "left")]
-    failed = saw(15, "a", "c", "failed")
-    assert outcome(history(leave, fault(9, 14, "cut a"), failed), "left-stays-left") == "holds"
-    assert outcome(history(leave, fault(9, 14, "drop leave-intent all>a"), failed), "left-stays-left") == "holds"
-    assert outcome(history(leave, fault(9, 14, "drop alive all>a"), failed), "left-stays-left") == "violated"
-    assert outcome(history(leave, fault(9, 14, "cut a")), "left-stays-left") == "violated"
-    assert outcome(history(leave, fault(20, 30, "cut a"), failed), "left-stays-left") == "violated"
+    missed = [*leave, *fault(9, 14, operation), saw(15, "a", "c", "failed")]
+    assert symptoms(history(missed), "left-stays-left") == ["a c left-as-failed"]
+    assert outcome(history(missed, saw(40, "a", "c", "left")), "left-stays-left") == "holds"
+    assert outcome(history(missed, crash(13, "b")), "left-stays-left") == "holds"
+    assert symptoms(history(missed[:-1], crash(13, "b")), "left-stays-left") == ["a c left-as-alive"]
 
 
 def test_a_member_is_blamed_only_for_news_that_a_running_process_still_has() -> None:

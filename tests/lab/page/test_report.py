@@ -15,7 +15,8 @@ from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.model.spec import build_spec
 from moot.lab.page.report import write_report
 from moot.lab.runs import library
-from moot.lab.runs.results import Crash, Result, judge
+from moot.lab.runs.judge import judge
+from moot.lab.runs.results import Crash, Result
 from tests.support.runs import crash, fault, history, prune, saw
 
 HOSTILE = "</script><img src=x onerror=alert(1)>\x1b[31m"
@@ -26,7 +27,7 @@ def ran(run: History, *expects: Expect, name: str = "by hand") -> Result:
         name=name, story="Two lines,\nand <b>no</b> `more`, ``not` one.", cluster=build_spec(size=3), expects=expects
     )
     run.scenario, run.seed, run.source = name, 1, "processes"
-    return Result(scenario, run, judge(scenario, run))
+    return judge(scenario, run)
 
 
 def violated() -> Result:

@@ -19,7 +19,7 @@ from moot.lab.model.history.records import Life
 from moot.lab.model.operations.syntax import parse_operation
 from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step, Wait
 from moot.lab.model.spec import build_spec
-from moot.lab.runs.results import judge
+from moot.lab.runs.judge import judge
 from moot.lab.runs.scenario_file import dump
 from moot.lab.session.simulated import SimulatedSession
 
@@ -162,7 +162,7 @@ class PoolMachine(RuleBasedStateMachine):
         self.lab.until(Agreed(), self.scenario.start_within)
         self.lab.sleep_until(self.lab.now + SETTLE)
         self.lab.end()
-        verdicts = judge(self.scenario, self.lab.history())
+        verdicts = judge(self.scenario, self.lab.history()).verdicts
         self.steps.append(Wait(until=Agreed(), within=self.scenario.start_within))
         note(dump(replace(self.scenario, steps=tuple(self.steps), settle=SETTLE)))
         note(f"save this as found.toml, then: moot lab run found.toml --sim --seed {self.seed}")

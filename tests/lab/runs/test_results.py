@@ -15,7 +15,9 @@ from moot.lab.programs.known_problems import known_problems
 from moot.lab.programs.recipe.file import built_in_recipes
 from moot.lab.runs import library
 from moot.lab.runs.headlines import headline_of
-from moot.lab.runs.results import IMPLICIT_CHECKS, Result, exit_code, result_of
+from moot.lab.runs.judge import judge
+from moot.lab.runs.results import Result, exit_code
+from moot.lab.runs.standing import IMPLICIT_CHECKS
 
 HOLDS = Expect(check="accuracy"), Verdict(Outcome.HOLDS, "fine")
 VIOLATED = Expect(check="zombie"), violated("1 view", [Evidence(1.0, "a still lists b")])
@@ -64,7 +66,7 @@ def test_an_aborted_run_is_judged_only_if_a_member_stopped_answering(
 ) -> None:
     lives = [Life(0.0, "a", LifeEvent.STARTED), Life(0.0, "b", LifeEvent.STARTED), Life(1.0, "b", LifeEvent.ENDED)]
     history = History(["a", "b"], "run", records=[*lives, Ended(2.0, "the reason", unobservable)])
-    run = result_of(Scenario(name="run"), history, logs={})
+    run = judge(Scenario(name="run"), history)
     page = write_report([run], tmp_path)
     assert "Not finished: the reason" in page.read_text()
     assert run.exit_code == library.judge_file(page.with_suffix(".jsonl")).exit_code == code

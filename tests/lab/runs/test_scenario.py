@@ -12,8 +12,8 @@ from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Expect, RandomFaults, Step, Wait
 from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
 from moot.lab.model.waiting import GoalCheck
+from moot.lab.runs.judge import judge
 from moot.lab.runs.nemesis import KINDS, expand_random_steps
-from moot.lab.runs.results import judge
 from moot.lab.runs.simulated import run
 from tests.support.simulated import do, scenario_of, wait
 
@@ -144,7 +144,7 @@ def test_expectations_of_the_other_driver_are_not_checked() -> None:
     assert [expect.check for expect, _ in result.verdicts] == ["accuracy", "convergence"]
     assert result.outcome is Outcome.HOLDS
     result.history.source = "processes"
-    verdicts = judge(result.scenario, result.history)
+    verdicts = judge(result.scenario, result.history).verdicts
     assert [verdict.outcome for _, verdict in verdicts[:2]] == [Outcome.UNKNOWN, Outcome.HOLDS]
 
 
@@ -208,7 +208,7 @@ def outcomes(*steps: Step | Wait, checks: list[str], **cluster: object) -> list[
     scenario = scenario_of(*steps, settle=200.0, expects=tuple(Expect(check=check) for check in checks), **cluster)
     result = run(scenario, 1)
     found = [verdict.outcome for _, verdict in result.verdicts]
-    assert [verdict.outcome for _, verdict in judge(scenario, load(result.history.dump()))] == found
+    assert [verdict.outcome for _, verdict in judge(scenario, load(result.history.dump())).verdicts] == found
     return found[: len(checks)]
 
 

@@ -13,7 +13,8 @@ from moot.lab.model.history.records import Listing, Record, Value
 from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.model.spec import build_spec
 from moot.lab.runs import library
-from moot.lab.runs.results import Result, judge
+from moot.lab.runs.judge import judge
+from moot.lab.runs.results import Result
 from moot.lab.runs.simulated import run as simulate
 from moot.lab.runs.standing import promised_by_recipes
 from tests.support.engine_bugs import no_probes
@@ -28,7 +29,7 @@ RECIPE = 'command = "sleep 60"\nvalues.role.run = "cat role"\n'
 
 def result_of(run: History, *expects: Expect, program: str = "moot") -> Result:
     scenario = Scenario(name="test", cluster=build_spec(program=program), expects=expects)
-    return Result(scenario, run, judge(scenario, run))
+    return judge(scenario, run)
 
 
 def outcomes(result: Result) -> dict[str, str]:
@@ -103,7 +104,7 @@ def test_an_expectation_changes_a_bound_or_switches_a_promise_off(expect: Expect
 def test_the_pace_and_the_profile_stretch_the_bounds() -> None:
     assert failures(result_of(covered(history(SLOW_DETECTION), replace(POLLED, pace=2)))) == []
     on_wan = Scenario(name="wan", cluster=build_spec(profile="wan"))
-    assert all(verdict for _, verdict in judge(on_wan, history(SLOW_DETECTION)))
+    assert all(verdict for _, verdict in judge(on_wan, history(SLOW_DETECTION)).verdicts)
 
 
 @pytest.mark.parametrize(
@@ -132,7 +133,7 @@ def test_a_recipe_can_promise_what_its_own_checker_says(tmp_path: Path) -> None:
     )
     result = result_of(history(), program=recipe(tmp_path, '[[expect]]\ncheck = "checks.py:never"'))
     assert failures(result) == ["never"]
-    assert "was not run" in judge(result.scenario, result.history, trusted=False)[-1][1].summary
+    assert "was not run" in judge(result.scenario, result.history, trusted=False).verdicts[-1][1].summary
 
 
 def test_a_mistake_in_a_promise_names_the_recipe_and_keeps_a_history_from_passing(tmp_path: Path) -> None:

@@ -12,7 +12,8 @@ from moot.lab.model.operations import Custom, Prune
 from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
 from moot.lab.page.report import write_report
-from moot.lab.runs.results import Result, judge
+from moot.lab.runs.judge import judge
+from moot.lab.runs.results import Result
 from moot.lab.search.failures import failures_of
 from tests.support.runs import (
     NAMES,
@@ -62,7 +63,7 @@ VALKEY = "7:M # === ASSERTION FAILED ===\n7:M # ==> cluster.c:95 'n != NULL' is 
 
 def result_of(run: History) -> Result:
     scenario = Scenario(name="by hand", expects=(Expect(check="zombie", lenient=True),))
-    return Result(scenario, run, judge(scenario, run))
+    return judge(scenario, run)
 
 
 def names(*records: Record | list[Record]) -> set[str]:

@@ -12,7 +12,8 @@ from moot.lab.model.history import History
 from moot.lab.model.history.records import Life, LifeEvent, Overload
 from moot.lab.model.scenario import Expect, Scenario, Step
 from moot.lab.model.symptoms import Claim, Symptom, Truth
-from moot.lab.runs.results import Result, Trial, judge
+from moot.lab.runs.judge import judge
+from moot.lab.runs.results import Result, Trial
 from moot.lab.search.cases import Target, generate
 from moot.lab.search.categories import Category
 from moot.lab.search.runners import Runner
@@ -123,7 +124,7 @@ def test_a_crash_in_a_run_for_shrinking_is_a_finding() -> None:
         if trial.scenario == case:
             return result_of(trial, fails=True)
         crashed = history(Life(10, "c", LifeEvent.KILLED, is_unasked=True, exit_code=-11))
-        return Result(trial.scenario, crashed, judge(Scenario(name="crash"), crashed))
+        return Result(trial.scenario, crashed, judge(Scenario(name="crash"), crashed).verdicts)
 
     case = long_case()
     assert [finding.name for finding in searched(run, case).findings] == ["running-as-leaving", "crash-signal-11"]

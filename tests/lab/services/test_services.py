@@ -8,6 +8,7 @@ import pytest
 
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.model.history.records import Overload
+from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.processes import RunOptions, run_on_agents
 from moot.lab.runs.results import Conclusion, Trial
 from moot.lab.runs.scenario_file import load
@@ -19,6 +20,8 @@ pytestmark = [
     pytest.mark.usefixtures("user_namespaces", "own_state_folder"),
     pytest.mark.skipif(platform.machine() != "x86_64" or not shutil.which("cc"), reason="needs the faster clock"),
 ]
+ATTEMPTS = 5
+"""A stall of the machine can leave either run undecided."""
 HERE = Path(__file__).parent
 SCENARIO = """
 name = "standing"
@@ -46,12 +49,17 @@ def trial(folder: Path, service: str, bug: str, operation: str) -> Trial:
 )
 def test_only_the_planted_bug_fails(tmp_path: Path, service: str, bug: str, operation: str, check: str) -> None:
     trials = [trial(tmp_path, service, "", operation), trial(tmp_path, service, bug, operation)]
-    correct, buggy = run_on_agents(trials, 2, print, RunOptions(speed=5))
-    assert correct.conclusion is not Conclusion.FAILED, correct.verdicts
-    if correct.history.of(Overload) or buggy.history.of(Overload):
-        pytest.skip("the machine stood still, which can leave either run undecided")
-    assert correct.conclusion is Conclusion.PASSED, correct.verdicts
-    assert {expect.check: verdict.outcome for expect, verdict in buggy.verdicts}[check] is Outcome.VIOLATED
+    for _ in range(ATTEMPTS):
+        correct, buggy = run_on_agents(trials, 2, print, RunOptions(speed=5))
+        assert correct.conclusion is not Conclusion.FAILED, correct.verdicts
+        is_caught = any(
+            each.check == check and verdict.outcome is Outcome.VIOLATED for each, verdict in buggy.verdicts
+        )
+        if is_caught and correct.conclusion is Conclusion.PASSED:
+            return
+        if not (correct.history.of(Overload) or buggy.history.of(Overload)):
+            break
+    pytest.fail(f"the correct service: {headline_of(correct)}; with the bug: {headline_of(buggy)}")
 
 
 def test_a_search_moves_no_member_of_a_fixed_list() -> None:

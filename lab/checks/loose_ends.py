@@ -1,0 +1,45 @@
+"""Finds the entries that are wrong at the end of a run, and says why no checker has objected to them."""
+
+from collections.abc import Collection, Iterator
+from math import inf
+
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.convergence import Convergence, DownIsGone, RunningIsAlive
+from moot.lab.checks.detection import Detection, LossIsNoticed
+from moot.lab.checks.promises import Hindrance, Term, ViewPromise
+from moot.lab.checks.removals import ForcedLeaveIsShown, LeaveIsShown, LeftStaysLeft, PrunedIsUnlisted, Zombie
+from moot.lab.checks.review import Review
+
+
+def loose_end(review: Review, checks: Collection[str]) -> str:
+    """A clause about a wrong entry at the end of a run, which has passed these checks. Empty if there is none."""
+    promises: list[tuple[type[Checker], ViewPromise]] = [
+        (Convergence, DownIsGone(review)),
+        (Detection, LossIsNoticed(review)),
+        (Convergence, RunningIsAlive(review, inf)),
+        (LeftStaysLeft, LeaveIsShown(review)),
+        (LeftStaysLeft, ForcedLeaveIsShown(review)),
+        (Zombie, PrunedIsUnlisted(review)),
+    ]
+    for checker, promise in promises:
+        for text, hindrance in _wrong_entries(review, promise):
+            if checker.check_name() not in checks:
+                reason = f"`{checker.check_name()}` was not checked"
+            else:
+                reason = f"of {hindrance.cause}" if hindrance else "the run ended too early"
+            return f"in the end {text}; that was not judged, because {reason}"
+    return ""
+
+
+def _wrong_entries(review: Review, promise: ViewPromise) -> Iterator[tuple[str, Hindrance | None]]:
+    epoch = review.epochs.last
+    for agent, observer in epoch.up.items():
+        if agent not in epoch.awake or not observer.start.coverage.has_list:
+            continue
+        term = Term(epoch.span, observer, epoch.disturbance, epoch)
+        for member in promise.subjects(agent):
+            mistake = next(
+                (each for each in promise.mistakes(term, member) if each.span.covers(review.world.end)), None
+            )
+            if mistake and (premise := promise.premise(epoch, observer, member)):
+                yield mistake.describe().text, premise if isinstance(premise, Hindrance) else None

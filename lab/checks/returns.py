@@ -1,0 +1,144 @@
+"""The rule for a member that returns to a view, although it is still absent.
+
+A view may take a member back once in each absence, if news that the member sent earlier can have arrived late. Any
+other return means that old news has overridden newer news. `resurrection`, `zombie` and `stays-out` share this rule.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Set
+from itertools import dropwhile, groupby, pairwise
+from math import inf
+from typing import NamedTuple
+
+from moot.lab.checks.review import Review
+from moot.lab.model.history.records import RESOLUTION, Seen
+from moot.lab.model.symptoms import Truth
+from moot.lab.model.views import GONE, RUNNING, Status
+from moot.lab.model.world import World
+from moot.lab.model.world.processes import Process, Span
+from moot.lab.model.world.rumours import Doubt
+
+
+class Absence(NamedTuple):
+    """During `span`, a member sends no news, because its last `process` has exited, is paused, or is cut off."""
+
+    process: Process
+    span: Span
+    truth: Truth
+
+    @classmethod
+    def after(cls, world: World, exited: Process) -> "Absence":
+        span = Span(exited.ended, world.next_start(exited.member, exited.ended))
+        return cls(exited, span, Truth.LEFT if exited.has_left else Truth.DEAD)
+
+
+def absences(review: Review) -> Iterator[Absence]:
+    world = review.world
+    yield from (Absence.after(world, process) for process in world.processes if process.exit)
+    for member in world.by_member:
+        yield from _silences(review, member)
+
+
+def _silences(review: Review, member: str) -> Iterator[Absence]:
+    for is_silent, group in groupby(review.epochs, key=lambda epoch: epoch.silence_of(member) is not None):
+        if is_silent:
+            epochs = list(group)
+            truth = Truth.PAUSED if epochs[0].truth(member) is Truth.PAUSED else Truth.UNREACHABLE
+            # a member is heard again a moment before the lab records the end of its pause or its fault
+            span = Span(epochs[0].began, epochs[-1].ended - review.shortest)
+            yield Absence(epochs[0].processes_of(member)[-1], span, truth)
+
+
+class Returns:
+    """Finds the returns that have no excuse. Late news can be on its way for `grace` seconds."""
+
+    def __init__(self, review: Review, grace: float) -> None:
+        self.judged = 0
+        """How many views have shown a member as absent."""
+        self.excused: Counter[str] = Counter()
+        """How many returns each cause has excused."""
+        self._review = review
+        self._world = review.world
+        self._grace = grace
+
+    def first_wrong(
+        self, observer: Process, member: str, span: Span, absent: Set[Status], absence: Absence | None
+    ) -> Seen | None:
+        """The first change from one of the statuses `absent` to any other during `span`, unless it has an excuse.
+
+        `absence` is None for a member that must stay out although it can be heard.
+        """
+        course = self._course(observer, member, span, absent)
+        self.judged += any(seen.status in absent for seen in course)
+        returns = [seen for before, seen in pairwise(course) if before.status in absent and seen.status not in absent]
+        returns = [seen for seen in returns if not self._review.blames_lab(seen.at)]
+        if absence is not None:
+            returns = [seen for seen in returns if not self._is_within_earshot(absence.process, seen)]
+            if returns and (cause := self._late_news(absence, returns[0])):
+                self.excused[cause] += 1
+                del returns[0]
+        return returns[0] if returns else None
+
+    def _course(self, observer: Process, member: str, span: Span, absent: Set[Status]) -> list[Seen]:
+        claims = self._world.claims
+        span = Span(max(span.began, observer.began), min(span.ended, observer.ended))
+        if span.seconds <= 0 or observer.member == member:
+            return []
+        course = [seen for _, seen in claims.course(observer.agent, member, span)]
+        before = claims.course(observer.agent, member, Span(observer.began, span.began))
+        if all(seen.status in absent for _, seen in before):  # it has yet to hear of the member
+            return list(dropwhile(lambda seen: seen.status in absent, course))
+        return course
+
+    def _is_within_earshot(self, process: Process, back: Seen) -> bool:
+        """A member that is cut off from a majority can still be heard in its minority."""
+        epoch = self._review.epochs.at(back.at)
+        is_awake = process.agent in epoch.awake
+        return is_awake and back.observer in epoch.open_links.reached_from([process.agent], epoch.awake)
+
+    def _late_news(self, absence: Absence, back: Seen) -> str | None:
+        """Why a return can be news that the member sent before its absence, if it can."""
+        rumours, member, since = self._review.rumours, back.subject, absence.span.began
+        if back.status not in RUNNING:  # no member announces its own failure
+            return None
+        for rumour in rumours.during(member, back.at - self._grace, back.at):
+            if rumour.doubt is Doubt.NOISE and self._review.is_lenient:
+                return rumour.cause.text
+        if self._knew_of_leave(absence.process, back) or not self._may_be_on_its_way(absence, back):
+            return None
+        for rumour in rumours.during(member, since - self._grace, self._last_news_at(absence, back)):
+            had_to_refute = rumour.span.began < min(since, absence.process.stopped_at)
+            # a process that is paused later passes on its old news when it resumes
+            was_kept = rumour.doubt is Doubt.CONFUSION and rumour.cause.about != absence.process.agent
+            if (had_to_refute or was_kept) and rumours.has_heard(back.observer, rumour, back.at):
+                return rumour.cause.text
+        was_unaware = self._world.claims.at(back.observer, member, since).status in GONE
+        if was_unaware or back.at < since + self._review.shortest:
+            return "news that was still on its way"
+        return None
+
+    def _knew_of_leave(self, process: Process, back: Seen) -> bool:
+        """Whether the view has shown the leave of this very process, so that no news is newer."""
+        since = process.stopped_at
+        left_at = self._world.claims.first_time(back.observer, process.member, [Status.LEFT], Span(since, back.at))
+        has_clone = sum(each.covers(since) for each in self._world.by_member[process.member]) > 1
+        return bool(process.leaves) and since < left_at < inf and not has_clone
+
+    def _may_be_on_its_way(self, absence: Absence, back: Seen) -> bool:
+        """Whether the absence is recent, or a fault or another member's pause can have held up its news."""
+        recently = Span(back.at - self._grace, back.at)
+        return absence.span.began >= recently.began or any(
+            epoch.faults or epoch.agents_up - epoch.awake - {absence.process.agent}
+            for epoch in self._review.epochs.during(recently)
+        )
+
+    def _last_news_at(self, absence: Absence, back: Seen) -> float:
+        """Until when a process can have got news of a member that looks new to an observer.
+
+        Usually that is the member's last message. But to a view that has forgotten the member, any news looks new.
+        """
+        claims, since = self._world.claims, absence.span.began
+        last_message_at = since + self._review.shortest
+        if claims.at(back.observer, back.subject, back.at - 2 * RESOLUTION).status is not Status.NONE:
+            return last_message_at
+        return max(last_message_at, claims.first_time(back.observer, back.subject, GONE, Span(since, back.at)))

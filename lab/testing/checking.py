@@ -1,0 +1,59 @@
+"""Judges a test's cluster as if a scenario had run on it, and reduces the result to one verdict."""
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.own import OwnChecker
+from moot.lab.checks.registry import expect_for
+from moot.lab.checks.verdicts import Verdict, holds, unknown
+from moot.lab.model.history import History
+from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.runs.headlines import headline_of
+from moot.lab.runs.judge import judge
+from moot.lab.runs.standing import ABOUT_STEPS
+
+
+class Checked(NamedTuple):
+    """The decisive verdict, and the name of its checker. `undecided` is as in `Result`."""
+
+    name: str
+    verdict: Verdict
+    undecided: Sequence[tuple[str, float]]
+
+    @classmethod
+    def by_one(cls, name: str, verdict: Verdict) -> "Checked":
+        return cls(name, verdict, [] if verdict.decided_at is None else [(name, verdict.decided_at)])
+
+
+def prepare_check(
+    scenario: Scenario, checker: object, args: Sequence[object], kwargs: Mapping[str, object]
+) -> Callable[[History], Checked]:
+    """The function that the arguments of `BaseCluster.check` ask for. Raises TypeError."""
+    if isinstance(checker, OwnChecker):
+        return lambda history: Checked.by_one(checker.function.__name__, checker(history, *args, **kwargs))
+    if not isinstance(checker, Checker | None) or args or kwargs:
+        raise TypeError(
+            "check takes a built-in checker with its bounds, as in check(Convergence(within=30)), "
+            "or a function with the decorator @checker"
+        )
+    return partial(_by_promises, scenario) if checker is None else partial(_by_expect, scenario, expect_for(checker))
+
+
+def _by_expect(scenario: Scenario, expect: Expect, history: History) -> Checked:
+    (_, verdict), *_ = judge(replace(scenario, expects=(expect,)), history).verdicts
+    return Checked.by_one(expect.name, verdict)
+
+
+def _by_promises(scenario: Scenario, history: History) -> Checked:
+    # a missed goal and a failed operation have raised their exceptions already, and the test may have expected them
+    expects = tuple(Expect(check=check, off=True) for check in ABOUT_STEPS)
+    result = judge(replace(scenario, expects=expects), history)
+    for expect, verdict in result.verdicts:
+        if result.is_failure(expect, verdict):
+            return Checked(expect.name, verdict, undecided=())
+    reason = headline_of(result).reason
+    return Checked("standing promises", holds(reason) if result.as_expected else unknown(reason), result.undecided)

@@ -1,0 +1,120 @@
+"""Three properties of the judge, which no exemption may break. `make explore` tries many more cases."""
+
+import os
+from collections.abc import Iterator
+from random import Random
+from typing import NamedTuple
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab.checks.registry import checker_for
+from moot.lab.checks.verdicts import Outcome
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, Ended, Record, Seen
+from moot.lab.model.operations import ForceLeave
+from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.model.views import Status
+from moot.lab.model.world import World
+from moot.lab.runs.judge import judge
+from moot.lab.runs.results import Conclusion, Result
+from tests.support.lies import CALM, Lie, calm_run, lasting_lies, with_records
+from tests.support.runs import fault, pause
+from tests.support.same_run import polled
+
+FIRST_SEED = int(os.environ.get("MOOT_FIRST_SEED", "1"))
+CASES = int(os.environ.get("MOOT_CASES", "8"))
+LIES_COMPARED = 2
+"""With how many of a case's lies the second and the third property are tried."""
+
+
+class Case(NamedTuple):
+    scenario: Scenario
+    history: History
+    lies: list[Lie]
+
+    def some_failed_runs(self) -> list[History]:
+        lies = Random(self.history.seed).sample(self.lies, min(LIES_COMPARED, len(self.lies)))
+        return [lie.planted_in(self.history) for lie in lies]
+
+
+@pytest.fixture(scope="module", params=range(FIRST_SEED, FIRST_SEED + CASES))
+def case(request: pytest.FixtureRequest) -> Case:
+    scenario, history = calm_run(request.param)
+    return Case(scenario, history, lasting_lies(history, Random(request.param)))
+
+
+def test_the_cases_allow_every_kind_of_lie() -> None:
+    missing = {"running", "paused", "down", "dead", "left", "forced", "pruned"}
+    for seed in range(1, 100):
+        missing -= {lie.kind.split()[0] for lie in lasting_lies(calm_run(seed)[1], Random(seed))}
+        if not missing:
+            break
+    assert not missing
+
+
+def test_a_lasting_lie_is_caught(case: Case) -> None:
+    conclusions = {str(lie): judge(case.scenario, lie.planted_in(case.history)).conclusion for lie in case.lies}
+    assert [lie for lie, conclusion in conclusions.items() if conclusion is not Conclusion.FAILED] == []
+
+
+def unrelated_operations(at: float, world: World) -> Iterator[list[Record]]:
+    """Operations that are over within two seconds, and leave the views as they were."""
+    first, *others = (each.agent for each in world.processes if each.covers(at) and not each.is_paused(at))
+    yield fault(at, at + 2, f"cut {first}")
+    yield fault(at, at + 2, "loss 20%")
+    if others:
+        yield [record for agent in others for record in pause(at, at + 2, agent)]
+        entries = [world.claims.at(first, agent, at) for agent in others]
+        yield [record for entry in entries if entry.status is Status.ALIVE for record in refuted_removal(at, entry)]
+
+
+def refuted_removal(at: float, entry: Seen) -> list[Record]:
+    request = Command(at, ForceLeave((entry.subject,), by=(entry.observer,)))
+    return [request, replace(entry, at=at + 0.1, status=Status.LEAVING), replace(entry, at=at + 1)]
+
+
+def with_idle_time(history: History) -> History:
+    """A copy in which nothing happens for a long time after the pool has formed, and again at the end."""
+    formed_at = World.of(history).ready_at
+    *records, end = (each if each.at <= formed_at else replace(each, at=each.at + CALM) for each in history.records)
+    return replace(history, records=[*records, Ended(end.at + CALM)])
+
+
+def violations(result: Result, until: float) -> set[tuple[str, float, object]]:
+    assert all(verdict.outcome is not Outcome.ERROR for _, verdict in result.verdicts)
+    pieces = ((expect, piece) for expect, verdict in result.verdicts for piece in verdict.evidence)
+    return {(expect.check, round(piece.at, 3), piece.symptom) for expect, piece in pieces if piece.at < until}
+
+
+def test_an_unrelated_operation_changes_no_verdict_about_another_time(case: Case) -> None:
+    for history in map(with_idle_time, [case.history, *case.some_failed_runs()]):
+        world = World.of(history)
+        early, late = world.ready_at + 20, world.end - 20
+        expected = violations(judge(case.scenario, history), until=late)
+        for records in (*unrelated_operations(early, world), *unrelated_operations(late, world)):
+            assert violations(judge(case.scenario, with_records(history, records)), until=late) == expected, records
+
+
+def stricter(expect: Expect) -> Iterator[Expect]:
+    bounds: list[dict[str, object]] = [
+        {name: share * seconds} for name, seconds in checker_for(expect).durations().items() for share in (1, 0.1)
+    ]
+    if expect.check == "accuracy":
+        bounds += [{"suspicions": 0}, {"per-view": 0}, {"direct-only": True}]
+    if expect.check == "convergence":
+        bounds.append({"listed": True})
+    return (replace(expect, bounds=each, lenient=lenient) for each in bounds for lenient in (False, True))
+
+
+def test_a_stricter_bound_never_passes_a_failed_run(case: Case) -> None:
+    for failed in case.some_failed_runs():
+        for history in (failed, polled(failed)):  # not every bound applies to a polled program
+            for expect in violated_in(judge(case.scenario, history)):
+                for strict in stricter(expect):
+                    result = judge(replace(case.scenario, expects=(strict,)), history)
+                    assert expect.check in [each.check for each in violated_in(result)], strict
+
+
+def violated_in(result: Result) -> list[Expect]:
+    return [expect for expect, verdict in result.verdicts if verdict.outcome is Outcome.VIOLATED]
