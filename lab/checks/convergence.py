@@ -98,7 +98,7 @@ class RunningIsAlive(ViewPromise):
     def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
         pool = epoch.pool_of(observer.agent)
         processes = [process for process in epoch.processes_of(member) if process.agent in pool]
-        if not processes:
+        if not any(process.agent in epoch.awake for process in processes):
             return None
         if all(process.agent in epoch.starting for process in processes):
             return Hindrance(f"the start of {member}")

@@ -298,7 +298,7 @@ class LeaveIsShown(LeftIsGone):
         return Claim.of(seen.status) if seen.status in GONE - _as_left(self.world, term.observer) else None
 
     def _find_news(self, left: Process) -> News:
-        shown_at = shown_after(self.world, left.member, lambda _: [Status.LEFT], left.stopped_at)
+        shown_at = shown_after(self.world, left.member, lambda _: [Status.LEFT, Status.NONE], left.stopped_at)
         return News(self.review, _departure(left), self._find_witnesses(left), shown_at)
 
     def _find_witnesses(self, left: Process) -> set[Process]:
