@@ -143,7 +143,7 @@ class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     off: bool = False
     """If true, the checker does not judge the run. This switches off a standing promise."""
     lenient: bool = False
-    """If true, it judges like a standing promise: a noisy network is an excuse, and it may have nothing to say."""
+    """If true, it judges like a standing promise: it has the same excuses, and a recipe can switch it off."""
 
     @property
     def is_own(self) -> bool:

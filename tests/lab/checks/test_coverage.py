@@ -127,3 +127,9 @@ def test_traffic_that_the_lab_could_not_measure_leaves_the_run_inconclusive() ->
     samples = [Sample(at, "a", messages=2 * at) for at in range(1, 20)]
     found = verdict(history(samples, prune(15, "c"), end=60), "quiet")
     assert (found.outcome, found.is_vacuous, found.decided_at) == ("unknown", False, 70)
+
+
+def test_members_without_a_count_of_datagrams_leave_no_run_undecided() -> None:
+    samples = [Sample(at, "a", messages=2 * at) for at in range(1, 100)]
+    samples += [Sample(at, "c", messages=2 * at, datagrams=at) for at in range(1, 15)]
+    assert verdict(history(samples, crash(15, "c")), "quiet").decided_at is None

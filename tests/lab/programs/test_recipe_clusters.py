@@ -129,6 +129,20 @@ def test_the_history_says_how_a_leave_has_ended(tmp_path: Path, handler: str, le
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("earlier", "handler", "is_crash"), [("cat trace", "true", False), ("true", "cat trace", True)]
+)
+def test_only_an_exception_after_the_signal_is_a_crash_in_a_restart(
+    tmp_path: Path, earlier: str, handler: str, is_crash: bool
+) -> None:
+    script = f"{earlier}; trap '{handler}; exit 1' TERM; while :; do sleep 0.1 & wait; done"
+    trace = r'files.trace = "TypeError: closed\n    at stop (service.js:3:5)\n"'
+    with cluster_of(tmp_path, f'command = ["sh", "-c", "{script}"]\npace = 0.1\n{trace}') as cluster:
+        cluster.do("restart 1")
+        assert cluster.history().of(Life)[1].is_crash is is_crash
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [403, 200])
 def test_a_member_that_denies_access_has_no_view_until_it_relents(tmp_path: Path, status: int) -> None:
     recipe = (

@@ -193,3 +193,15 @@ def test_only_an_incidental_via_is_dropped_for_a_fixed_list_of_peers(tmp_path: P
         return "via=('" in repr(library.for_program(library.scenario(name), recipe(tmp_path, ""), built_in=True))
 
     assert [has_via(name) for name in ("mass-restart", "dead-seed", "reused-address")] == [False, True, True]
+
+
+def test_a_recipe_switches_a_check_off_in_searches_and_built_in_scenarios_but_not_in_a_users(tmp_path: Path) -> None:
+    program = recipe(tmp_path, '[[expect]]\ncheck = "left-stays-left"\noff = true')
+    views = [saw(11, "a", "c", "left"), saw(15, "b", "c", "failed")]
+    missed = history(life(10, "c", "leaving"), life(11, "c", "left"), views, end=200)
+    as_in_a_search = Expect(check="left-stays-left", lenient=True)
+    assert failures(result_of(missed, as_in_a_search)) == ["left-stays-left"]
+    assert failures(result_of(missed, as_in_a_search, program=program)) == []
+    assert failures(result_of(missed, Expect(check="left-stays-left"), program=program)) == ["left-stays-left"]
+    built_in = library.for_program(library.scenario("rolling-restart"), program, built_in=True)
+    assert "left-stays-left" not in [expect.check for expect in built_in.expects]

@@ -21,6 +21,7 @@ from moot.testing import (
     SameValue,
     SimulatedCluster,
 )
+from tests.support.engine_bugs import no_probes
 
 PAGE = Path(__file__).parents[3] / "docs" / "testing.md"
 
@@ -191,3 +192,24 @@ def test_a_value_that_is_no_checker_is_refused(cluster: SimulatedCluster, wrong:
 
 def test_all_checkers_are_exported() -> None:
     assert {kind.__name__ for kind in CHECKERS.values()} <= set(testing.__all__)
+
+
+def test_only_a_bound_that_the_test_leaves_out_follows_the_profile() -> None:
+    with SimulatedCluster(20, profile="wan") as cluster:
+        cluster.sleep(2)
+        cluster.do("pause 3")
+        assert cluster.check(Detection()).figures["last"] > Detection.within
+        with pytest.raises(CheckFailed):
+            cluster.check(Detection(within=Detection.within))
+
+
+def test_without_a_checker_the_standing_promises_judge(monkeypatch: pytest.MonkeyPatch) -> None:
+    def check_a_pause() -> str:
+        with SimulatedCluster() as cluster:
+            cluster.do("pause 3")
+            return cluster.check().summary
+
+    assert "detection" in check_a_pause()
+    no_probes(monkeypatch)
+    with pytest.raises(CheckFailed, match="detection: violated"):
+        check_a_pause()

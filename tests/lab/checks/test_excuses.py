@@ -1,0 +1,183 @@
+"""Each excuse has an end. A correct run that needs it passes, and a broken one that outlasts it fails."""
+
+from collections.abc import Callable
+from functools import partial
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab.model.goals import Agreed, HasLeader
+from moot.lab.model.history import History
+from moot.lab.model.history.records import Command, Record, Sample, Seen, Value
+from moot.lab.model.operations import Custom, ForceLeave, Join, Joined, Start
+from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.runs.headlines import headline_of
+from moot.lab.runs.judge import judge
+from moot.lab.runs.results import Result
+from tests.support.runs import POLLED, at_the_end, covered, crash, fault, history, life, pause, saw, started
+
+FOR_GOOD = 9999
+
+
+def judged(run: History, *expects: Expect) -> Result:
+    return judge(Scenario(name="test", expects=expects), run)
+
+
+def failures(run: History, *expects: Expect) -> list[str]:
+    """The checkers that do not hold."""
+    return [expect.name for expect, verdict in judged(run, *expects).verdicts if not verdict]
+
+
+def others_saw(at: float, status: str) -> list[Record]:
+    return [saw(at, observer, "c", status) for observer in "ab"]
+
+
+def revivals(*times: float) -> list[Record]:
+    return [record for at in times for record in (saw(at, "a", "c", "alive"), saw(at + 2, "a", "c", "failed"))]
+
+
+@pytest.mark.parametrize("loss", [crash(10, "c"), life(10, "c", "paused"), fault(10, FOR_GOOD, "cut c>all")[0]])
+def test_a_lost_member_returns_only_with_late_news_and_only_once(loss: Record) -> None:
+    lost = [loss, *others_saw(15, "failed")]
+    assert failures(history(lost, revivals(20))) == ["resurrection"]
+    for reason in (fault(5, 8, "cut c"), fault(16, 30, "reorder 50% 2s")):
+        assert failures(history(reason, lost, revivals(20))) == []
+        assert failures(history(reason, lost, revivals(20, 25))) == ["resurrection"]
+        assert failures(history(reason, lost, saw(20, "a", "c", "alive"))) == ["detection"]
+
+
+def test_a_member_may_return_a_moment_before_its_resume_is_recorded() -> None:
+    assert failures(history(pause(10, 80, "c"), others_saw(15, "failed"), others_saw(79.9, "alive"))) == []
+
+
+def forced_out_by_both(at: float, error: str = "") -> list[Record]:
+    return [Command(at, ForceLeave((one,), by=(other,)), error=error, is_excused=True) for one, other in ("ab", "ba")]
+
+
+def rejoin(at: float, member: str, peer: str) -> list[Record]:
+    left = [life(at, member, "leaving"), saw(at + 0.5, peer, member, "none"), life(at + 1, member, "left")]
+    views = [saw(at + 3, *pair, "alive") for pair in ((member, member), (member, peer), (peer, member))]
+    return [*left, started(at + 2, member), *views]
+
+
+@pytest.mark.parametrize(
+    ("removals", "expected"),
+    [
+        (forced_out_by_both(25), []),
+        (forced_out_by_both(25, error="refused"), ["convergence"]),
+        (forced_out_by_both(10), ["convergence"]),
+        ([*rejoin(5, "a", "b"), *rejoin(15, "b", "a")], ["convergence"]),
+    ],
+)
+def test_only_a_removal_that_still_stands_excuses_a_split(removals: list[Record], expected: list[str]) -> None:
+    split = [*fault(20, 40, "partition a"), saw(26, "a", "b", "none"), saw(26, "b", "a", "none")]
+    assert failures(history(removals, split, names="ab", end=300)) == expected
+
+
+@pytest.mark.parametrize(("began", "ended", "is_late"), [(5, 7, True), (30, 32, True), (20, 60, False)])
+def test_a_deadline_gets_extra_time_only_while_an_outage_lasts(began: float, ended: float, is_late: bool) -> None:
+    run = history(pause(began, ended, "b"), crash(20, "c"), saw(61, "b", "c", "failed"), saw(75, "a", "c", "failed"))
+    assert failures(run) == (["detection"] if is_late else [])
+    assert failures(run, Expect(check="detection", bounds={"within": 45.0})) == ["detection"]
+
+
+@pytest.mark.parametrize("blip", [partial(fault, text="cut c"), partial(pause, name="c")])
+@pytest.mark.parametrize(
+    ("seconds", "at", "expected"), [(0.9, 15, []), (0.4, 15, ["accuracy"]), (0.9, 60, ["accuracy"])]
+)
+def test_blips_with_short_breaks_are_noise(
+    blip: Callable[[float, float], list[Record]], seconds: float, at: float, expected: list[str]
+) -> None:
+    blips = [record for began in range(10, 20) for record in blip(began, began + seconds)]
+    assert failures(history(blips, saw(at, "a", "c", "failed"), saw(at + 1, "a", "c", "alive"))) == expected
+
+
+def slow_start(joined_at: float, **result: object) -> History:
+    command = replace(Command(200, Start(("c",)), seconds=180), **result)
+    joined = [*others_saw(joined_at, "alive"), *(saw(joined_at, "c", name, "alive") for name in "abc")]
+    return history(crash(10, "c"), others_saw(15, "failed"), started(20, "c"), command, joined, end=400)
+
+
+def test_deadlines_begin_when_a_member_is_ready() -> None:
+    assert failures(slow_start(joined_at=340)) == []
+    assert failures(slow_start(joined_at=360)) == ["convergence"]
+
+
+def test_a_member_that_never_gets_ready_passes_no_run_even_in_a_lenient_step() -> None:
+    run = slow_start(joined_at=30, error="c is not ready after 180 s", is_excused=True, is_unready=True)
+    assert str(headline_of(judged(run))) == "inconclusive: c is not ready after 180 s (ready)"
+
+
+@pytest.mark.parametrize(("resigned_at", "expected"), [(50.5, []), (60, ["at-most"])])
+def test_two_pools_may_have_a_leader_each_until_they_join(resigned_at: float, expected: list[str]) -> None:
+    roles = [Value(1, "a", "role", "leader"), Value(1, "b", "role", "leader"), Value(resigned_at, "b", "role", "")]
+    join = [
+        Command(50, Join(("a",), ("b",)), reply=Joined(1, 1)),
+        saw(51, "a", "b", "alive"),
+        saw(51, "b", "a", "alive"),
+    ]
+    run = covered(history(roles, join, names="ab"), POLLED)
+    apart = [
+        each
+        for each in run.records
+        if not (isinstance(each, Seen) and each.at == 1 and each.observer != each.subject)
+    ]
+    assert failures(replace(run, records=apart), Expect(check="at-most")) == expected
+
+
+@pytest.mark.parametrize("polled", ["a", "abc"])
+def test_an_expectation_that_cannot_judge_a_member_replaces_no_promise(polled: str) -> None:
+    run = covered(history(saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive")), POLLED, polled)
+    assert judged(run, Expect(check="accuracy", bounds={"suspicions": 0})).conclusion == "failed"
+
+
+@pytest.mark.parametrize(("storm", "expected"), [(0, []), (30, ["quiet"])])
+def test_an_early_operation_hides_no_later_storm(storm: int, expected: list[str]) -> None:
+    samples = [Sample(at, "a", messages=2 * at + storm * max(0, at - 60)) for at in range(1, 150)]
+    assert failures(history(samples, pause(2, 4, "b"), pause(60, 62, "b"), end=150)) == expected
+
+
+# goals
+
+
+def test_members_do_not_agree_while_one_has_a_wrong_address() -> None:
+    wrong = saw(5, "a", "b", "alive", address="127.0.0.1:1")
+    assert not at_the_end(history(wrong)).is_reached(Agreed())
+    assert at_the_end(history(wrong, saw(6, "a", "b", "alive"))).is_reached(Agreed())
+
+
+@pytest.mark.parametrize(
+    ("down", "call", "expected"), [("c", "look", True), ("bc", "look", False), ("bc", "repair", True)]
+)
+def test_a_leader_needs_a_majority_of_all_servers_until_a_repair(down: str, call: str, expected: bool) -> None:
+    votes = [Value(2, name, "leader", "a") for name in "abc"]
+    restart = [Command(6, Custom(call, by=("a",))), started(7, "a"), Value(8, "a", "leader", "a")]
+    run = history(votes, [crash(5, name) for name in f"a{down}"], restart)
+    assert at_the_end(covered(run, replace(POLLED, disturbing=("repair",)))).is_reached(HasLeader()) is expected
+
+
+# what was not judged
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        ([life(10, "c", "paused"), *others_saw(15, "failed")], ""),
+        (
+            [fault(10, FOR_GOOD, "cut b>c")[0], saw(15, "a", "c", "failed")],
+            "in the end a sees c as failed although it is running; that was not judged, because of cut b>c",
+        ),
+        (
+            [crash(99, "c")],
+            "in the end a sees c as alive although it is dead; that was not judged, because the run ended too early",
+        ),
+        (
+            [life(10, "c", "leaving"), life(11, "c", "left"), *others_saw(15, "failed")],
+            "in the end a sees c as failed although it has left; "
+            "that was not judged, because `left-stays-left` was not checked",
+        ),
+    ],
+)
+def test_a_passed_run_names_a_view_that_is_wrong_in_the_end(records: list[Record], expected: str) -> None:
+    headline = headline_of(judged(history(records)))
+    assert (headline.conclusion, headline.reason.partition(", but ")[2]) == ("passed", expected)
