@@ -34,7 +34,10 @@ class Case(NamedTuple):
     lies: list[Lie]
 
     def some_failed_runs(self) -> list[History]:
-        lies = Random(self.history.seed).sample(self.lies, min(LIES_COMPARED, len(self.lies)))
+        """Their lies begin after the pool has formed."""
+        formed_at = World.of(self.history).ready_at
+        later = [lie for lie in self.lies if lie.since > formed_at]
+        lies = Random(self.history.seed).sample(later, min(LIES_COMPARED, len(later)))
         return [lie.planted_in(self.history) for lie in lies]
 
 
