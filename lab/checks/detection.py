@@ -2,7 +2,7 @@
 
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from itertools import pairwise
 from math import inf
 from statistics import median
@@ -17,6 +17,7 @@ from moot.lab.model.coverage import Observable
 from moot.lab.model.history.records import Seen
 from moot.lab.model.symptoms import Claim, Truth
 from moot.lab.model.views import GONE
+from moot.lab.model.world import World
 from moot.lab.model.world.epochs import Disturbance, Epoch
 from moot.lab.model.world.processes import Process, Span
 
@@ -36,7 +37,7 @@ class Detection(Checker):
 
     def judge(self, review: Review) -> Verdict:
         promise = LossIsNoticed(review)
-        tally = kept(review, [promise], self.time_limit(_probing_slowdown))
+        tally = kept(review, [promise], self.time_limit(partial(_probing_slowdown, review.world)))
         figures = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
         for latencies in _latencies(promise, tally.reactions):
             figures = {name: max(figures[name], value) for name, value in _statistics(latencies).items()}
@@ -47,10 +48,14 @@ class Detection(Checker):
         return tally.verdict(success, failure=failure, subject="crash")
 
 
-def _probing_slowdown(epoch: Epoch) -> float:
+def _probing_slowdown(world: World, epoch: Epoch) -> float:
     """After a mass outage, each survivor has to probe several members, one after the other."""
-    lost = len(epoch.crashed) + len(epoch.up) - len(epoch.awake)
-    return max(1.0, lost / max(1, len(epoch.awake)))
+
+    def is_unnoticed(member: str) -> bool:
+        return any(world.claims.at(observer, member, epoch.began).status not in GONE for observer in epoch.awake)
+
+    lost = [*epoch.crashed, *(epoch.agents_up - epoch.awake)]
+    return max(1.0, sum(map(is_unnoticed, lost)) / max(1, len(epoch.awake)))
 
 
 class MarkedAsGone(ViewPromise):

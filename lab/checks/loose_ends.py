@@ -1,6 +1,7 @@
 """Finds the entries that are wrong at the end of a run, and says why no checker has objected to them."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
+from functools import cache
 from math import inf
 
 from moot.lab.checks.checker import Checker
@@ -9,6 +10,29 @@ from moot.lab.checks.detection import Detection, LossIsNoticed
 from moot.lab.checks.promises import Hindrance, Term, ViewPromise
 from moot.lab.checks.removals import ForcedLeaveIsShown, LeaveIsShown, LeftStaysLeft, PrunedIsUnlisted, Zombie
 from moot.lab.checks.review import Review
+from moot.lab.model.history.records import Seen
+from moot.lab.model.symptoms import Claim, Truth
+from moot.lab.model.views import GONE
+
+
+class _AliveIfWithinReach(RunningIsAlive):
+    """While a partition lasts, it is right to list the other side as gone, and wrong to list it as running."""
+
+    def __init__(self, review: Review) -> None:
+        super().__init__(review, within=inf)
+        last = review.epochs.last
+        self._listeners: Callable[[str], set[str]] = cache(
+            lambda member: last.links.reached_from([each.agent for each in last.processes_of(member)], last.awake)
+        )
+
+    def truth(self, term: Term, member: str) -> Truth:
+        is_heard = not term.epoch.links.has_cuts or term.observer.agent in self._listeners(member)
+        return Truth.RUNNING if is_heard else Truth.UNREACHABLE
+
+    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+        if self.truth(term, seen.subject) is Truth.RUNNING:
+            return super().flaw(seen, term)
+        return None if seen.status in GONE else Claim.of(seen.status)
 
 
 def loose_end(review: Review, checks: Collection[str]) -> str:
@@ -16,7 +40,7 @@ def loose_end(review: Review, checks: Collection[str]) -> str:
     promises: list[tuple[type[Checker], ViewPromise]] = [
         (Convergence, DownIsGone(review)),
         (Detection, LossIsNoticed(review)),
-        (Convergence, RunningIsAlive(review, inf)),
+        (Convergence, _AliveIfWithinReach(review)),
         (LeftStaysLeft, LeaveIsShown(review)),
         (LeftStaysLeft, ForcedLeaveIsShown(review)),
         (Zombie, PrunedIsUnlisted(review)),

@@ -168,7 +168,7 @@ class ViewPromise(Promise[str]):
 
 
 class Reaction(NamedTuple):
-    """At time `at`, an observer got a subject right for the rest of a term."""
+    """At time `at`, an observer had finished reacting to the disturbance of a term."""
 
     at: float
     term: Term
@@ -314,10 +314,10 @@ def _judge(tally: Tally, promise: Promise[Subject], term: Term, subject: Subject
         latest = max(overdue, key=lambda mistake: mistake.span)
         tally.late.append(_evidence(latest, term, deadline_of(latest)))
         return
-    right_at = max(mistake.span.ended for mistake in mistakes)
-    if right_at < inf:
+    if all(mistake.span.ended < inf for mistake in mistakes):
         tally.kept += 1
-        tally.reactions.append(Reaction(right_at, term, subject))
+        if ends := [mistake.span.ended for mistake in mistakes if mistake.cause is None]:
+            tally.reactions.append(Reaction(max(ends), term, subject))
     elif is_last:
         due_at = max(max(mistake.span.began, deadline_of(mistake)) for mistake in mistakes)
         tally.decided_at = max(due_at, tally.decided_at or 0.0)

@@ -227,8 +227,8 @@ class PrunedStaysOut(PrunedIsUnlisted):
 
 
 def _later_start(observer: Process, removed_at: float) -> Hindrance | None:
-    """A process that starts after a leave or a removal may never hear of it."""
-    return Hindrance(f"the later start of {observer.agent}") if observer.began > removed_at else None
+    """A process that becomes ready after a leave or a removal may never hear of it."""
+    return Hindrance(f"the later start of {observer.agent}") if observer.startup.ended > removed_at else None
 
 
 def _next_prune(world: World, member: str, since: float) -> float:
@@ -313,7 +313,7 @@ class LeaveIsShown(LeftIsGone):
             cut_off = epoch.links_for(MessageKind.LEAVE_INTENT).cuts(left.agent).either_way
             if len(cut_off & agents) > 1:  # gossip picks a few peers at random, and may reach none of the others
                 return set()
-            agents -= cut_off | (epoch.up.keys() - epoch.gossiping)
+            agents -= cut_off | epoch.starting | (epoch.up.keys() - epoch.gossiping)
         processes = (epochs[0].up[agent] for agent in agents & epochs[0].up.keys())
         before = left.stopped_at - 2 * RESOLUTION
         return {

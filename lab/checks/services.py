@@ -286,7 +286,7 @@ class Exits(Checker):
     """At most `most` processes exit although no operation asked them to.
 
     A process that crashes while it leaves, or while `restart` or `move` stops it, counts too. After a signal, it may
-    die of that signal, or exit with 0, 1, the signal's number, or 128 plus that number, but not with a panic or an
+    die of that signal, or exit with 0, 1, 130, the signal's number, or 128 plus that, but not with a panic or an
     uncaught exception. `call` does not count as asking. With `clones`, a clone may exit. A member of a program with a
     recipe may also exit within 30 s (times the program's pace) of learning that it was removed.
     """
@@ -307,7 +307,7 @@ class Exits(Checker):
             else:
                 symptom = Symptom("", life.agent, Truth.RUNNING, Claim.EXITED)
                 evidence.append(Evidence(life.at, _describe_exit(life), life, symptom))
-        summary = f"{count(len(exits), 'exit')} that no operation caused"
+        summary = count(len(exits), "unexpected exit")
         if len(evidence) > self.most:
             return violated(summary, evidence, exits=len(exits))
         if not exits:
@@ -347,7 +347,7 @@ def _how_it_ended(life: Life) -> str:
         name = signal.Signals(-life.exit_code).name if life.exit_code and is_known else "a signal"
         return f"{life.agent} died of {name}, which no operation sent"
     code = "" if life.exit_code is None else f" with code {life.exit_code}"
-    return f"{life.agent} exited by itself{code}"
+    return f"{life.agent} exited unexpectedly{code}"
 
 
 def _follows_removal(review: Review, ended: Life) -> bool:

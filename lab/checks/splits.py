@@ -15,7 +15,6 @@ from moot.lab.model.world.processes import Process, Span
 def sides_of(world: World, epoch: Epoch) -> Pools:
     """Divide the agents that are awake into the sets that can still find each other at the end of an epoch."""
     until = epoch.ended
-    removed = _removed_members(world, epoch)
     sides = Pools(())
     processes = [epoch.up[agent] for agent in sorted(epoch.awake) if not world.is_turned_away(epoch.up[agent], until)]
     for pool in {epoch.pool_of(process.agent) for process in processes}:
@@ -26,19 +25,20 @@ def sides_of(world: World, epoch: Epoch) -> Pools:
             is_joining = _is_joining(world, observer, until)
             in_reach = (each for each in members if each.agent not in epoch.links.cuts(observer.agent).both_ways)
             for subject in (each for each in in_reach if each.agent not in sides.of(observer.agent)):
-                is_dismissed = subject.member in removed and _lists_as_left(world, observer, subject, until)
+                is_left = _lists_as_left(world, observer, subject, until)
+                is_dismissed = is_left and _is_removed(world, epoch, observer, subject.member)
                 should_join = is_joining and _is_seed(world, observer, subject)
                 if should_join or (_knows_address(world, observer, subject, until) and not is_dismissed):
                     sides.merge(observer.agent, subject.agent)
     return sides
 
 
-def _removed_members(world: World, epoch: Epoch) -> set[str]:
-    """The members whose leave, force-leave or prune has happened by an epoch, and still stands."""
-    left = (each for each in world.processes if each.has_left or each.stopped_at < each.ended)
-    done = [(each.member, each.ended) for each in left if each.stopped_at < epoch.ended]
-    done += [(each.member, each.done_at) for each in world.removals if each.at < epoch.ended]
-    return {member for member, at in done if member in world.by_agent and epoch.is_still_removed(member, at)}
+def _is_removed(world: World, epoch: Epoch, observer: Process, member: str) -> bool:
+    """Whether a leave, a force-leave or a prune has happened by an epoch, and still stands for an observer."""
+    left = (each for each in world.by_member[member] if each.has_left or each.stopped_at < each.ended)
+    times = [each.ended for each in left if each.stopped_at < epoch.ended]
+    times += [each.done_at for each in world.removals if each.member == member and each.at < epoch.ended]
+    return bool(times) and epoch.is_still_removed(observer.agent, member, max(times))
 
 
 def _has_moved(world: World, process: Process) -> bool:

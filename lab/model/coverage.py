@@ -60,6 +60,8 @@ class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
     """Names and values, such as `role` and `master`. A majority also needs most of the members that have them."""
     disturbing: tuple[str, ...] = ()
     """The names of its own operations after which members need time to agree again, such as `failover`."""
+    resetting_voters: tuple[str, ...] = ()
+    """The names of its own operations after which the servers that stay down no longer count."""
     commands: tuple[str, ...] = ()
     """The names of its own operations that are commands. They also work while it is down."""
 

@@ -34,6 +34,7 @@ _EXCEPTION: Final = re.compile(
     ^Traceback\ \(most\ recent\ call\ last\):$      # Python
     | \bpanicked\ at\ .*                              # Rust
     | ^Exception\ in\ thread\ .*                      # Java
+    | ^\S+:\d+:in\ .*\ \([\w:]+\)$                    # Ruby
     | ^[\w.]*(?:Error|Exception)                      # JavaScript, perhaps with a code
       (?:\ \[\w+\])?(?::\ .*|$)
     """,
@@ -48,7 +49,7 @@ _TRACEBACK: Final = "Traceback (most recent call last):"
 _GROUP_BORDER: Final = re.compile(r"^ +(?:\| ?|\+-[-+ \d]*$)")
 """Python draws these around the tracebacks of an exception group."""
 _PYTHON_FRAME: Final = re.compile(r' +File ".*", line \d+, in (\w+)')
-_ANY_FRAME: Final = re.compile(r'\s+(?:File "|at )')
+_ANY_FRAME: Final = re.compile(r'\s+(?:File "|at )|\S+:\d+:in ')
 _GO_FRAME: Final = re.compile(r"(?:[\w.-]+/)*(?!runtime\.)([\w-]+\.[\w.()*]+)\([^()]*\)")
 
 
@@ -66,9 +67,9 @@ class LastOutput(Struct, frozen=True, forbid_unknown_fields=True):
         return bool(_FATAL.search(self.lines[0]))
 
     @property
-    def ends_in_stack_trace(self) -> bool:
-        """Like `ends_in_exception`, but a plain message such as `Error: context canceled` does not count."""
-        return self.ends_in_exception and any(map(_ANY_FRAME.match, self.lines))
+    def has_stack_trace(self) -> bool:
+        """Whether the lines report an exception, and not just a message such as `Error: context canceled`."""
+        return bool(self.message) and any(map(_ANY_FRAME.match, self.lines))
 
 
 def last_output(text: str) -> LastOutput | None:

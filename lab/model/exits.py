@@ -8,6 +8,8 @@ from moot.lab.model.history.records import Life, LifeEvent
 
 SHELL_OFFSET: Final = 128
 """A shell reports a death by a signal as this plus the signal's number, and many programs imitate that."""
+INTERRUPTED: Final = 130
+"""The code for Ctrl-C, which a handler of several signals may use for all of them."""
 
 
 class Exit(NamedTuple):
@@ -24,11 +26,13 @@ class Exit(NamedTuple):
     @property
     def is_orderly(self) -> bool:
         """Whether the process has finished without an error, or has reacted to a signal in an ordinary way."""
+        if not self.code:
+            return True
         if self.output is not None and self.output.is_fatal:
             return False
         if self.code == 1:  # many programs report an interruption with this code, but also an uncaught exception
-            return bool(self.signals) and not (self.output is not None and self.output.ends_in_stack_trace)
-        return not self.code or any(self.code in (-sent, sent, SHELL_OFFSET + sent) for sent in self.signals)
+            return bool(self.signals) and not (self.output is not None and self.output.has_stack_trace)
+        return any(self.code in (-sent, sent, SHELL_OFFSET + sent, INTERRUPTED) for sent in self.signals)
 
     def record(self, at: float, agent: str, expected: LifeEvent) -> Life:
         """The record for the history. `expected` is what an orderly exit means now: LEFT, KILLED or ENDED."""

@@ -80,7 +80,7 @@ def _verdict(duty: Duty, review: Review, end: Ended, *, trusted: bool) -> Verdic
         return run_checker(expect.check, expect.bounds, review.history)
     checker = checker_for(expect)
     try:
-        verdict = checker.at_pace(review.pace).verdict(review.leniently() if duty.is_lenient else review)
+        verdict = checker.at_pace(review.pace).verdict(review.leniently() if duty.expect.lenient else review)
     except Exception as error:  # this says nothing about the program
         verdict = _bug(error)
     if end.is_cut_short and verdict.is_vacuous and verdict.decided_at is not None:
@@ -90,7 +90,7 @@ def _verdict(duty: Duty, review: Review, end: Ended, *, trusted: bool) -> Verdic
 
 def _counts(duty: Duty, verdict: Verdict) -> bool:
     """A lenient checker is left out if it does not apply to the program, or had nothing to judge."""
-    return not duty.is_lenient or not (verdict.is_vacuous or verdict.outcome is Outcome.NOT_APPLICABLE)
+    return not duty.expect.lenient or not (verdict.is_vacuous or verdict.outcome is Outcome.NOT_APPLICABLE)
 
 
 def _bug(error: Exception) -> Verdict:

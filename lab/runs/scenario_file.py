@@ -51,7 +51,7 @@ def load(text: str, path: str = "scenario", *, import_checkers: bool = False) ->
 def expects_of(recipe: Recipe, *, import_checkers: bool = False) -> list[Expect]:
     """Parse the `[[expect]]` tables of a recipe. `import_checkers` is as for `load`. Raises ConfigError."""
     try:
-        tables = TomlValue(recipe.expect, ("expect",)).items()
+        tables = TomlValue([{"lenient": True, **table} for table in recipe.expect], ("expect",)).items()
         expects = [_read_expect(table, recipe.file.parent) for table in tables]
         if import_checkers:
             _import_checkers(expects)

@@ -5,7 +5,7 @@ of its recipe. A scenario's `[[expect]]` adds a checker, changes the bounds of a
 bound comes from the scenario, or else from the recipe, or else it is the checker's default at the program's pace.
 
 A standing promise is lenient, because nobody has chosen it for the run; `Review.is_lenient` says what that excuses.
-It also says nothing if its premise never lasted for its bound, as when nobody crashed.
+It also says nothing if its premise never lasted for its bound, as when nobody crashed. A recipe can make it strict.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -33,7 +33,6 @@ class Duty(NamedTuple):
 
     expect: Expect
     bounds: Mapping[str, object]
-    is_lenient: bool
 
 
 def recipes_of(scenario: Scenario) -> list[str]:
@@ -56,13 +55,12 @@ def duties(scenario: Scenario, promised: Sequence[Expect], review: Review) -> It
     for expect in stated:
         if not (expect.off or (expect.lenient and is_switched_off(expect, promised))):
             own = next((each.bounds for each in promised if is_same_promise(each, expect)), {})
-            yield Duty(expect, {**own, **expect.bounds}, expect.lenient)
-    standing = [*_not_replaced([Expect(check=check) for check in STANDING], promised, review), *promised]
-    for expect in _not_replaced(standing, stated, review):
+            yield Duty(expect, {**own, **expect.bounds})
+    defaults = [Expect(check=check, lenient=True) for check in STANDING]
+    standing = [*_not_replaced(defaults, promised, review), *promised]
+    for expect in _not_replaced([*standing, *_about_steps(scenario, review.history)], stated, review):
         if not expect.off:
-            yield Duty(expect, expect.bounds, is_lenient=True)
-    for expect in _not_replaced(list(_about_steps(scenario, review.history)), stated, review):
-        yield Duty(expect, expect.bounds, is_lenient=False)
+            yield Duty(expect, expect.bounds)
 
 
 def is_switched_off(expect: Expect, promised: Sequence[Expect]) -> bool:

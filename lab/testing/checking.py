@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.own import OwnChecker
-from moot.lab.checks.registry import expect_for
+from moot.lab.checks.registry import CHECKERS, expect_for
 from moot.lab.checks.verdicts import Verdict, holds, unknown
 from moot.lab.model.history import History
 from moot.lab.model.scenario import Expect, Scenario
@@ -35,12 +35,14 @@ def prepare_check(
     """The function that the arguments of `BaseCluster.check` ask for. Raises TypeError."""
     if isinstance(checker, OwnChecker):
         return lambda history: Checked.by_one(checker.function.__name__, checker(history, *args, **kwargs))
-    if not isinstance(checker, Checker | None) or args or kwargs:
+    if checker is None and not (args or kwargs):
+        return partial(_by_promises, scenario)
+    if not isinstance(checker, Checker) or type(checker) not in CHECKERS.values() or args or kwargs:
         raise TypeError(
             "check takes a built-in checker with its bounds, as in check(Convergence(within=30)), "
             "or a function with the decorator @checker"
         )
-    return partial(_by_promises, scenario) if checker is None else partial(_by_expect, scenario, expect_for(checker))
+    return partial(_by_expect, scenario, expect_for(checker))
 
 
 def _by_expect(scenario: Scenario, expect: Expect, history: History) -> Checked:

@@ -88,7 +88,7 @@ def verdict_of(scenario: Scenario, expect: Expect, history: History) -> Verdict:
 def check_same_run(result: Result) -> None:
     """Assert that neither polling nor a blip turns a verdict around."""
     scenario, history = result.scenario, result.history
-    expects = [each if each in scenario.expects else replace(each, lenient=True) for each, _ in result.verdicts]
+    expects = [expect for expect, _ in result.verdicts]
     world = World.of(history)
     reduced = polled(history)
     for expect in [*expects, *(Expect(check=check) for check in ON_VIEWS)]:

@@ -116,8 +116,8 @@ class ProcessChange(Struct):
     pid: int
     state: ProcessState
     exit_code: int | None = None
-    output: LastOutput | None = None
     signals: frozenset[int] = frozenset()
+    output: LastOutput | None = None
     """After an exit. It may contain secrets."""
 
 

@@ -148,15 +148,16 @@ class Epoch:
         fault = self.cut_of(process.agent)
         return Disturbance(self.faults[fault].began, f"`{self._world.name_of(fault)}` began")
 
-    def is_still_removed(self, member: str, since: float) -> bool:
-        """Whether a leave or a removal that was done at `since` still stands.
+    def is_still_removed(self, observer: str, member: str, since: float) -> bool:
+        """Whether a leave or a removal that was done at `since` still stands for an observer.
 
-        It is over once an earlier epoch has ended with the member back in all lists.
+        It is over once an earlier epoch has ended with the member on the observer's side, and in all lists there.
         """
-        earlier = self._epochs.during(Span(since + self._shortest, self.began))[:-1]
-        return not any(
-            self._world.is_back(member, epoch.pool_of(member), epoch.ended - 3 * RESOLUTION) for epoch in earlier
-        )
+        for epoch in self._epochs.during(Span(since + self._shortest, self.began))[:-1]:
+            side = epoch.side_of(observer) | {observer}
+            if member in side and self._world.is_back(member, side, epoch.ended - 3 * RESOLUTION):
+                return False
+        return True
 
     # links
 
@@ -196,7 +197,7 @@ class Epoch:
 
     @cached_property
     def flapping(self) -> dict[Trouble, Span]:
-        """The first blip of the series that is going on, if there is one, and how long the series lasts."""
+        """The first blip of each series that is going on, and how long the series lasts."""
         return {blip: span for span, blip in self._epochs.flapping if span.covers(self.began)}
 
     @cached_property
@@ -313,8 +314,8 @@ class Epoch:
         return all(last_value(name) == value for name, value in server.start.coverage.voters)
 
     def _is_retired(self, process: Process) -> bool:
-        """Whether a server no longer counts, because a majority has recorded its removal, or a repair omits it."""
-        if any(process.ended <= at <= self.began for at in _repair_times(self._world, self.pool_of(process.agent))):
+        """Whether a server no longer counts, because a majority has recorded its removal, or a reset omits it."""
+        if any(process.ended <= at <= self.began for at in _reset_times(self._world, self.pool_of(process.agent))):
             return True
         indexes = (self._epochs.index(at) for at in _removal_times(self._world, process) if at <= self.began)
         return any(
@@ -402,14 +403,21 @@ def _lasting(faults: Sequence[tuple[Span, op.Fault]], shortest: float) -> list[t
 
 
 def _flapping(world: World, shortest: float) -> Iterator[tuple[Span, Trouble]]:
-    """Yield each lasting series of blips whose breaks are shorter than they are, and its first blip."""
-    troubles: dict[Span, Trouble] = {
-        span: fault for span, fault in world.faults if is_block(fault) or _is_noise(fault, NOISY_DELAY * world.pace)
-    }
-    troubles |= {pause: op.Pause((process.agent,)) for process in world.processes for pause in process.pauses}
-    for spans in _series((span for span in troubles if not span.lasts(shortest)), _has_short_break):
-        if _extent(spans).lasts(shortest):
-            yield _extent(spans), troubles[spans[0]]
+    """Yield each lasting series of blips on the same members whose breaks are shorter than they are."""
+    troubles: list[tuple[Span, Trouble]] = [
+        (span, fault) for span, fault in world.faults if is_block(fault) or _is_noise(fault, NOISY_DELAY * world.pace)
+    ]
+    troubles += [(pause, op.Pause((process.agent,))) for process in world.processes for pause in process.pauses]
+    blips: dict[frozenset[str], dict[Span, Trouble]] = {}
+    for span, trouble in troubles:
+        named = frozenset(op.names_in(trouble))
+        is_idle = bool(named) and not any(world.process_at(agent, span.began) for agent in named)
+        if not (span.lasts(shortest) or is_idle):
+            blips.setdefault(named, {})[span] = trouble
+    for related in blips.values():
+        for spans in _series(related, _has_short_break):
+            if _extent(spans).lasts(shortest):
+                yield _extent(spans), related[spans[0]]
 
 
 def _series(spans: Iterable[Span], continues: Callable[[Span, Span], bool]) -> list[list[Span]]:
@@ -492,10 +500,10 @@ def _removal_times(world: World, process: Process) -> Iterator[float]:
             yield max(removal.at, process.ended)
 
 
-def _repair_times(world: World, pool: Set[str]) -> Iterator[float]:
-    """Yield when a disturbing `call` changed the files of a member that was down, as in a recovery of a quorum."""
+def _reset_times(world: World, pool: Set[str]) -> Iterator[float]:
+    """Yield when a `call` has given a pool a new list of voters, as in the recovery of a lost quorum."""
     for command in world.commands:
         match command.operation:
-            case op.Custom(by=[agent]) if agent in pool and is_disturbing(world, command) and not command.error:
-                if world.process_at(agent, sent_at(command)) is None:
+            case op.Custom(name=name, by=[agent]) if agent in pool and not command.error:
+                if name in world.coverage[agent].resetting_voters:
                     yield sent_at(command)

@@ -301,7 +301,7 @@ class Rumours:
     def _unable_to_refute_removal(self, process: Process, epoch: Epoch) -> _Reasons:
         """Unlike a suspicion, a removal is not refuted in a push/pull. So no view can be corrected: a SILENCE."""
         removals = (each for each in self._world.removals if each.member == process.member and each.at <= epoch.began)
-        is_removed = any(epoch.is_still_removed(each.member, each.done_at) for each in removals)
+        is_removed = any(epoch.is_still_removed(each.sender, each.member, each.done_at) for each in removals)
         return self._unable_to_refute(_REMOVAL, process, epoch) if is_removed else {}
 
     def _lost_heartbeats(self, client: Process) -> Iterator[Rumour]:

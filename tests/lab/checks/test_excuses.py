@@ -51,7 +51,10 @@ def test_a_member_may_return_a_moment_before_its_resume_is_recorded() -> None:
 
 
 def forced_out_by_both(at: float, error: str = "") -> list[Record]:
-    return [Command(at, ForceLeave((one,), by=(other,)), error=error, is_excused=True) for one, other in ("ab", "ba")]
+    return [
+        Command(at, ForceLeave((one,), by=(other,)), error=error, is_excused=True)
+        for one, other in map(tuple, ("ab", "ba"))
+    ]
 
 
 def rejoin(at: float, member: str, peer: str) -> list[Record]:
@@ -90,6 +93,40 @@ def test_blips_with_short_breaks_are_noise(
 ) -> None:
     blips = [record for began in range(10, 20) for record in blip(began, began + seconds)]
     assert failures(history(blips, saw(at, "a", "c", "failed"), saw(at + 1, "a", "c", "alive"))) == expected
+
+
+@pytest.mark.parametrize(
+    "blips",
+    [
+        [*pause(10, 10.9, "a"), *pause(11, 11.9, "c")],
+        [crash(5, "c"), *others_saw(8, "failed"), *fault(10, 10.9, "cut c"), *fault(11, 11.9, "cut c")],
+    ],
+)
+def test_blips_of_different_members_or_of_a_dead_one_excuse_nothing(blips: list[Record]) -> None:
+    assert failures(history(blips, saw(15, "a", "b", "failed"), saw(16, "a", "b", "alive"))) == ["accuracy"]
+
+
+def test_a_crash_that_all_have_noticed_gives_no_extra_time_for_the_next() -> None:
+    run = history(crash(5, "c"), others_saw(8, "failed"), crash(20, "b"), saw(75, "a", "b", "failed"))
+    assert failures(run) == ["detection"]
+
+
+def test_a_member_that_has_missed_a_rejoin_keeps_no_split_of_others_excused() -> None:
+    missed = [
+        fault(2, FOR_GOOD, "cut c")[0],
+        *others_saw(4, "failed"),
+        *(saw(4, "c", name, "failed") for name in "ab"),
+    ]
+    split = [*fault(20, 40, "partition a"), saw(26, "a", "b", "none"), saw(26, "b", "a", "none")]
+    assert failures(history(missed, rejoin(5, "a", "b"), rejoin(15, "b", "a"), split, end=300)) == ["convergence"]
+
+
+@pytest.mark.parametrize(("ready_at", "expected"), [(15, ["left-stays-left"]), (25, [])])
+def test_a_member_that_is_still_starting_may_miss_a_leave(ready_at: float, expected: list[str]) -> None:
+    start = [crash(9, "c"), started(10, "c"), Command(ready_at, Start(("c",)), seconds=ready_at - 10)]
+    leave = [life(20, "b", "leaving"), life(21, "b", "left"), saw(21, "a", "b", "left")]
+    views = [saw(26, "c", "a", "alive"), saw(26, "c", "b", "failed"), saw(26, "c", "c", "alive")]
+    assert failures(history(start, leave, views, end=300), Expect(check="left-stays-left")) == expected
 
 
 def slow_start(joined_at: float, **result: object) -> History:
@@ -153,7 +190,12 @@ def test_a_leader_needs_a_majority_of_all_servers_until_a_repair(down: str, call
     votes = [Value(2, name, "leader", "a") for name in "abc"]
     restart = [Command(6, Custom(call, by=("a",))), started(7, "a"), Value(8, "a", "leader", "a")]
     run = history(votes, [crash(5, name) for name in f"a{down}"], restart)
-    assert at_the_end(covered(run, replace(POLLED, disturbing=("repair",)))).is_reached(HasLeader()) is expected
+    assert (
+        at_the_end(covered(run, replace(POLLED, disturbing=("look",), resetting_voters=("repair",)))).is_reached(
+            HasLeader()
+        )
+        is expected
+    )
 
 
 # what was not judged
@@ -181,3 +223,12 @@ def test_a_leader_needs_a_majority_of_all_servers_until_a_repair(down: str, call
 def test_a_passed_run_names_a_view_that_is_wrong_in_the_end(records: list[Record], expected: str) -> None:
     headline = headline_of(judged(history(records)))
     assert (headline.conclusion, headline.reason.partition(", but ")[2]) == ("passed", expected)
+
+
+def test_in_a_lasting_partition_only_a_view_with_the_other_side_alive_is_wrong() -> None:
+    partition = fault(10, FOR_GOOD, "partition a,b")[0]
+    noticed = [
+        saw(15, one, other, "failed") for one, other in map(tuple, ("ac", "ad", "bc", "bd", "ca", "cb", "da", "db"))
+    ]
+    assert judged(history(partition, noticed, names="abcd")).open_end == ""
+    assert "a sees c as alive although it is unreachable" in judged(history(partition, names="abcd")).open_end

@@ -17,14 +17,16 @@ NODE = "TypeError: close is not a function\n    at stop (service.js:3:5)\nNode.j
 @pytest.mark.parametrize(
     ("code", "signals", "log", "verdict"),
     [
-        *((code, [SIGTERM], "bye", "holds") for code in (0, 1, -15, 15, 143)),
+        *((code, [SIGTERM], "bye", "holds") for code in (0, 1, -15, 15, 130, 143)),
         (-SIGKILL, [SIGTERM, SIGKILL], "", "holds"),
         (-SIGINT, [SIGINT], f"{PYTHON}KeyboardInterrupt", "holds"),
         (0, [SIGTERM], f"{PYTHON}CancelledError", "holds"),
         (1, [SIGTERM], "Error: context canceled", "holds"),
         (1, [SIGTERM], f"{PYTHON}NameError: close", "violated"),
+        (1, [SIGTERM], f"{PYTHON}NameError: close" + 9 * "\ncleaning up", "violated"),
+        (1, [SIGTERM], "service.rb:3:in `stop': closed (IOError)", "violated"),
         (1, [SIGTERM], NODE, "violated"),
-        (0, [SIGTERM], "panic: close of closed channel", "violated"),
+        (1, [SIGTERM], "panic: close of closed channel", "violated"),
         (-SIGSEGV, [SIGTERM], "", "violated"),
         (128 + SIGSEGV, [SIGTERM], "", "violated"),
         (-SIGKILL, [SIGTERM], "", "violated"),

@@ -117,6 +117,8 @@ def test_the_pace_and_the_profile_stretch_the_bounds() -> None:
         ('check = "at-most"\nequals = ""\nmost = 0', SPLIT_BRAIN, [Expect(check="at-most", off=True)], ["at-most"]),
         ('check = "detection"\nwithin = "55s"', SLOW_DETECTION, [], []),
         ('check = "detection"\nwithin = "55s"', SLOW_DETECTION, [Expect(check="detection")], []),
+        ('check = "accuracy"', [*fault(5, 50, "loss 5%"), *FALSE_FAILURE], [], []),
+        ('check = "accuracy"\nlenient = false', [*fault(5, 50, "loss 5%"), *FALSE_FAILURE], [], ["accuracy"]),
         ('check = "accuracy"\noff = true', FALSE_FAILURE, [], []),
     ],
 )

@@ -185,7 +185,7 @@ def test_the_summary_quotes_a_crash(tmp_path: Path) -> None:
     end = Life(10, "c", LifeEvent.ENDED, exit_code=1, output=last_output(PYTHON))
     write_report([result_of(history(end, seen_by_both(15, "failed")))], tmp_path)
     text = (tmp_path / "summary.md").read_text()
-    assert text.startswith("# moot: a member exited by itself with code 1: KeyError: 7\n")
+    assert text.startswith("# moot: a member exited unexpectedly with code 1: KeyError: 7\n")
     assert "    peers[name]\n" in text
 
 
