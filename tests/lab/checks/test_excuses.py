@@ -58,7 +58,11 @@ def forced_out_by_both(at: float, error: str = "") -> list[Record]:
 
 
 def rejoin(at: float, member: str, peer: str) -> list[Record]:
-    left = [life(at, member, "leaving"), saw(at + 0.5, peer, member, "none"), life(at + 1, member, "left")]
+    left: list[Record] = [
+        life(at, member, "leaving"),
+        saw(at + 0.5, peer, member, "none"),
+        life(at + 1, member, "left"),
+    ]
     views = [saw(at + 3, *pair, "alive") for pair in ((member, member), (member, peer), (peer, member))]
     return [*left, started(at + 2, member), *views]
 
@@ -123,8 +127,8 @@ def test_a_member_that_has_missed_a_rejoin_keeps_no_split_of_others_excused() ->
 
 @pytest.mark.parametrize(("ready_at", "expected"), [(15, ["left-stays-left"]), (25, [])])
 def test_a_member_that_is_still_starting_may_miss_a_leave(ready_at: float, expected: list[str]) -> None:
-    start = [crash(9, "c"), started(10, "c"), Command(ready_at, Start(("c",)), seconds=ready_at - 10)]
-    leave = [life(20, "b", "leaving"), life(21, "b", "left"), saw(21, "a", "b", "left")]
+    start: list[Record] = [crash(9, "c"), started(10, "c"), Command(ready_at, Start(("c",)), seconds=ready_at - 10)]
+    leave: list[Record] = [life(20, "b", "leaving"), life(21, "b", "left"), saw(21, "a", "b", "left")]
     views = [saw(26, "c", "a", "alive"), saw(26, "c", "b", "failed"), saw(26, "c", "c", "alive")]
     assert failures(history(start, leave, views, end=300), Expect(check="left-stays-left")) == expected
 
@@ -148,7 +152,7 @@ def test_a_member_that_never_gets_ready_passes_no_run_even_in_a_lenient_step() -
 @pytest.mark.parametrize(("resigned_at", "expected"), [(50.5, []), (60, ["at-most"])])
 def test_two_pools_may_have_a_leader_each_until_they_join(resigned_at: float, expected: list[str]) -> None:
     roles = [Value(1, "a", "role", "leader"), Value(1, "b", "role", "leader"), Value(resigned_at, "b", "role", "")]
-    join = [
+    join: list[Record] = [
         Command(50, Join(("a",), ("b",)), reply=Joined(1, 1)),
         saw(51, "a", "b", "alive"),
         saw(51, "b", "a", "alive"),
@@ -188,7 +192,7 @@ def test_members_do_not_agree_while_one_has_a_wrong_address() -> None:
 )
 def test_a_leader_needs_a_majority_of_all_servers_until_a_repair(down: str, call: str, expected: bool) -> None:
     votes = [Value(2, name, "leader", "a") for name in "abc"]
-    restart = [Command(6, Custom(call, by=("a",))), started(7, "a"), Value(8, "a", "leader", "a")]
+    restart: list[Record] = [Command(6, Custom(call, by=("a",))), started(7, "a"), Value(8, "a", "leader", "a")]
     run = history(votes, [crash(5, name) for name in f"a{down}"], restart)
     assert (
         at_the_end(covered(run, replace(POLLED, disturbing=("look",), resetting_voters=("repair",)))).is_reached(
