@@ -125,7 +125,7 @@ class _RemovalIsShown(ViewPromise):
         return [_Ban(span, removal, self._news_of(removal)) for span, removal in spans if span and span.seconds > 0]
 
     def _misses_restart(self, removal: Removal) -> bool:
-        """Whether the sender cannot have heard of the member's last start. It then removes an earlier process."""
+        """Whether others can know of the member's last start, but the sender cannot. It removes an older process."""
         started = [each for each in self.world.by_member.get(removal.member, ()) if each.began <= removal.at]
         if len(started) < 2:
             return False
@@ -138,7 +138,7 @@ class _RemovalIsShown(ViewPromise):
             found = [agent for agent in witnesses & epoch.gossiping if self._sender_knows(removal, agent, epoch)]
             if removal.sender in epoch.links.reached_from(found, epoch.gossiping):
                 return False
-        return True
+        return not witnesses.isdisjoint(self.review.epochs.at(removal.at).up)
 
     def _sender_knows(self, removal: Removal, agent: str, epoch: Epoch) -> bool:
         """Whether an agent is the sender, or the sender lists it as alive during an epoch, before the removal."""

@@ -14,7 +14,7 @@ from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.judge import judge
 from moot.lab.runs.results import Result
-from tests.support.runs import POLLED, at_the_end, covered, crash, fault, history, life, pause, saw, started
+from tests.support.runs import POLLED, at_the_end, covered, crash, fault, history, life, pause, prune, saw, started
 
 FOR_GOOD = 9999
 
@@ -131,6 +131,14 @@ def test_a_member_that_is_still_starting_may_miss_a_leave(ready_at: float, expec
     leave: list[Record] = [life(20, "b", "leaving"), life(21, "b", "left"), saw(21, "a", "b", "left")]
     views = [saw(26, "c", "a", "alive"), saw(26, "c", "b", "failed"), saw(26, "c", "c", "alive")]
     assert failures(history(start, leave, views, end=300), Expect(check="left-stays-left")) == expected
+
+
+@pytest.mark.parametrize(("isolated", "expected"), [("a", []), ("c", ["zombie"])])
+def test_a_restart_outdates_a_prune_only_if_a_peer_can_know_of_it(isolated: str, expected: list[str]) -> None:
+    restart = [crash(5, "c"), *others_saw(8, "failed"), started(12, "c"), crash(13, "c")]
+    pruned = [prune(20, "c"), saw(20.1, "a", "c", "none")]
+    run = history(fault(10, 25, f"cut {isolated}"), restart, pruned, end=300)
+    assert failures(run, Expect(check="zombie", lenient=True)) == expected
 
 
 def slow_start(joined_at: float, **result: object) -> History:
