@@ -11,7 +11,7 @@ size = 5
 [[step]]
 at = "2s"                      # time since the members first agreed; use `after` for time since the previous step
 do = "partition 1,2 3-5"       # an operation, or a list of operations
-for = "20s"                    # the operation is undone after this time
+for = "20s"                    # the operation is undone after this time, and then the next step follows
 
 [[step]]
 until = "agreed"               # or "3 failed", "3 gone", "groups 2"
@@ -25,7 +25,7 @@ within = "60s"
 The simulator and real agents run the same files. `moot.lab.runs.scenario_file` reads and writes them.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, Literal, Self, TypeAlias
 
 from msgspec import Struct, field
@@ -46,9 +46,9 @@ class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A step's start time."""
 
     at: Seconds | None = None
-    """The start time, counted from when the members first agreed."""
+    """The start time, counted from when the members first agreed. The previous step's `for` does not delay it."""
     after: Seconds = 0.0
-    """The start time, counted from the previous step, even if its fault is still active."""
+    """The start time, counted from the end of the previous step."""
 
     def __post_init__(self) -> None:
         if self.at is not None and self.after:
@@ -64,6 +64,11 @@ class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         """The value of `at` or `after`, whichever is set."""
         return self.after if self.at is None else self.at
 
+    @property
+    def duration(self) -> float:
+        """The least time between the step's start and its end."""
+        return 0.0
+
     def due(self, began: float, previous: float) -> float:
         """The step's start, if the first step could start at `began`, and the previous one ended at `previous`."""
         return round(previous + self.after if self.at is None else max(previous, began + self.at), TIME_DIGITS)
@@ -78,12 +83,23 @@ class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
     do: tuple[Operation, ...]
     """An operation, or a list of operations, each of which waits for the one before it."""
     lasts: Seconds | None = field(default=None, name="for")
-    """Undo each operation after this time. Other faults stay, and one that it replaced returns."""
+    """The step takes this long, and then undoes its operations. Other faults stay, and a replaced one returns."""
+    background: bool = False
+    """If true, the next step follows at once, while the time of `for` runs."""
     lenient: bool = False
     """If true, an operation that fails or is refused, such as `kill` of a dead member, does not fail the run.
     A fault for a protocol or a port that the program never uses does not make the run inconclusive."""
     optional: bool = False
     """If true, an operation that the program or the network lacks is omitted. Otherwise the scenario is skipped."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        if self.background and self.lasts is None:
+            raise InvalidField("background", "needs `for`; without that, the next step follows at once anyway")
+
+    @property
+    def duration(self) -> float:
+        return 0.0 if self.background or self.lasts is None else self.lasts
 
     @property
     def needed_values(self) -> list[str]:
@@ -123,11 +139,24 @@ class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
         if not self.lasts:
             raise InvalidField("for", "must be above zero")
 
+    @property
+    def duration(self) -> float:
+        return self.lasts
+
 
 AnyStep: TypeAlias = Step | Wait | RandomFaults
 Expected: TypeAlias = Literal["holds", "violated"]
 Need: TypeAlias = Literal["udp", "tcp", "events", "memberlist"]
 """The members listen on this transport, reveal the user events that they receive, or speak memberlist's protocol."""
+
+
+def schedule(steps: Iterable[AnyStep]) -> Iterator[tuple[float, AnyStep]]:
+    """Yield each step with its start time, if each operation finishes, and each goal is reached, at once."""
+    start = end = 0.0
+    for step in steps:
+        start = step.due(0.0, end if step.at is None else start)
+        end = start + step.duration
+        yield start, step
 
 
 class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -194,8 +223,7 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     @property
     def least_seconds(self) -> float:
         """How long the run takes if each operation finishes, and each goal is reached, at once."""
-        now = end = 0.0
-        for step in self.steps:
-            now = step.due(0.0, now) + (step.lasts if isinstance(step, RandomFaults) else 0.0)
-            end = max(end, now + (step.lasts or 0.0) if isinstance(step, Step) else now)
-        return end + self.settle
+        ends = (
+            start if isinstance(step, Wait) else start + (step.lasts or 0.0) for start, step in schedule(self.steps)
+        )
+        return max(ends, default=0.0) + self.settle

@@ -1,5 +1,7 @@
 """Plays a scenario as calls of a session, on real agents or simulated ones."""
 
+from typing import NamedTuple
+
 from msgspec.structs import replace
 
 from moot.gossip.durations import format_duration
@@ -13,7 +15,15 @@ from moot.lab.model.scenario import TIME_DIGITS, Scenario, Step, Wait
 from moot.lab.runs.judge import judge
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.results import Result
+from moot.lab.session.injections import Injection
 from moot.lab.session.session import Session
+
+
+class _StepEnd(NamedTuple):
+    """A step ends once this time has come, and these injections are undone."""
+
+    earliest: float = 0.0
+    injections: tuple[Injection, ...] = ()
 
 
 class Player:
@@ -32,14 +42,19 @@ class Player:
         """Run all steps, wait for the last undo and the last request, and then let the cluster settle."""
         session = self._session
         began = session.now
+        end = _StepEnd()
         for step in expand_random_steps(self._scenario, self._seed, list(session.members())).steps:
+            if step.at is None:
+                self._wait_for(end)
             # A fault that began late still lasts its full time, so a step that should follow its undo waits for it.
             undos = [actual for planned, actual in self._undos if step.at is not None and planned <= step.at]
             session.sleep_until(max([step.due(began, session.now), *undos]))
             if isinstance(step, Wait):
                 session.until(step.until, step.within)
+                end = _StepEnd()
             elif isinstance(step, Step):
-                self._run_step(step)
+                end = self._run_step(step)
+        self._wait_for(end)
         session.finish()
         if self._scenario.settle:
             session.report(f"observing for {format_duration(self._scenario.settle)}")
@@ -56,23 +71,33 @@ class Player:
         """A copy of the session's history that names the scenario and the seed."""
         return replace(history, scenario=self._scenario.name, seed=self._seed)
 
-    def _run_step(self, step: Step) -> None:
+    def _wait_for(self, end: _StepEnd) -> None:
+        self._session.sleep_until(end.earliest)
+        for injection in end.injections:
+            self._session.wait_for_undo(injection)
+
+    def _run_step(self, step: Step) -> _StepEnd:
         """Run the operations in order. The last stays in the background, where a later step can interrupt it."""
+        began = self._session.now
+        injections = []
         for number, operation in enumerate(step.do, 1):
             undo_at = None
             if step.lasts is not None and inverse(operation) is not None:
                 undo_at = self._session.now + step.lasts
                 if step.at is not None:
                     self._undos.append((round(step.at + step.lasts, TIME_DIGITS), undo_at))
-            self._run(operation, step, undo_at, background=number == len(step.do))
+            if injection := self._run(operation, step, undo_at, background=number == len(step.do)):
+                injections.append(injection)
+        return _StepEnd(began + step.duration, tuple(injections)) if step.duration else _StepEnd()
 
-    def _run(self, operation: Operation, step: Step, undo_at: float | None, *, background: bool) -> None:
+    def _run(self, operation: Operation, step: Step, undo_at: float | None, *, background: bool) -> Injection | None:
         session = self._session
         text = format_operation(without_key(operation))
         try:
             if undo_at is not None:
-                session.inject(operation, undo_at=undo_at, lenient=step.lenient, background=background)
-            elif background:
+                _, injection = session.inject(operation, undo_at=undo_at, lenient=step.lenient, background=background)
+                return injection
+            if background:
                 session.begin(operation, lenient=step.lenient)
             else:
                 session.do(operation, lenient=step.lenient)
@@ -87,3 +112,4 @@ class Player:
         except GossipError as error:  # the interpreter has recorded this
             if not isinstance(operation, Request):  # the session reports those, also from the background
                 session.report(f"{text}: {error}")
+        return None

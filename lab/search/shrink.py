@@ -10,7 +10,7 @@ from moot.lab.model import operations as op
 from moot.lab.model.operations import Operation
 from moot.lab.model.outlook import Outlook
 from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Scenario, Step
+from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Scenario, Step, schedule
 from moot.lab.model.selectors import CLONE, original_of
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs import scenario_file
@@ -39,12 +39,11 @@ def guesses(scenario: Scenario, failure: Failure, formed_at: float) -> Iterator[
 
     They lack the steps that came too late to matter, and those that concern neither the subject nor the observer.
     """
-    timely = []
-    now = formed_at
-    for index, step in enumerate(scenario.steps):
-        now = step.due(formed_at, now)  # in the run it was no earlier
-        if now <= failure.since or _is_repair(step):
-            timely.append(index)
+    timely = [
+        index
+        for index, (earliest, step) in enumerate(schedule(scenario.steps))
+        if formed_at + earliest <= failure.since or _is_repair(step)
+    ]
     symptom = failure.symptom
     casts = [{symptom.subject}, {symptom.subject, symptom.observer}] if symptom else []
     choices = [[index for index in timely if _concerns(scenario, index, members)] for members in casts]
@@ -124,7 +123,7 @@ def _is_valid(scenario: Scenario) -> bool:
 
 
 def _keeping(scenario: Scenario, indexes: Sequence[int]) -> Scenario:
-    """Keep some steps. A removed step passes its wait on, so that whatever had time to happen still has."""
+    """Keep some steps. A removed step passes its time on, so that whatever had time to happen still has."""
     steps: list[AnyStep] = []
     waits = []
     for index, step in enumerate(scenario.steps):
@@ -133,6 +132,8 @@ def _keeping(scenario: Scenario, indexes: Sequence[int]) -> Scenario:
             wait = round(sum(waits), TIME_DIGITS) if steps else waits[0]
             steps.append(step if step.at is not None else step.with_delay(wait))
             waits = []
+        else:
+            waits.append(step.duration)
     return replace(scenario, steps=tuple(steps))
 
 

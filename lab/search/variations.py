@@ -12,7 +12,7 @@ from moot.gossip.errors import ConfigError
 from moot.lab.model import operations as op
 from moot.lab.model.goals import HasStatus, HasValue
 from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step
+from moot.lab.model.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step, schedule
 from moot.lab.model.selectors import ALL, CLONE, Selector, is_by_value, is_glob, numbered, original_of, select
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.walk import Part, Visit, final_roster, map_members, rewrite, selectors_of, walk
@@ -91,8 +91,7 @@ def _shifted(steps: Sequence[AnyStep], rng: Random) -> Iterator[AnyStep]:
     """
     previous = last_undo = shift = 0.0  # the first two assume that nothing has to wait
     has_waited = False
-    for step in steps:
-        due = step.due(0.0, previous)
+    for due, step in schedule(steps):
         idle = due - max(previous, last_undo)
         change = 0.0
         if has_waited and step.at is not None:

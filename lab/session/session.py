@@ -156,6 +156,11 @@ class Session(ABC):
         """Wait up to `within` seconds for a goal, and record the result. Raises ConfigError for a wrong selector."""
         return self._wait(goal, within, is_startup=False)
 
+    def wait_for_undo(self, injection: Injection) -> None:
+        """Let the cluster run until an injection's timed undo has finished."""
+        while injection in self._undo_times:
+            self._advance(self._undo_times[injection])
+
     def finish(self, *, early: bool = False) -> None:
         """Wait until all timed undos have run, and all requests have ended. With `early`, the undos run at once."""
         if early:

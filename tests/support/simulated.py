@@ -34,7 +34,8 @@ def failures(cluster: VirtualPool) -> set[str]:
 
 
 def do(*operations: str, after: float = 1.0, lasts: float | None = None) -> Step:
-    return Step(do=tuple(map(parse_operation, operations)), after=after, lasts=lasts)
+    """A step that the next one follows at once, even if it `lasts`."""
+    return Step(do=tuple(map(parse_operation, operations)), after=after, lasts=lasts, background=lasts is not None)
 
 
 def wait(goal: str, *, after: float = 0.0, within: float = 60.0) -> Wait:

@@ -34,6 +34,7 @@ dead_node_reclaim_time = "200ms"
 [[step]]
 do = ["event deploy one by 1", "event deploy two by 2", "key install second by 1", "partition 1,2 3,4"]
 for = "500ms"
+background = true
 lenient = true  # the partition can overtake the key, and 4 is killed before it can confirm
 [[step]]
 after = "600ms"
@@ -57,6 +58,7 @@ until = "2 left"
 do = ["flood 1", "join 3 1"]
 lenient = true  # on a busy machine, the restart can overtake the join
 for = "500ms"
+background = true
 [[step]]
 after = "1s"
 do = "restart 1"
@@ -85,6 +87,7 @@ until = "1 failed"
 [[step]]
 do = "pause 4"
 for = "500ms"
+background = true
 [[step]]
 after = "1s"
 do = "force-leave 1 by 3"

@@ -12,6 +12,7 @@ from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.scenario import Expect, RandomFaults, Step, Wait
 from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
 from moot.lab.model.waiting import GoalCheck
+from moot.lab.runs import scenario_file
 from moot.lab.runs.judge import judge
 from moot.lab.runs.nemesis import KINDS, expand_random_steps
 from moot.lab.runs.simulated import run
@@ -86,6 +87,29 @@ def test_operations_are_undone_when_their_time_is_over() -> None:
         "moot-3 resumed",
         "ended loss 10%",
     ]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "start"),
+    [
+        ('do = "cut 1", for = 5', "after = 0", 5),
+        ('do = "cut 1", for = 5', "after = 1", 6),
+        ('do = "cut 1", for = 5', "at = 2", 2),
+        ('do = "cut 1", for = 5, background = true', "after = 1", 1),
+        ('do = "event x", for = 5', "after = 0", 5),
+    ],
+)
+def test_a_step_with_for_takes_that_long(first: str, second: str, start: float) -> None:
+    scenario = scenario_file.load(f'name = "x"\nstep = [{{ {first} }}, {{ {second}, do = "loss 1%", for = 9 }}]')
+    history = run(scenario, 1).history
+    assert history.of(FaultBegan)[-1].at - history.of(Waited)[0].at == pytest.approx(start)
+    assert scenario.least_seconds == start + 9
+
+
+def test_the_next_step_waits_for_an_undo_that_is_late() -> None:
+    late = replace(do("leave 2", "pause 3", lasts=5.0), background=False)
+    history = run(scenario_of(late, do("kill 3", after=0.0)), 1).history
+    assert lives(history, "moot-3") == ["started", "paused", "resumed", "killed"]
 
 
 def test_commands_have_a_result_or_an_error() -> None:

@@ -226,6 +226,12 @@ def test_a_variation_keeps_the_order_of_steps_and_undos(timed: list[Step | Wait]
     assert len({randomize(scenario, seed).least_seconds for seed in range(6)}) > 1
 
 
+@pytest.mark.parametrize(("background", "after"), [(False, 12.0), (True, 2.0)])
+def test_a_removed_step_passes_its_time_on(background: bool, after: float) -> None:
+    scenario = scenario_of(do("kill 3"), replace(do("cut 1", lasts=10.0), background=background), do("start 3"))
+    assert (do("kill 3"), do("start 3", after=after)) in [each.steps for each in reductions(scenario, thorough=False)]
+
+
 def test_an_expected_violation_is_not_a_finding() -> None:
     scenario = scenario_of(do("kill 9"), expects=(Expect(check="commands", verdict="violated"),))
     assert failures_of(run(scenario, 1)) == []
