@@ -4,8 +4,9 @@
 If a test fails, its report shows the operations and final views of all real clusters, and their runs are kept.
 """
 
+import inspect
 import shutil
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -72,7 +73,7 @@ def _moot_failed_runs(request: pytest.FixtureRequest) -> Iterator[None]:
 
 
 @pytest.fixture
-def moot_blocking_cluster(request: pytest.FixtureRequest) -> "Iterator[BlockingCluster]":
+def moot_cluster(request: pytest.FixtureRequest) -> "Iterator[BlockingCluster]":
     """A `moot.testing.BlockingCluster` whose agents have all seen each other."""
     from moot.lab.testing.processes import BlockingCluster
 
@@ -82,11 +83,21 @@ def moot_blocking_cluster(request: pytest.FixtureRequest) -> "Iterator[BlockingC
 
 
 @pytest.fixture
-def moot_cluster(moot_blocking_cluster: "BlockingCluster") -> "LocalCluster":
-    """A `moot.testing.LocalCluster` that wraps `moot_blocking_cluster` for trio or asyncio tests."""
+def moot_async_cluster(request: pytest.FixtureRequest) -> "LocalCluster":
+    """A `moot.testing.LocalCluster` that wraps `moot_cluster` for trio or asyncio tests."""
     from moot.lab.testing.asynchronous import LocalCluster
 
-    return LocalCluster.of(moot_blocking_cluster)
+    if not _is_async(request.function):
+        pytest.fail(
+            f"{request.node.name} is not async, so it cannot await moot_async_cluster; use moot_cluster",
+            pytrace=False,
+        )
+    return LocalCluster.of(request.getfixturevalue("moot_cluster"))
+
+
+def _is_async(test: Callable[..., object]) -> bool:
+    """Plugins may have wrapped the test in a plain function that runs their event loop."""
+    return inspect.iscoroutinefunction(inspect.unwrap(test, stop=inspect.iscoroutinefunction))
 
 
 @pytest.fixture

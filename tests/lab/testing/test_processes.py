@@ -136,9 +136,9 @@ import os, signal, pytest
 from moot.testing import BlockingCluster, LocalCluster
 
 @pytest.mark.moot(1)
-def test_fixture(moot_blocking_cluster):
-    moot_blocking_cluster.do("event deploy")
-    moot_blocking_cluster.until("1 failed", within=0)
+def test_fixture(moot_cluster):
+    moot_cluster.do("event deploy")
+    moot_cluster.until("1 failed", within=0)
 
 def test_dead_cluster():
     with BlockingCluster(1) as cluster:
@@ -153,7 +153,11 @@ async def test_async():
     pytest.fail("after the block")
 
 @pytest.mark.moot(1)
-def test_that_passes(moot_blocking_cluster): ...
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_that_passes(moot_async_cluster): ...
+
+def test_plain(moot_async_cluster): ...
 """
 
 
@@ -163,7 +167,8 @@ def test_the_report_of_a_failed_test_has_the_operations_the_views_and_the_path_o
     (tmp_path / "test_failing.py").write_text(FAILING_TESTS)
     command = [sys.executable, "-m", "pytest", "-q", "--basetemp=runs", "test_failing.py"]
     report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
-    assert "3 failed, 1 passed" in report
+    assert "3 failed, 1 passed, 1 error" in report
+    assert "test_plain is not async, so it cannot await moot_async_cluster; use moot_cluster" in report
     runs = sorted(tmp_path.glob("runs/moot-run[0-9]"))
     assert len(runs) == report.count("\nFinal views:") == 3
     assert " s  event deploy by moot-1\nFinal views:\n  view of moot-1: moot-1 alive\n" in report
