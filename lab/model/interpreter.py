@@ -42,9 +42,9 @@ from moot.lab.model.operations.keys import without_key
 from moot.lab.model.operations.result import OperationResult
 from moot.lab.model.operations.syntax import format_operation
 from moot.lab.model.pools import Pools
-from moot.lab.model.preconditions import checked
+from moot.lab.model.preconditions import checked, narrowed
 from moot.lab.model.roster import Roster
-from moot.lab.model.selectors import ALL, CLONE, original_of, value_names
+from moot.lab.model.selectors import ALL, CLONE, original_of, starts_from_all, value_names
 from moot.lab.model.spec import ClusterSpec
 from moot.lab.model.values import CurrentValues, Reporter, no_values
 from moot.lab.model.views import Views
@@ -377,6 +377,7 @@ class Interpreter:
         async with self._turn(job):
             if isinstance(job.operation, op.Fault | op.Add):
                 self._backend.check(job.operation)  # the members or the faults may have changed while it waited
+            self._narrow_all(job)
             job.operation = checked(job.operation, self._backend.state, self._is_leaving, self._repairable(job))
             if isinstance(job.operation, Removal):
                 self._choose_sender(job, job.operation)
@@ -401,6 +402,13 @@ class Interpreter:
         if job.watch is not None and job.error is None:
             lag = self._backend.coverage(job.watch.sender).interval  # of a view that is polled
             await self._scheduler.until(job.watch.has_settled, PATIENCE + lag)
+
+    def _narrow_all(self, job: _Job) -> None:
+        """Let `all` mean the members to which the operation applies, also in its undo. Raises Refused."""
+        if isinstance(job.given, op.MemberOperation) and starts_from_all(job.given.members):
+            applicable = narrowed(job.operation, self._backend.state, self._is_leaving)
+            if applicable != job.operation:
+                job.given = job.operation = applicable
 
     def _repairable(self, job: _Job) -> list[str]:
         """The members that can carry out a `call` while they are down: it names them, and is a command."""

@@ -1,13 +1,16 @@
 """Predicts the state of a cluster's processes and links, so that a plan has only operations that make sense."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from moot.lab.model import operations as op
 from moot.lab.model.backend import ProcessState
 from moot.lab.model.connectivity import Connectivity
+from moot.lab.model.errors import Refused
 from moot.lab.model.operations import Operation
 from moot.lab.model.operations.faults import ActiveFaults, apply, changes_of, place_of
+from moot.lab.model.preconditions import narrowed
 from moot.lab.model.selectors import CLONE, LEADER
 from moot.lab.model.world.fates import Fate
 
@@ -99,6 +102,13 @@ class Outlook:
                 self._states |= dict.fromkeys(self.in_state(ProcessState.PAUSED), ProcessState.RUNNING)
             case _ if isinstance(operation, op.Fault | op.Heal):
                 self._faults = apply(self._faults, operation)
+
+    def apply_where_possible(self, operation: Operation) -> None:
+        """Like `apply`, but only for the members that are in the right state, as with `resume all`."""
+        with suppress(Refused):
+            self.apply(
+                narrowed(operation, lambda name: self._states.get(name, ProcessState.RUNNING), lambda _: False)
+            )
 
     def heals(self) -> list[Operation]:
         """The operations that would each undo one fault."""

@@ -12,6 +12,29 @@ from moot.lab.model.errors import Refused
 StateOf: TypeAlias = Callable[[str], ProcessState]
 
 
+def narrowed(operation: op.Operation, state_of: StateOf, is_leaving: Callable[[str], bool]) -> op.Operation:
+    """Leave out the members to which an operation on processes does not apply. Raises Refused if none remains."""
+    match operation:
+        case op.Kill():
+            states, wanted = {ProcessState.RUNNING, ProcessState.PAUSED}, "is running or paused"
+        case op.Pause():
+            states, wanted = {ProcessState.RUNNING}, "is running"
+        case op.Leave():
+            states, wanted = {ProcessState.RUNNING}, "is running and not leaving yet"
+        case op.Resume():
+            states, wanted = {ProcessState.PAUSED}, "is paused"
+        case op.Start():
+            states, wanted = {ProcessState.ENDED}, "has exited; use `restart`"
+        case _:
+            return operation
+    members = [name for name in operation.members if state_of(name) in states]
+    if isinstance(operation, op.Leave):
+        members = [name for name in members if not is_leaving(name)]
+    if not members:
+        raise Refused(f"none of the selected members {wanted}")
+    return replace(operation, members=tuple(members))
+
+
 def checked(
     operation: op.Operation, state_of: StateOf, is_leaving: Callable[[str], bool], repairable: Sequence[str] = ()
 ) -> op.Operation:

@@ -49,6 +49,11 @@ def is_by_value(item: str) -> bool:
     return "=" in item or item.removeprefix("!") == LEADER
 
 
+def starts_from_all(selector: Selector) -> bool:
+    """Whether a selector names no member except to exclude it, like `all`, `all,!3` and `!3`."""
+    return all(item in ALL or item.startswith("!") for item in selector)
+
+
 def is_glob(item: str) -> bool:
     return not set(item).isdisjoint("*?[")
 

@@ -150,7 +150,7 @@ def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()
         else:
             steps.append(delayed)
             for operation in changes[number]:
-                outlook.apply(operation)
+                outlook.apply_where_possible(operation)
     return replace(scenario, steps=tuple(steps))
 
 

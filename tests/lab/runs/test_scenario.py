@@ -77,6 +77,13 @@ def test_a_pending_join_does_not_restart_a_killed_member() -> None:
     assert lives(run(scenario, 1).history, "moot-2")[-1] == "killed"
 
 
+def test_random_faults_know_that_resume_all_starts_no_member() -> None:
+    steps = do("kill 2"), do("pause all"), do("resume all"), RandomFaults(faults=("restart",), lasts=100.0)
+    drawn = expand_random_steps(scenario_of(*steps, size=3), 1).steps[3:]
+    restarts = {format_operation(step.do[0]) for step in drawn if isinstance(step, Step)}
+    assert restarts == {"restart moot-1", "restart moot-3"}
+
+
 def test_operations_are_undone_when_their_time_is_over() -> None:
     steps = do("loss 10%", lasts=5.0), do("slow 2 1s", lasts=1.0), do("pause 3", lasts=1.0), do("event x", after=2.0)
     assert [line for line in run_log(*steps) if ":" not in line] == [

@@ -213,3 +213,31 @@ def test_without_a_checker_the_standing_promises_judge(monkeypatch: pytest.Monke
     no_probes(monkeypatch)
     with pytest.raises(CheckFailed, match="detection: violated"):
         check_a_pause()
+
+
+@pytest.mark.parametrize(
+    ("operation", "agents", "undo"),
+    [
+        ("kill all", "moot-1 moot-2", "start moot-1,moot-2"),
+        ("kill !1", "moot-2", "start moot-2"),
+        ("pause all", "moot-1", "resume moot-1"),
+        ("leave all", "moot-1", "start moot-1"),
+        ("resume all", "moot-2", ""),
+        ("start all", "moot-3", ""),
+        ("restart all", "moot-1 moot-2 moot-3", ""),
+    ],
+)
+def test_all_means_the_members_to_which_an_operation_applies(operation: str, agents: str, undo: str) -> None:
+    with SimulatedCluster(3) as cluster:
+        cluster.do("pause 2")
+        cluster.do("kill 3")
+        result = cluster.do(operation)
+    assert (result.agents, result.undo) == (agents.split(), undo)
+
+
+def test_all_needs_a_member_and_its_undo_leaves_the_others_alone() -> None:
+    with SimulatedCluster(3) as cluster:
+        cluster.do("kill 3")
+        with cluster.fault("kill all"), pytest.raises(ClusterError, match="none of the selected members is running"):
+            cluster.do("kill all")
+        assert list(cluster.views()) == ["moot-1", "moot-2"]
