@@ -2,7 +2,6 @@
 
 import gc
 import os
-import re
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -25,11 +24,11 @@ from moot.gossip.credentials import redacted, split_addresses
 
 
 class AgentCommand(click.Command):
-    """A command whose options may also start with a single dash, as in Nomad."""
+    """A command that keeps credentials out of the error for an unexpected argument."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.allow_extra_args = True  # Click's error would print them, and they may be parts of a cloud lookup
-        extra = super().parse_args(ctx, [re.sub("^-(?=[a-z][a-z])", "--", arg) for arg in args])
+        extra = super().parse_args(ctx, args)
         if extra and not ctx.resilient_parsing:
             ctx.fail(f"unexpected argument {redacted(' '.join(extra))}; put quotes around values with spaces")
         return extra

@@ -9,6 +9,7 @@ import io
 import os
 import sys
 from collections.abc import Sequence
+from itertools import takewhile
 from typing import NoReturn
 
 import click
@@ -69,6 +70,8 @@ SECTIONS: dict[str, dict[str, tuple[str, str]]] = {
 }
 """The commands under each heading of the help. Each has its module in `moot.cli`, and a line of help."""
 COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
+GROUPS = ("cluster", "chaos", "lab", "config", "keys")
+"""The commands that have subcommands."""
 EPILOG = """Commands that call an agent take its HTTP address from --address, MOOT_ADDR, the local cluster in
 MOOT_CLUSTER, NOMAD_ADDR or the only local cluster; the default is http://127.0.0.1:4646. An agent of a local cluster
 can also be given by its number or name, as in --address 3. MOOT_TOKEN is the access token. NOMAD_CACERT and the other
@@ -82,6 +85,14 @@ and never change them. They use NOMAD_TOKEN, CONSUL_HTTP_ADDR, CONSUL_HTTP_TOKEN
 class LazyGroup(click.Group):
     """A Click group that imports a command only when it is run. Help and completion use placeholders."""
 
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        match args:
+            case ["help" | "-help", *command]:
+                args = [*takewhile(lambda word: not word.startswith("-"), command), "--help"]
+            case ["version" | "-version", *_]:
+                args = ["--version"]
+        return super().parse_args(ctx, args)
+
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(self.commands)  # unsorted
 
@@ -93,8 +104,12 @@ class LazyGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         name, _, rest = super().resolve_command(ctx, args)
-        command = load_command(name) if name else None
-        return name, command, rest
+        if name is None:  # an unknown command during completion
+            return None, None, rest
+        from moot.cli.dashes import with_double_dashes  # `moot --help` does not need it
+
+        command = load_command(name)
+        return name, command, list(with_double_dashes(command, rest))
 
 
 def load_command(name: str) -> click.Command:
@@ -149,10 +164,8 @@ def run(arguments: Sequence[str] | None = None) -> int:
         error.show()
         return error.exit_code
     except click.UsageError as error:
-        if isinstance(error, click.NoSuchCommand | click.NoSuchOption) and error.possibilities:
-            error.possibilities[:] = [name for name in error.possibilities if name not in DESTRUCTIVE]
         command = error.ctx.command_path if error.ctx else "moot"
-        return _fail(f"{error.format_message()}\nTry `{command} --help`.", error.exit_code)
+        return _fail(f"{_with_suggestions(error)}\nTry `{command} --help`.", error.exit_code)
     except (click.Abort, KeyboardInterrupt):
         return INTERRUPTED
     except click.ClickException as error:
@@ -167,6 +180,21 @@ def run(arguments: Sequence[str] | None = None) -> int:
         file = f"{error.filename}: " if error.filename is not None else ""
         return _fail(f"{file}{error.strerror or error}")
     return result if isinstance(result, int) else 0
+
+
+def _with_suggestions(error: click.UsageError) -> str:
+    if isinstance(error, click.NoSuchCommand) and (found := _subcommands_named(error.command_name)):
+        return f"{error.message} Did you mean {' or '.join(f'`{command}`' for command in found)}?"
+    if isinstance(error, click.NoSuchCommand | click.NoSuchOption) and error.possibilities:
+        error.possibilities[:] = [name for name in error.possibilities if name not in DESTRUCTIVE]
+    return error.format_message()
+
+
+def _subcommands_named(name: str) -> list[str]:
+    groups = map(load_command, GROUPS)
+    return [
+        f"moot {group.name} {name}" for group in groups if isinstance(group, click.Group) and name in group.commands
+    ]
 
 
 def _fail(message: str, code: int = 1) -> int:

@@ -69,6 +69,10 @@ def check(scenario: Scenario) -> None:
 
 
 def _read_scenario(file: TomlValue, folder: Path, *, import_checkers: bool) -> Scenario:
+    if "command" in file.table() and "step" not in file.table():
+        raise Mistake(
+            ("command",), "this file is a recipe, not a scenario; try it with `moot cluster up --program FILE`"
+        )
     scenario = file.struct(
         Scenario,
         source=read_strings,

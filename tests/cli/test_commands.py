@@ -16,6 +16,7 @@ from msgspec import convert
 
 from moot.cli import main
 from moot.cli.console import STOP_SIGNALS, Interrupted, exit_on_signal
+from moot.cli.dashes import with_double_dashes
 from moot.cli.pool.events import event_line, reply_text
 from moot.http.client.api import ApiClient
 from moot.http.schema import Change, Clocks, Contact, Event, EventKind, QueryResponse, Suspicion, View
@@ -38,7 +39,28 @@ def test_every_command_explains_itself() -> None:
     assert set(main.COMMANDS) <= set(moot("--help").stdout.split())
     for name in main.COMMANDS:
         assert f"Usage: moot {name}" in moot(name, "--help").stdout
-    assert moot("--version").stdout == "moot 0.1.0\n"
+        assert isinstance(main.load_command(name), click.Group) == (name in main.GROUPS)
+    assert moot("--version").stdout == moot("version").stdout == "moot 0.1.0\n"
+    assert moot("help").stdout == moot("--help").stdout
+    assert "-d, --detach" in moot("help", "cluster", "up").stdout
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ("force-leave -prune x", "--prune x"),
+        ("members -status=alive -detailed -h", "--status=alive --detailed -h"),
+        ("keys list -json", "list --json"),
+        ("agent -server -dev", "--server --dev"),
+        ("members -name -json -json", "--name -json --json"),
+        ("event -- deploy -json", "-- deploy -json"),
+        ("cluster logs -fn 5", "logs -fn 5"),
+        ("chaos event deploy -now -json", "event deploy -now --json"),
+    ],
+)
+def test_long_options_may_have_one_dash(given: str, expected: str) -> None:
+    name, *arguments = given.split()
+    assert list(with_double_dashes(main.load_command(name), arguments)) == expected.split()
 
 
 @pytest.mark.slow
@@ -60,6 +82,10 @@ def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries(
     [
         ("membrs", "No such command 'membrs'. Did you mean 'members'?"),
         ("zzzzz", "No such command 'zzzzz'."),
+        ("up", "No such command 'up'. Did you mean `moot cluster up`?"),
+        ("cluster kill 2", "Did you mean `moot chaos kill`?"),
+        ("start", "Did you mean `moot cluster start` or `moot chaos start`?"),
+        ("members -status=(", "is not a regular expression"),
         ("join", "Missing argument 'ADDR...'"),
         ("members --status (", "is not a regular expression"),
         ("members --tag x", "'x' must be KEY=VALUE"),

@@ -31,6 +31,7 @@ _NEEDED_LINKS: Final = "WAY [udp|tcp] [port NAME]"
 _ADD_WORDS: Final = ("clients", "region", "dc", "config", "tag", "alone")
 PATH_WORDS: Final = ("binary", "config")
 """A path follows these words. It is written as `escaped` returns it."""
+_NUMBERED_MEMBERS: Final = re.compile(r"[\w,-]*\d")
 _ARROW: Final = re.compile("(<>|>|↔|→)")
 
 
@@ -93,10 +94,18 @@ def _read_blocked(kind: type[op.Cut | op.Reject], args: _Arguments) -> Operation
     return kind(links=args.links())
 
 
+def _parse_time(text: str) -> float:
+    """A delay needs its unit, because `100` is more likely to mean milliseconds than seconds."""
+    seconds = parse_seconds(text)
+    if seconds and not text[-1].isalpha():
+        raise ConfigError(f"{text} needs a unit, as in {text}ms or {text}s")
+    return seconds
+
+
 def parse_delay(text: str) -> op.Delay:
     """Parse `50ms`, `50ms±20ms` or `50ms+-20ms` into a delay on all links. Raises ConfigError."""
     delay, _, variation = text.replace("+-", "±").partition("±")
-    return op.Delay(parse_seconds(delay), parse_seconds(variation or "0"))
+    return op.Delay(_parse_time(delay), _parse_time(variation or "0"))
 
 
 def _read_delay(args: _Arguments) -> op.Delay:
@@ -127,7 +136,7 @@ def _read_partition(args: _Arguments) -> op.Partition:
 
 
 def _read_slow(args: _Arguments) -> op.Slow:
-    return op.Slow(args.members(), 0.0 if args.flag("off") else parse_seconds(args.word()))
+    return op.Slow(args.members(), 0.0 if args.flag("off") else _parse_time(args.word()))
 
 
 def _read_clock(args: _Arguments) -> op.SetClock:
@@ -302,7 +311,7 @@ VERBS: Final[dict[str, Verb]] = {
     "reorder": Verb(
         f"PERCENT TIME {_LINKS}",
         "Delay some packets so that later ones overtake them; `10% 50ms` delays one in ten by 50ms.",
-        lambda args: op.Reorder(parse_share(args.word()), parse_seconds(args.word()), links=args.links()),
+        lambda args: op.Reorder(parse_share(args.word()), _parse_time(args.word()), links=args.links()),
     ),
     "slow": Verb(
         "MEMBERS DELAY|off",
@@ -352,6 +361,12 @@ VERBS: Final[dict[str, Verb]] = {
 def parse_operation(text: str) -> Operation:
     """Parse an operation. Raises ConfigError, with the correct form, if the text is invalid."""
     name, *words = text.split() or [""]
+    if name in ("sleep", "wait"):
+        time = words[0] if words else "10s"
+        raise ConfigError(
+            f'there is no operation {name!r}; in a scenario, give the next step `after = "{time}"`, '
+            "or set `settle` to wait at the end"
+        )
     if name not in VERBS:
         raise ConfigError(f"there is no operation {name!r}; choose from {', '.join(sorted(VERBS))}")
     args = _Arguments(words)
@@ -360,8 +375,18 @@ def parse_operation(text: str) -> Operation:
         if args.rest:
             raise _WrongForm
     except _WrongForm:
-        raise ConfigError(f"write it as: {name} {VERBS[name].arguments}".strip()) from None
+        raise ConfigError(f"write it as: {_correct_form(name, words)}") from None
     return operation
+
+
+def _correct_form(verb: str, words: Sequence[str]) -> str:
+    """The form of a verb's arguments, or the corrected text if the words are members that lack their commas."""
+    form = VERBS[verb].arguments
+    needs_only_members = form.partition(" [")[0] == "MEMBERS" and verb != "clock"
+    members = [word.strip(",") for word in words]
+    if needs_only_members and len(members) > 1 and all(map(_NUMBERED_MEMBERS.fullmatch, members)):
+        return f"{verb} {','.join(members)}"
+    return f"{verb} {form}".strip()
 
 
 def format_operation(operation: Operation) -> str:

@@ -169,3 +169,8 @@ def test_any_text_is_a_scenario_or_a_config_error(text: str) -> None:
         except ConfigError:
             continue
         assert load(dump(scenario)) == scenario
+
+
+def test_a_recipe_is_recognised() -> None:
+    with pytest.raises(ConfigError, match="is a recipe, not a scenario"):
+        load('command = "service $name"')
