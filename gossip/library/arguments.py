@@ -12,6 +12,7 @@ from typing import Final
 from moot.gossip.config import PROFILES
 from moot.gossip.credentials import redacted
 from moot.gossip.errors import ConfigError
+from moot.gossip.lab_host import LAB_HOST_VARIABLE
 from moot.gossip.net.targets import ResolveError, parse_target
 from moot.gossip.serf.members import encode_tags
 from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS, PoolKind, check_own_tags
@@ -134,6 +135,8 @@ def bind_host(bind: str | None, advertise: tuple[str, int] | None, targets: Sequ
         return bind
     if advertise is not None:
         return advertise[0] if _is_loopback(advertise[0]) else "0.0.0.0"
+    if _is_loopback(lab_host := os.environ.get(LAB_HOST_VARIABLE, "")):  # so it can never expose a member
+        return lab_host
     hosts = [parse_target(target, 0)[0] for target in targets]
     if not hosts or not all(map(_is_loopback, hosts)):
         return "0.0.0.0"

@@ -11,6 +11,7 @@ import trio
 from msgspec.structs import replace
 
 from moot.gossip.errors import GossipError
+from moot.gossip.lab_host import LAB_HOST_VARIABLE
 from moot.lab.cluster.model import ClusterAgent
 from moot.lab.cluster.network import Network
 from moot.lab.cluster.network.commands import OUTPUT_MAX
@@ -179,7 +180,8 @@ class _Response:
 
 def environment_of(recipe: Recipe, variables: Variables) -> Mapping[str, str]:
     """The additional environment variables of an agent and of its commands."""
-    return {name: fill(text, variables) for name, text in recipe.environment.items()}
+    texts = {LAB_HOST_VARIABLE: "$host", **recipe.environment}
+    return {name: fill(text, variables) for name, text in texts.items()}
 
 
 def _encode_request(action: Action, address: str, variables: Variables) -> bytes:

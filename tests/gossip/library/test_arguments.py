@@ -63,6 +63,22 @@ def test_the_default_bind_address(join: list[str], advertise: str | None, expect
     assert bind_host(None, read_advertise(advertise), read_targets("join", join, "serf")) == expected
 
 
+@pytest.mark.parametrize(
+    ("lab_host", "bind", "targets", "expected"),
+    [
+        ("127.9.0.2", None, [], "127.9.0.2"),
+        ("127.9.0.2", None, ["127.9.0.1:7946"], "127.9.0.2"),
+        ("127.9.0.2", "127.0.0.1", [], "127.0.0.1"),
+        ("0.0.0.0", None, ["localhost:7946"], "127.0.0.1"),
+    ],
+)
+def test_in_the_lab_the_default_is_the_address_of_the_host(
+    lab_host: str, bind: str | None, targets: list[str], expected: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MOOT_LAB_HOST", lab_host)
+    assert bind_host(bind, None, targets) == expected
+
+
 @pytest.mark.live
 @pytest.mark.parametrize(("pool", "port"), [("serf", 7946), ("nomad", 4648)])
 def test_members_meet_at_the_default_port_and_only_the_first_needs_it(pool: PoolKind, port: int) -> None:

@@ -49,6 +49,22 @@ def test_any_shard_leads_to_the_owner_of_a_key() -> None:
         until_all_get(cluster, [1, 2], "/keys/sky", "blue")
 
 
+@needs_namespaces
+def test_a_member_needs_no_bind_address_in_the_lab(tmp_path: Path) -> None:
+    (tmp_path / "service.py").write_text(
+        "import json, pathlib, sys, time, moot\n"
+        "with moot.member(sys.argv[1], join=sys.argv[2:]) as me:\n"
+        "    while True:\n"
+        "        pathlib.Path('list').write_text(json.dumps([member.name for member in me.members()]))\n"
+        "        time.sleep(0.1)\n"
+    )
+    (tmp_path / "service.toml").write_text(
+        'command = "$python $here/service.py $name $peer"\nports.gossip = 7946\nmembers.run = "cat list"'
+    )
+    with BlockingCluster(2, program=tmp_path / "service.toml", timeout=TIMEOUT) as cluster:
+        assert cluster.views()["moot-1"]["moot-2"] == "alive"
+
+
 def test_a_write_invalidates_the_other_cache() -> None:
     with BlockingCluster(2, program=recipe("cache"), network="loopback", timeout=TIMEOUT) as cluster:
         for colour in ("blue", "grey"):
