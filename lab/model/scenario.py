@@ -88,7 +88,7 @@ class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
     """If true, the next step follows at once, while the time of `for` runs."""
     lenient: bool = False
     """If true, an operation that fails or is refused, such as `kill` of a dead member, does not fail the run.
-    A fault for a protocol or a port that the program never uses does not make the run inconclusive."""
+    A fault that gets no time, or whose protocol or port is never used, does not make the run inconclusive."""
     optional: bool = False
     """If true, an operation that the program or the network lacks is omitted. Otherwise the scenario is skipped."""
 

@@ -16,6 +16,7 @@ from moot.lab.checks.verdicts import Outcome, Verdict, unknown
 from moot.lab.model.history import History
 from moot.lab.model.history.records import Command, Ended
 from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.runs.empty_passes import empty_pass
 from moot.lab.runs.idle_faults import idle_faults
 from moot.lab.runs.results import Conclusion, Result
 from moot.lab.runs.standing import Duty, duties, promised_by_recipes
@@ -49,6 +50,9 @@ def judge(scenario: Scenario, history: History, *, trusted: bool = True) -> Resu
         undecided=tuple((duty.expect.name, each.decided_at) for duty, each in judged if each.decided_at is not None),
         open_end=next((verdict.summary for _, verdict in judged if verdict.misses_end), ""),
     )
+    has_found_nothing = result.conclusion is Conclusion.PASSED or result.outcome is Outcome.NOT_APPLICABLE
+    if has_found_nothing and (advice := empty_pass(scenario, history, review.world)):
+        return replace(result, verdicts=(*result.verdicts, (Expect(check="steps"), unknown(advice))))
     if result.conclusion is Conclusion.PASSED:
         checks = {duty.expect.check for duty, _ in judged}
         return replace(result, open_end=loose_end(review.leniently(), checks) or result.open_end)

@@ -177,9 +177,10 @@ class Session(ABC):
             goal = replace(goal, members=select_with_external(selector, list(members)))
         self.report(f"waiting until {text}, {format_duration(round(within, 1))} at most")
         began = self.now
-        is_reached = self._wait_and_report_obstacles(goal, within, is_startup=is_startup)
+        is_immediate = self._is_reached(goal, is_startup=is_startup)
+        is_reached = is_immediate or self._wait_and_report_obstacles(goal, within, is_startup=is_startup)
         obstacles = () if is_reached else tuple(self._obstacles(goal))  # none if it was reached at the last moment
-        waited = Waited(self.now, goal, self.now - began, not obstacles, is_startup, obstacles)
+        waited = Waited(self.now, goal, self.now - began, not obstacles, is_startup, obstacles, is_immediate)
         self._record(waited)
         self.report(f"{'' if waited.reached else 'not '}{text} after {format_duration(round(waited.seconds, 1))}")
         return waited

@@ -88,7 +88,7 @@ def test_ctrl_c_reaches_the_command_of_a_cluster_once(own_state_folder: Path) ->
 
 def test_ctrl_c_on_a_live_cluster_ends_all_agents_cleanly(own_state_folder: Path) -> None:
     with on_terminal("cluster", "up", "2", "--name", "t") as terminal:
-        terminal.read_until("live page: ")
+        terminal.read_until("Ctrl-C ends the cluster")
         pids = [int(pid) for pid in re.findall(r"http://\S+ +(\d+)", terminal.screen)]
         assert len(set(pids)) == 2
         assert all(map(is_running, pids))

@@ -183,13 +183,17 @@ class Command(_Record, frozen=True, tag="command"):
 
 
 class Waited(_Record, frozen=True, tag="waited"):
-    """A wait for a goal ended after `seconds`. `is_startup` marks the wait for the initial pools to form."""
+    """A wait for a goal ended after `seconds`. `is_startup` marks the wait for the initial pools to form.
+
+    `is_immediate` means that the goal was met at the first look.
+    """
 
     goal: Goal
     seconds: Time
     reached: bool
     is_startup: bool = False
     obstacles: tuple[Obstacle, ...] = ()
+    is_immediate: bool = False
 
 
 class EventSent(_Record, frozen=True, tag="event-sent"):

@@ -18,6 +18,7 @@ name = "crash"
 cluster = {size = 4}
 [[step]]
 do = ["loss 1%", "delay 1ms", "heal", "clear"]
+lenient = true
 [[step]]
 after = "8s"
 do = ["cut 3", "kill 3"]
