@@ -28,7 +28,8 @@ class Bug(enum.Enum):
 
 BUG = planted(Bug)
 FAIL_AFTER = 8.0
-FORGET_AFTER = {Bug.FORGETS_AT_ONCE: FAIL_AFTER, Bug.NO_GENERATION: float("inf"), None: 3 * FAIL_AFTER}
+FORGET_AFTER = {Bug.FORGETS_AT_ONCE: FAIL_AFTER, Bug.NO_GENERATION: float("inf"), None: 12 * FAIL_AFTER}
+"""This must outlast the latest packet. Otherwise old counters look new, and revive a dead member again and again."""
 FANOUT = 2
 
 
