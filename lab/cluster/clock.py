@@ -3,8 +3,8 @@
 The members, the history, sessions, the interpreter and delays on links are all on the cluster's clock. A scenario
 therefore means the same at every speed, and checkers need not know the speed.
 
-The lab's own work stays on the machine's clock, because it gets no faster: polls, process starts, the timeouts of
-requests, and the search for stalls. Its records are converted once, when they reach the supervisor.
+The lab's own work stays on the machine's clock, because it gets no faster: polls, process starts, and the timeouts
+of requests. Its records are converted once, when they reach the supervisor.
 """
 
 import time

@@ -27,7 +27,7 @@ RESOLUTION = 1e-6
 SAMPLE_INTERVAL = 1.0
 """Seconds between samples of an agent's metrics."""
 STALL_MIN = 0.25
-"""The shortest stall of the lab that an Overload records, in seconds."""
+"""The shortest stall of the lab that an Overload records, in seconds. Fast members lower it; see `least_stall`."""
 
 
 class _Record(Struct, frozen=True, forbid_unknown_fields=True, tag_field="t"):
@@ -300,13 +300,13 @@ class Carried(_Record, frozen=True, tag="carried"):
 class Overload(_Record, frozen=True, tag="overload"):
     """The lab itself failed during the last `seconds`, so the members are not to blame for the effects.
 
-    Either the machine or the switch stood still for that long, or the switch lost `dropped` packets that no fault
-    had selected. `clock_jump` is how far the wall clock has moved against the clock of the history, which stops while
-    the machine is suspended.
+    The machine or the switch stood still for that long, or a member waited for a core, or the switch lost `dropped`
+    packets that no fault had selected. `clock_jump` is how far the wall clock has moved against the clock of the
+    history, which stops while the machine is suspended.
     """
 
     seconds: Time
-    part: Literal["machine", "switch"]
+    part: Literal["machine", "switch", "member"]
     dropped: int = 0
     clock_jump: Time = 0.0
 
@@ -319,6 +319,8 @@ class Overload(_Record, frozen=True, tag="overload"):
             return f"the lab's switch dropped {count(self.dropped, 'packet')} at {self.began:.1f}s"
         if self.clock_jump:
             return f"the machine was suspended, or its clock was set ({self.clock_jump:+.1f}s), at {self.began:.1f}s"
+        if self.part == "member":
+            return f"a member had to wait for the CPU for {self.seconds:.1f}s at {self.began:.1f}s"
         part = "the machine" if self.part == "machine" else "the lab's switch"
         return f"{part} stood still for {self.seconds:.1f}s at {self.began:.1f}s"
 

@@ -2,6 +2,7 @@
 
 import os
 import signal
+import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,7 +12,8 @@ import pytest
 
 from moot.lab.cluster.network.namespaces.overloads import Overloads
 from moot.lab.cluster.network.namespaces.wire import WIRE_BUFFER
-from moot.lab.cluster.server.stalls import Clocks, StallWatch
+from moot.lab.cluster.server.stalls import Clocks, StallWatch, least_stall
+from moot.lab.cluster.server.starvation import Reading, Thread, ThreadTimes, starvation, thread_folders
 from moot.lab.model.history.records import Overload
 from tests.support.agents import do, run_cluster
 from tests.support.namespaces import HostSockets
@@ -46,6 +48,35 @@ def test_a_switch_that_stood_still_with_the_machine_is_not_reported_again() -> N
     for overload in (Overload(3.1, 3, "switch"), *others):
         watch.add(overload)
     assert reported == [Overload(3, 3, "machine"), *others]
+
+
+@pytest.mark.parametrize(("harmful", "is_reported"), [(1.0, False), (0.1, True)])
+def test_a_brief_stall_counts_only_for_fast_members(harmful: float, is_reported: bool) -> None:
+    reported: list[Overload] = []
+    watch = StallWatch(reported.append, iter([Clocks(0, 0, 0), Clocks(0.19, 0.19, 0)]).__next__)
+    watch.least = least_stall(harmful)
+    watch.check()
+    assert bool(reported) is is_reported
+
+
+@pytest.mark.parametrize(
+    ("waited", "peer_ran", "steady", "seconds"),
+    [(0.9, 0.1, {1, 2}, 1.0), (3.0, 0.1, {1, 2}, 3.0), (0.7, 0.1, {1, 2}, 0), (0.9, 0.1, {2}, 0), (0.9, 0.9, {1}, 0)],
+    ids=["starved", "one long wait", "only slow", "starting", "crowded by its own cluster"],
+)
+def test_a_member_is_starved_if_others_hold_its_core(
+    waited: float, peer_ran: float, steady: set[int], seconds: float
+) -> None:
+    times = {Thread(1, "a"): ThreadTimes(0.1, waited), Thread(2, "b"): ThreadTimes(peer_ran, 0)}
+    before = Reading(9, dict.fromkeys(times, ThreadTimes(0, 0)), steady)
+    expected = Overload(10, seconds, "member") if seconds else None
+    assert starvation(before, Reading(10, times, {1, 2}), cores=1) == expected
+
+
+@pytest.mark.skipif(not os.path.exists("/proc/thread-self/children"), reason="the kernel does not list children")
+def test_the_threads_of_a_member_include_those_of_its_children() -> None:
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child:
+        assert f"/proc/{child.pid}/task/{child.pid}" in thread_folders(os.getpid())
 
 
 def test_overlapping_delays_of_the_switch_are_one_stall() -> None:

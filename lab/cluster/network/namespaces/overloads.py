@@ -7,6 +7,8 @@ class Overloads:
     """Times are on the machine's monotonic clock."""
 
     def __init__(self, now: float) -> None:
+        self.least = STALL_MIN
+        """The shortest stall to report."""
         self.dropped = 0
         self._taken_at = now
         self._reported_until = now
@@ -14,7 +16,7 @@ class Overloads:
 
     def note_delay(self, due: float, now: float) -> None:
         """Note that work which was due at some time is done only now. Delays that overlap are one stall."""
-        if now - due < STALL_MIN:
+        if now - due < self.least:
             return
         began = max(due, self._reported_until)
         while self._stalls and began <= self._stalls[-1].at:
@@ -23,7 +25,7 @@ class Overloads:
 
     def take(self, now: float) -> list[Overload]:
         """The overloads since the previous call."""
-        overloads = [stall for stall in self._stalls if stall.seconds >= STALL_MIN]
+        overloads = [stall for stall in self._stalls if stall.seconds >= self.least]
         if overloads:
             self._reported_until = overloads[-1].at
         if self.dropped:

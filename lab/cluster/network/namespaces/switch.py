@@ -58,6 +58,8 @@ class SetFaults(Struct, tag=True):
     keys: list[bytes]
     speed: float
     """The speed of the cluster's clock, on which the delays are."""
+    least_stall: float
+    """The shortest stall to report, in the machine's seconds."""
 
 
 class CheckGossip(Struct, tag=True):
@@ -187,7 +189,8 @@ class Switch:
             case Plug(name, address, ports):
                 wire = Wire([socket.socket(fileno=self._new_queues.popleft()) for _ in range(2)])
                 self._plug(_Link(name, socket.inet_aton(address), ports, wire))
-            case SetFaults(faults, members, keys, speed):
+            case SetFaults(faults, members, keys, speed, least_stall):
+                self._overloads.least = least_stall
                 self._speed = speed
                 self._faults = faults
                 self._faults_of_outsiders = replace(faults, sides={})

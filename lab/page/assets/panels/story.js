@@ -78,6 +78,7 @@ function describeOverload({ part, times, seconds, dropped, jump }) {
   if (dropped) return `The lab's switch was overloaded, and dropped ${count(dropped, "packet")}`;
   if (jump) return "The machine was suspended, or its clock was set";
   const howLong = times > 1 ? `${times} times, for ${duration(seconds)} in all` : `for ${duration(seconds)}`;
+  if (part === "member") return `A member had to wait for the CPU ${howLong}`;
   return `${part === "machine" ? "The machine" : "The lab's switch"} stood still ${howLong}`;
 }
 
