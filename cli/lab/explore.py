@@ -51,7 +51,6 @@ from moot.lab.search.variations import randomize
 SIMULATED_SEEDS: Final = 1000
 REAL_SECONDS: Final = 600.0
 """The limits of a search that has neither --seeds nor --for."""
-CLUSTERS_PER_CORE: Final = 3
 FIRST_ATTEMPTS: Final = 12
 """How often `shrink` runs a scenario on real agents until it fails for the first time."""
 KNOWN_FILE: Final = "known.txt"
@@ -60,7 +59,7 @@ jobs_option = click.option(
     "--jobs",
     type=click.IntRange(1, 256),
     metavar="N",
-    help=f"Parallel runs.  [default: one per core, or {CLUSTERS_PER_CORE} per core on real members at normal speed]",
+    help="Parallel runs.  [default: one per core, or as many real clusters as the machine has room for]",
 )
 
 
@@ -74,8 +73,7 @@ class _Setting(NamedTuple):
 
     def runner(self) -> AbstractContextManager[runners.Runner]:
         if self.programs:
-            per_core = CLUSTERS_PER_CORE if self.speed == 1 else 1  # a faster clock needs more CPU time
-            return runners.real_agents(self.jobs or per_core * CORES, self.dask, self.speed)
+            return runners.real_agents(self.jobs, self.dask, self.speed)
         return runners.simulator(self.jobs or CORES, self.dask)
 
     def check(self, scenarios: Sequence[Scenario]) -> str:
@@ -266,8 +264,9 @@ def _conclude(
         echo(f"  first {category} run: {reason}")
     for name, hits in known.items():
         echo(f"  known: {name}, in {hits} of {runs}" + (f"; intended: {reasons[name]}" if reasons[name] else ""))
-    for finding, file, report in new:
-        print_finding(finding, file, report, [f"{finding.hits} of {runs}"])
+    for family in dict.fromkeys(finding.family for finding, _, _ in new):
+        for index, (finding, file, report) in enumerate(each for each in new if each[0].family == family):
+            print_finding(finding, file, report, [f"{finding.hits} of {runs}"], is_variant=index > 0)
 
 
 @click.command("shrink")

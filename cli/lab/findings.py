@@ -74,7 +74,6 @@ def follow(search: Search, seconds: float, file_of: Callable[[Finding], Path | N
     """Run a search with progress on stderr. Each smaller scenario is saved at once, if its finding has a file."""
     progress = _Progress(seconds)
     saved: dict[str, Example] = {}
-    slots = search.slots
     has_warned = False
     try:
         for _ in search.run(seconds):
@@ -90,9 +89,6 @@ def follow(search: Search, seconds: float, file_of: Callable[[Finding], Path | N
             if not has_warned and Category.INVALID in search.doubts:
                 has_warned = True
                 progress.announce(f"a run was invalid: {search.doubts[Category.INVALID]}")
-            if search.slots < slots:
-                slots = search.slots
-                progress.announce(f"the machine is overloaded; going on with {text.count(slots, 'run')} at a time")
             progress.show(search)
     finally:
         progress.erase()
@@ -113,6 +109,7 @@ class _Progress:
             parts[0] += f" ({invalid} invalid)"
         if search.shrinking_runs:
             parts.append(f"{text.count(search.shrinking_runs, 'run')} for shrinking")
+        parts.append(f"{search.running} running")
         if self._deadline < inf:
             parts.append(f"{go_duration(max(0, ceil(self._deadline - now)))} left")
         if self._is_terminal:
@@ -180,14 +177,24 @@ def command_for(finding: Finding, file: Path) -> str:
     return shlex.join(words)
 
 
-def print_finding(finding: Finding, file: Path, report: Path, remarks: list[str]) -> None:
-    """Print a finding's title, how often it failed, its story, and how to repeat it."""
+def print_finding(
+    finding: Finding, file: Path, report: Path, remarks: list[str], *, is_variant: bool = False
+) -> None:
+    """Print a finding's title, how often it failed, its story, and how to repeat it.
+
+    A variant goes under the heading of the finding before it, without a story.
+    """
     case = finding.smallest
     rate = (
         f"this case in {case.failed_repeats} of {case.repeats} repeats"
         if case.repeats
         else "this case was not run again"
     )
+    if is_variant:
+        echo(f"  also as {finding.name}    {'; '.join([*remarks, rate])}")
+        echo(f"    {command_for(finding, file)}")
+        echo(f"    report: {report}")
+        return
     title = click.style(text.printable(title_of(finding.example)), bold=True)
     click.echo(f"\n{title}    {'; '.join([*remarks, rate])}")
     story = story_of(finding.example)
@@ -202,6 +209,7 @@ def finding_json(finding: Finding, file: Path, report: Path) -> dict[str, object
     case = finding.smallest
     return {
         "name": finding.name,
+        "family": finding.family,
         "title": title_of(finding.example),
         "runs": finding.hits,
         "repeats": case.repeats,

@@ -330,4 +330,5 @@ def _evidence(mistake: Mistake, term: Term, deadline: float) -> Evidence:
     text = f"{evidence.text}, {took(at - cause.at)} after {cause.text}"
     if mistake.span.ended < inf:
         text += f", and for {took(mistake.span.ended - at)} more"
+        evidence = replace(evidence, lasted=mistake.span.seconds)
     return replace(evidence, at=at, text=text)

@@ -271,7 +271,8 @@ class AtMost(Checker):
         ]
         symptom = Symptom((unsure or processes)[-1].agent, self.name, Truth.RUNNING, Claim.REPEATED)
         text = f"{agents} had the {self.name} {self.equals!r}, for {took(span.seconds)}"
-        return Evidence(span.began, text, symptom=symptom)
+        lasted = span.seconds if span.ended < review.world.end else None
+        return Evidence(span.began, text, symptom=symptom, lasted=lasted)
 
 
 def _has_unique_names(world: World, span: Span) -> bool:

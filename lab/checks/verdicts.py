@@ -42,6 +42,8 @@ class Evidence(Struct, frozen=True):
     text: str
     record: Record | None = None
     symptom: Symptom | None = None
+    lasted: float | None = None
+    """For how many seconds the problem lasted, if it is known to have ended."""
 
 
 class Verdict(Struct, frozen=True):

@@ -1,10 +1,14 @@
 """A violation as data: what was true of a subject, and what an observer claimed instead."""
 
 import enum
+from typing import Final
 
 from msgspec import Struct
 
 from moot.lab.model.views import Status
+
+TEMPORARILY: Final = "-temporarily"
+"""The end of a finding's name if its symptom has soon gone away."""
 
 
 class Truth(enum.StrEnum):

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
+from moot.lab.model.symptoms import TEMPORARILY
 from moot.lab.programs.recipe.file import load_recipe
 
 _OF_ANY_PROGRAM: Final = {
@@ -22,4 +23,5 @@ def intended_findings(program: str) -> Mapping[str, str]:
     """The reason for each such finding, by its name. `program` is a name or the path of a recipe."""
     if program == "moot":
         return {}
-    return _OF_SERF if program == "serf" or load_recipe(program).speaks_serf else _OF_ANY_PROGRAM
+    lasting = _OF_SERF if program == "serf" or load_recipe(program).speaks_serf else _OF_ANY_PROGRAM
+    return {name + ending: reason for name, reason in lasting.items() for ending in ("", TEMPORARILY)}

@@ -1,16 +1,18 @@
 """The failures of a run, and their names.
 
 One checker covers several bugs, and one bug shows in many scenarios. So a search tells failures apart only by their
-symptom and by what last happened to the member, as in `running-as-leaving-after-pause`. A crash is named after its
-message.
+symptom and by what last happened to the member, as in `running-as-leaving-after-pause`. If the symptom has soon gone
+away, the name ends in `-temporarily`. A crash is named after its message.
 """
 
 import re
 from collections.abc import Iterator, Sequence
+from math import inf
 from typing import Final
 
 from msgspec import Struct
 
+from moot.lab.checks.convergence import REPAIR_TIME
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.model import operations as op
@@ -18,9 +20,12 @@ from moot.lab.model.goals import Groups, HasStatus, HasValue
 from moot.lab.model.history.records import RESOLUTION, Ended, Life, Seen, Waited
 from moot.lab.model.scenario import Expect
 from moot.lab.model.selectors import ALL
-from moot.lab.model.symptoms import Claim, Symptom, Truth
+from moot.lab.model.symptoms import TEMPORARILY, Claim, Symptom, Truth
+from moot.lab.model.views import GONE, Status
 from moot.lab.model.world import World
 from moot.lab.model.world.fates import fate_of, latest_fate
+from moot.lab.model.world.processes import Span
+from moot.lab.runs.judge import review_of
 from moot.lab.runs.library import file_name
 from moot.lab.runs.results import Result
 
@@ -63,7 +68,13 @@ class Failure(Struct, frozen=True):
     @property
     def family(self) -> str:
         """The name without the member's fate."""
-        return self.symptom.name if self.symptom and self.name.startswith(self.symptom.name) else self.name
+        if self.symptom is None or not self.name.startswith(self.symptom.name):
+            return self.name
+        return self.symptom.name + (TEMPORARILY if self.is_temporary else "")
+
+    @property
+    def is_temporary(self) -> bool:
+        return self.name.endswith(TEMPORARILY)
 
     @property
     def is_crash(self) -> bool:
@@ -81,7 +92,7 @@ def failures_of(result: Result) -> list[Failure]:
     failed = [(expect, verdict) for expect, verdict in result.verdicts if result.is_failure(expect, verdict)]
     if not (failed or result.is_aborted):
         return []
-    review = Review(result.history)
+    review = review_of(result.scenario, result.history)
     # a missed goal is usually the effect of another violation
     failed.sort(key=lambda pair: pair[0].check == "reached")
     return [*(failure for pair in failed for failure in _by_symptom(review, *pair)), *_hangs(review)]
@@ -100,7 +111,29 @@ def _by_symptom(review: Review, expect: Expect, verdict: Verdict) -> Iterator[Fa
         general = piece.symptom.name if piece.symptom and not isinstance(piece.record, Life) else name
         by_name.setdefault(general if general in names else name, []).append(piece)
     for name, evidence in by_name.items():
-        yield _failure(review, name, verdict.summary, evidence, expect)
+        lasting = [piece for piece in evidence if _duration(review, piece) >= REPAIR_TIME * review.pace]
+        yield _failure(review, name if lasting else name + TEMPORARILY, verdict.summary, lasting or evidence, expect)
+
+
+def _duration(review: Review, evidence: Evidence) -> float:
+    """For how many seconds a symptom lasted. It is `inf` unless the symptom is known to have ended."""
+    world, wrong, symptom = review.world, evidence.record, evidence.symptom
+    if not isinstance(wrong, Seen) or symptom is None or symptom.claim is Claim.OLDER:
+        return inf if evidence.lasted is None else evidence.lasted
+    course = world.claims.course(wrong.observer, wrong.subject, Span(evidence.at, inf))
+    ends = [span.began for span, seen in course if _corrects(world, seen, symptom)]
+    # the entry also stops being wrong when either process ends, or the member is back
+    for process in (*world.by_agent.get(wrong.observer, ()), *world.by_member.get(wrong.subject, ())):
+        ends += [process.began, process.ended]
+    return min((at for at in ends if at > evidence.at), default=inf) - _since(review, evidence)
+
+
+def _corrects(world: World, seen: Seen, symptom: Symptom) -> bool:
+    if symptom.truth is Truth.RUNNING:
+        return seen.status is Status.ALIVE and not seen.suspected and world.misplacement(seen, seen.at) is None
+    if symptom.truth is Truth.PRUNED:
+        return seen.status in world.coverage[seen.observer].unlisted
+    return seen.status in GONE and Claim.of(seen.status) is not symptom.claim
 
 
 def _hangs(review: Review) -> Iterator[Failure]:

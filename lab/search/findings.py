@@ -3,9 +3,10 @@
 Real runs are not deterministic, so one failure accepts a smaller scenario, and only several passes reject it. In this
 order, a finding
 
-1. tries what the history of its smallest scenario suggests,
-2. measures the rate p at which that scenario fails,
-3. tries each blind reduction until it has a chance of `MISS_CHANCE` to be overlooked, unless p is too low for that.
+1. runs its smallest scenario again,
+2. tries what the history of that scenario suggests,
+3. measures the rate p at which that scenario fails,
+4. tries each blind reduction until it has a chance of `MISS_CHANCE` to be overlooked, unless p is too low for that.
 """
 
 from collections.abc import Iterable, Iterator
@@ -81,6 +82,7 @@ class Finding:
 
     def __init__(self, example: Example, *, shrinks: bool, is_variant: bool) -> None:
         self.name = example.failure.name
+        self.family = example.failure.family
         self.hits = 0
         """In how many runs the search has seen this finding. Runs for shrinking do not count."""
         self.runs = 0
@@ -121,6 +123,11 @@ class Finding:
         has_failed_again = any(case.failed_repeats for case in self._cases.values()) or len(self.examples) > 1
         return self.is_simulated or self.hits > 1 or has_failed_again
 
+    @property
+    def awaits_repeat(self) -> bool:
+        """Whether it has a new smallest case, which is run again before anything else."""
+        return self.shrinks and self._planned_for is not self.smallest
+
     def add(self, example: Example) -> None:
         """Note a failure that the search has seen."""
         self.hits += 1
@@ -136,7 +143,7 @@ class Finding:
 
     def next_run(self) -> tuple[Case, Trial] | None:
         """A run to make, whose result goes to `record`. None means that there is nothing to do for now."""
-        if self.shrinks and self._planned_for is not self.smallest:
+        if self.awaits_repeat:
             self._planned_for = self.smallest
             self._plan = self._plan_for(self.smallest, self.example)
         case = next(self._plan, None)
@@ -162,6 +169,8 @@ class Finding:
 
     def _plan_for(self, smallest: Case, example: Example) -> Iterator[Case | None]:
         """Yield a case for each run to make, or None while the plan waits for results."""
+        if not (smallest.repeats or smallest.running):
+            yield smallest
         expect = example.failure.expect
         if expect is not None and expect.verdict == "violated":
             yield from self._measure(smallest)  # a missing violation would shrink to a scenario without steps

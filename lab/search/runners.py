@@ -10,22 +10,32 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from moot.gossip.system import usable_cores
+from moot.lab.cluster.resources import Resources
 from moot.lab.runs.processes import RunOptions, run_trial_on_agents
 from moot.lab.runs.remote import run_on_worker
 from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.simulated import run_trial
 from moot.lab.runs.workers import dask_threads, workers
+from moot.lab.search.throttle import Throttle
 
-START_SPACING: Final = 1.5
-"""Seconds between the starts of clusters on one machine. Most programs are busiest when they start."""
+START_TIME: Final = 3.0
+"""Without a throttle, each core starts one cluster in this many seconds. Most programs are busiest at their start."""
+CLUSTERS_PER_CORE: Final = 3
+"""The default at normal speed on a machine whose load cannot be read. A faster clock needs a core for each."""
+CLUSTERS_MAX: Final = 128
 
 
 class Runner(NamedTuple):
-    """Takes up to `slots` trials at a time, which should be `spacing` seconds apart."""
+    """Takes up to `slots` trials at a time, which should be `spacing` seconds apart.
+
+    If there is a `throttle`, each trial also needs its consent.
+    """
 
     submit: Callable[[Trial], Future[Result]]
     slots: int
     spacing: float = 0.0
+    throttle: Throttle | None = None
 
     def discard(self, result: Result) -> None:
         """Delete a run's logs. Those of the other runs last as long as the runner."""
@@ -43,9 +53,16 @@ def simulator(jobs: int, dask: str | None) -> Iterator[Runner]:
 
 
 @contextmanager
-def real_agents(jobs: int, dask: str | None, speed: float) -> Iterator[Runner]:
-    """Run `jobs` clusters at a time, or one per thread of the Dask workers. Runs end with the block."""
-    slots = dask_threads(dask) if dask else jobs
+def real_agents(jobs: int | None, dask: str | None, speed: float) -> Iterator[Runner]:
+    """Run one cluster per thread of the Dask workers, or `jobs`, or as many as fit. Runs end with the block."""
+    spacing, throttle = 0.0, None
+    if dask:
+        slots = dask_threads(dask)
+    elif jobs is None and Resources().is_readable:
+        slots, throttle = CLUSTERS_MAX, Throttle()
+    else:
+        slots = jobs or usable_cores() * (CLUSTERS_PER_CORE if speed == 1 else 1)
+        spacing = START_TIME / usable_cores()
     names = (f"run-{number}" for number in itertools.count(1))
     stop = threading.Event()
     with ExitStack() as stack:
@@ -57,4 +74,4 @@ def real_agents(jobs: int, dask: str | None, speed: float) -> Iterator[Runner]:
             run = partial(run_on_worker, stack.enter_context(workers(1, dask)), options=options)
         else:
             run = partial(run_trial_on_agents, options=options, progress=lambda line: None, stop=stop)
-        yield Runner(lambda trial: threads.submit(run, trial, next(names)), slots, 0.0 if dask else START_SPACING)
+        yield Runner(lambda trial: threads.submit(run, trial, next(names)), slots, spacing, throttle)

@@ -1,7 +1,7 @@
 """Runs many trials at a time, groups their failures into findings, and shrinks those while it goes on searching."""
 
 import time
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from functools import partial
@@ -22,8 +22,6 @@ HOPELESS_RUNS: Final = 10
 SHRINKING_SHARE: Final = 0.4
 DOUBTFUL_SHARE: Final = 0.2
 """While there are trials left, shrinking gets this share of the runs; a finding that has never repeated gets less."""
-LOAD_WINDOW: Final = 8
-"""If the lab was overloaded in more than half of this many runs, fewer runs are made at a time."""
 
 
 class Search:
@@ -36,15 +34,16 @@ class Search:
         self.doubts: dict[Category, str] = {}
         """The reason of the first run that was inconclusive, and of the first that was invalid."""
         self.shrinking_runs = 0
-        self.slots = runner.slots
-        """How many runs are made at a time."""
         self._searching_runs = 0
         self._runner = runner
         self._source = source
         self._shrinks = shrinks
         self._pending: dict[Future[Result], Callable[[Result], None]] = {}
-        self._overloaded: deque[bool] = deque(maxlen=LOAD_WINDOW)
         self._next_start = 0.0
+
+    @property
+    def running(self) -> int:
+        return len(self._pending)
 
     @property
     def is_hopeless(self) -> bool:
@@ -57,21 +56,28 @@ class Search:
         """
         deadline = time.monotonic() + seconds
         while (now := time.monotonic()) < deadline and not self.is_hopeless:
-            if now >= self._next_start and len(self._pending) < self.slots:
+            if now >= self._next_start and self._has_room():
                 if self._start_run():
                     self._next_start = now + self._runner.spacing
                     continue
                 if not self._pending:
                     return
+            pause = min(TICK, self._next_start - now) if now < self._next_start else TICK
             if not self._pending:
-                time.sleep(max(0.0, min(TICK, self._next_start - now)))
-            done, _ = wait(self._pending, TICK, FIRST_COMPLETED)
+                time.sleep(pause)
+            done, _ = wait(self._pending, pause, FIRST_COMPLETED)
             for future in [future for future in self._pending if future in done]:
                 self._finish_run(future)
             yield
 
+    def _has_room(self) -> bool:
+        throttle = self._runner.throttle
+        return self.running < self._runner.slots and (throttle is None or throttle.admit(self.running))
+
     def _start_run(self) -> bool:
         """Returns False if there is nothing to start."""
+        if self._start_shrinking([each for each in self.findings if each.awaits_repeat]):
+            return True
         share = self.shrinking_runs / max(1, self.shrinking_runs + self._searching_runs)
         due = [each for each in self.findings if share < (SHRINKING_SHARE if each.has_repeated else DOUBTFUL_SHARE)]
         return self._start_shrinking(due) or self._start_searching() or self._start_shrinking(self.findings)
@@ -94,22 +100,28 @@ class Search:
 
     def _finish_run(self, future: Future[Result]) -> None:
         result = future.result()
+        if throttle := self._runner.throttle:
+            is_spoiled = category_of(result) is Category.INVALID and was_overloaded(result)
+            throttle.note_end(self.running, is_spoiled=is_spoiled)
         self._pending.pop(future)(result)
         if not any(example.result is result for finding in self.findings for example in finding.examples):
             self._runner.discard(result)
-        self._overloaded.append(was_overloaded(result))
-        if 2 * sum(self._overloaded) > LOAD_WINDOW:
-            self.slots = max(1, self.slots * 3 // 4)
-            self._overloaded.clear()
 
     def _record(self, result: Result) -> None:
+        """One bug often shows under several names. So apart from crashes, a run gives only its worst new finding."""
         failures: dict[str, Failure] = {}
-        for failure in failures_of(result):
+        for failure in sorted(failures_of(result), key=lambda failure: failure.is_temporary):
             failures.setdefault(failure.name, failure)
+        earlier = {finding.name: finding for finding in self.findings}
+        reported = {each.family for each in self.findings if each.shrinks and each.name in failures}
+        has_new = False
         for name, failure in failures.items():
-            if finding := next((finding for finding in self.findings if finding.name == name), None):
-                finding.add(Example(result, failure))
-            else:
+            if name in earlier:
+                earlier[name].add(Example(result, failure))
+            elif failure.is_crash or not self._shrinks(name):
+                self._add_finding(Example(result, failure))
+            elif not has_new and failure.family not in reported:
+                has_new = True
                 self._add_finding(Example(result, failure))
         category = Category.FAILED if failures else category_of(result)
         self.categories[category] += 1
@@ -126,5 +138,5 @@ class Search:
 
     def _add_finding(self, example: Example) -> None:
         failure = example.failure
-        is_variant = failure.family in [each.example.failure.family for each in self.findings if each.shrinks]
+        is_variant = failure.family in [each.family for each in self.findings if each.shrinks]
         self.findings.append(Finding(example, shrinks=self._shrinks(failure.name), is_variant=is_variant))

@@ -49,14 +49,9 @@ def title_of(example: Example) -> str:
     if symptom is None or symptom.claim is Claim.OLDER or not isinstance(failure.evidence[0].record, Seen):
         return failure.summary
     subject = _SUBJECTS.get(symptom.truth, f"A {symptom.truth} member")
-    verb = "stays" if _lasts(World.of(example.result.history), failure.evidence[0].record) else "is"
+    verb = "is temporarily" if failure.is_temporary else "stays"
     views = count(len({piece.symptom.observer for piece in failure.evidence if piece.symptom}), "view")
     return f"{subject} {verb} {_CLAIMS.get(symptom.claim, f'`{symptom.claim}`')} in {views}"
-
-
-def _lasts(world: World, seen: Seen) -> bool:
-    last = world.view(seen.observer, seen.subject, world.end)
-    return (last.status, last.address, last.suspected) == (seen.status, seen.address, seen.suspected)
 
 
 def story_of(example: Example) -> list[Line]:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from moot.lab.checks.verdicts import Evidence, holds, unknown, violated
 from moot.lab.model.history import History
-from moot.lab.model.history.records import Life, LifeEvent, Overload
+from moot.lab.model.history.records import Life, LifeEvent, Overload, Record
 from moot.lab.model.scenario import Expect, Scenario, Step
 from moot.lab.model.symptoms import Claim, Symptom, Truth
 from moot.lab.runs.judge import judge
@@ -19,7 +19,7 @@ from moot.lab.search.categories import Category
 from moot.lab.search.runners import Runner
 from moot.lab.search.search import Search
 from moot.lab.search.shrink import Size
-from tests.support.runs import history
+from tests.support.runs import history, saw
 
 SYMPTOM = Symptom("moot-1", "moot-2", Truth.RUNNING, Claim.LEAVING)
 
@@ -130,14 +130,38 @@ def test_a_crash_in_a_run_for_shrinking_is_a_finding() -> None:
     assert [finding.name for finding in searched(run, case).findings] == ["running-as-leaving", "crash-signal-11"]
 
 
-def test_an_overloaded_lab_gets_fewer_runs_at_a_time() -> None:
-    def run(trial: Trial) -> Result:
-        result = result_of(trial, fails=False)
-        result.history.add(Overload(9.0, 5.0, "machine"))
-        return result
+def failed_with(trial: Trial, *records: Record) -> Result:
+    run = replace(history(records, end=400), source="processes")
+    return replace(judge(Scenario(name="by hand"), run), scenario=trial.scenario)
 
-    search = searched(run, *[long_case()] * 5)
-    assert (search.slots, search.categories[Category.PASSED]) == (3, 5)
+
+FLAP = [saw(10, "a", "b", "left"), saw(11, "a", "b", "alive")]
+
+
+def test_a_run_gives_its_worst_new_finding_and_its_crashes() -> None:
+    crash = Life(399, "c", LifeEvent.KILLED, is_unasked=True, exit_code=-11)
+    split = [saw(50, "a", "b", "failed"), saw(51, "b", "a", "none")]
+    search = searched(lambda trial: failed_with(trial, *FLAP, *split, crash), Scenario(name="case"))
+    assert [finding.name for finding in search.findings] == ["running-as-failed", "crash-signal-11"]
+
+
+@pytest.mark.parametrize(("healed_at", "ending"), [(12, "-temporarily"), (300, ""), (None, "")])
+def test_a_flap_and_a_lasting_split_have_different_names(healed_at: float | None, ending: str) -> None:
+    views = [saw(10, "a", "b", "failed"), *([saw(healed_at, "a", "b", "alive")] if healed_at else [])]
+    (finding,) = searched(lambda trial: failed_with(trial, *views), Scenario(name="case")).findings
+    assert finding.name == f"running-as-failed{ending}"
+
+
+def test_every_finding_is_repeated_before_any_is_shrunk() -> None:
+    first, second = long_case(), replace(long_case(), name="second")
+    order: list[Scenario] = []
+
+    def run(trial: Trial) -> Result:
+        order.append(trial.scenario)
+        return failed_with(trial, *FLAP) if trial.scenario == second else result_of(trial, fails=True)
+
+    searched(run, first, second)
+    assert order[:4] == [first, second, first, second]
 
 
 def test_a_search_ends_if_no_cluster_starts() -> None:

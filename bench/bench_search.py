@@ -1,0 +1,90 @@
+"""Counts the runs that a search finishes by default, and with `--jobs 2`: `python -m bench.bench_search`."""
+
+import itertools
+import subprocess
+import sys
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import Future
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import click
+
+from bench.sections import Table, write_option
+from moot.lab.programs.intended import intended_findings
+from moot.lab.runs.results import Result, Trial
+from moot.lab.search import runners
+from moot.lab.search.cases import examine, generate
+from moot.lab.search.categories import Category, category_of
+from moot.lab.search.search import Search
+
+
+class Subject(NamedTuple):
+    program: str
+    speed: float
+    busy_loops: int = 0
+
+
+SUBJECTS: Final = {
+    "serf": Subject("serf", 8),
+    "consul": Subject("consul", 5),
+    "python": Subject(str(Path(__file__).parents[1] / "tests/lab/services/swim.toml"), 1),
+    "serf-crowded": Subject("serf", 8, busy_loops=2),
+}
+
+
+@contextmanager
+def busy_loops(count: int, seconds: float) -> Iterator[None]:
+    code = f"import time\nend = time.monotonic() + {seconds}\nwhile time.monotonic() < end: pass"
+    loops = [subprocess.Popen([sys.executable, "-c", code]) for _ in range(count)]
+    try:
+        yield
+    finally:
+        for loop in loops:
+            loop.kill()
+            loop.wait()
+
+
+def finished_runs(subject: Subject, jobs: int | None, seconds: float) -> Counter[Category]:
+    """The categories of all runs that finish in time, including repeats and those for shrinking."""
+    target = examine(subject.program)
+    intended = intended_findings(subject.program)
+    trials = (Trial(generate(target, seed), seed) for seed in itertools.count(1))
+    futures: list[Future[Result]] = []
+    with busy_loops(subject.busy_loops, seconds), runners.real_agents(jobs, None, subject.speed) as runner:
+
+        def submit(trial: Trial) -> Future[Result]:
+            futures.append(runner.submit(trial))
+            return futures[-1]
+
+        search = Search(runner._replace(submit=submit), lambda _: next(trials), lambda name: name not in intended)
+        list(search.run(seconds))
+        results = [future.result() for future in futures if future.done()]
+    click.echo(f"found: {', '.join(finding.name for finding in search.findings) or 'nothing'}", err=True)
+    return Counter(map(category_of, results))
+
+
+def describe(runs: Counter[Category]) -> str:
+    return f"{runs.total()} ({runs[Category.INCONCLUSIVE] + runs[Category.INVALID]})"
+
+
+@click.command(help=__doc__)
+@click.option("--only", type=click.Choice(list(SUBJECTS)), multiple=True, help="Measure this row. Repeatable.")
+@click.option("--minutes", type=click.FloatRange(1), default=10, show_default=True, help="The time of each search.")
+@write_option
+def main(only: tuple[str, ...], minutes: float, write: bool) -> None:
+    header = "| | speed | minutes | default | `--jobs 2` | ratio |\n| --- | ---: | ---: | ---: | ---: | ---: |"
+    table = Table("search", header, list(SUBJECTS))
+    for name in only or SUBJECTS:
+        subject = SUBJECTS[name]
+        default, fixed = (finished_runs(subject, jobs, 60 * minutes) for jobs in (None, 2))
+        ratio = f"{default.total() / fixed.total():.1f}" if fixed else ""
+        table.add(name, subject.speed, f"{minutes:g}", describe(default), describe(fixed), ratio)
+    if write:
+        table.save()
+
+
+if __name__ == "__main__":
+    main()
