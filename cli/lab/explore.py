@@ -35,6 +35,7 @@ from moot.gossip import text
 from moot.gossip.errors import ConfigError
 from moot.lab.model.scenario import Scenario
 from moot.lab.model.spec import program_name
+from moot.lab.model.symptoms import TEMPORARILY
 from moot.lab.programs.intended import intended_findings
 from moot.lab.programs.versions import version_of
 from moot.lab.runs import library
@@ -317,14 +318,17 @@ def shrink(
     seeds = range(seed, seed + (FIRST_ATTEMPTS if setting.programs else 1))
     trials = (Trial(expand_random_steps(scenario, number), number) for number in seeds)
 
+    def matches(found: str) -> bool:
+        return symptom is None or (found.startswith(symptom) and found != symptom + TEMPORARILY)
+
     def wanted() -> Finding | None:
-        return next((finding for finding in search.findings if finding.name.startswith(symptom or "")), None)
+        return next((finding for finding in search.findings if matches(finding.name)), None)
 
     with exit_on_signal("the smallest scenario so far, if any, is saved"), setting.runner() as runner:
         search = Search(
             runner,
             lambda findings: None if wanted() else next(trials, None),
-            shrinks=lambda found: wanted() is None and found.startswith(symptom or ""),
+            shrinks=lambda found: wanted() is None and matches(found),
         )
         try:
             follow(search, inf if seconds is None else seconds, lambda each: reserve() if each is wanted() else None)

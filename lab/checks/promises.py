@@ -311,8 +311,8 @@ def _judge(tally: Tally, promise: Promise[Subject], term: Term, subject: Subject
 
     begun = (each for each in mistakes if each.span.began <= until)
     if overdue := [each for each in begun if min(each.span.ended, until) > deadline_of(each) + RESOLUTION]:
-        latest = max(overdue, key=lambda mistake: mistake.span)
-        tally.late.append(_evidence(latest, term, deadline_of(latest)))
+        longest = max(overdue, key=lambda mistake: (mistake.span.seconds, mistake.span.began))
+        tally.late.append(_evidence(longest, term, deadline_of(longest)))
         return
     if all(mistake.span.ended < inf for mistake in mistakes):
         tally.kept += 1

@@ -222,7 +222,7 @@ class AtMost(Checker):
         evidence = [
             self._evidence(review, span, processes)
             for span, processes in excesses
-            if span.seconds > self.grace and not review.blames_lab(*span)
+            if span.seconds > self.grace and not self._is_due_to_lab(review, span)
         ]
         longest = max((span.seconds for span, _ in excesses), default=0.0)
         limit = f"{count(self.most, 'member')} had the {self.name} {self.equals!r}"
@@ -233,6 +233,10 @@ class AtMost(Checker):
         verdict = holds(f"at most {limit}", longest=longest)
         verdict = verdict.noting(f"more did for up to {took(longest)}, as allowed" if excesses else "")
         return doubted(verdict, unreadable_value(review, self.name, self.grace))
+
+    def _is_due_to_lab(self, review: Review, span: Span) -> bool:
+        """An overload in the middle of a long excess explains neither its beginning nor its end."""
+        return all(review.blames_lab(at, at + self.grace) for at in (span.began, span.ended - self.grace))
 
     def _held(self, review: Review, process: Process) -> Iterator[Span]:
         """Yield the intervals in which a running process had the value. A value outlasts a brief gap."""

@@ -21,15 +21,19 @@ class CpuBudget(NamedTuple):
 
 
 class Resources:
-    """Reads /proc and /sys below `root`. The methods raise OSError unless `is_readable`."""
+    """Reads /proc and /sys below `root`. The other methods work only if `is_readable`."""
 
     def __init__(self, root: Path = Path("/")) -> None:
         self._proc = root / "proc"
         self._cgroups = root / "sys/fs/cgroup"
 
-    @property
     def is_readable(self) -> bool:
-        return sys.platform == "linux" and all(os.access(self._proc / name, os.R_OK) for name in ("stat", "meminfo"))
+        """Some sandboxes have the files, but omit fields or count nothing."""
+        try:
+            self.free_memory()
+            return sys.platform == "linux" and self.cpu_budgets()[0].used > 0
+        except _UNREADABLE:
+            return False
 
     def cores(self) -> float:
         """How many cores this process and its children can keep busy."""

@@ -42,3 +42,9 @@ def count_categories(categories: Iterable[Category]) -> dict[Category, int]:
 def format_categories(categories: Iterable[Category]) -> str:
     """A text such as `28 passed, 2 inconclusive`."""
     return ", ".join(f"{runs} {category}" for category, runs in count_categories(categories).items() if runs)
+
+
+def is_spoiled(result: Result) -> bool:
+    """Whether an overload has left a checker without a verdict, even if another one has failed the run."""
+    is_undecided = bool(result.error) or any(verdict.outcome is Outcome.UNKNOWN for _, verdict in result.verdicts)
+    return is_undecided and was_overloaded(result)

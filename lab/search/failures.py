@@ -23,6 +23,7 @@ from moot.lab.model.selectors import ALL
 from moot.lab.model.symptoms import TEMPORARILY, Claim, Symptom, Truth
 from moot.lab.model.views import GONE, Status
 from moot.lab.model.world import World
+from moot.lab.model.world.epochs import Epoch
 from moot.lab.model.world.fates import fate_of, latest_fate
 from moot.lab.model.world.processes import Span
 from moot.lab.runs.judge import review_of
@@ -77,6 +78,13 @@ class Failure(Struct, frozen=True):
         return self.name.endswith(TEMPORARILY)
 
     @property
+    def harm(self) -> int:
+        """A rank: a member that exits or hangs is worse than a lasting symptom, and that than a temporary one."""
+        if self.symptom is not None and self.symptom.claim in (Claim.EXITED, Claim.UNREADABLE):
+            return 2
+        return 0 if self.is_temporary else 1
+
+    @property
     def is_crash(self) -> bool:
         return self.name.startswith("crash-")
 
@@ -111,21 +119,36 @@ def _by_symptom(review: Review, expect: Expect, verdict: Verdict) -> Iterator[Fa
         general = piece.symptom.name if piece.symptom and not isinstance(piece.record, Life) else name
         by_name.setdefault(general if general in names else name, []).append(piece)
     for name, evidence in by_name.items():
-        lasting = [piece for piece in evidence if _duration(review, piece) >= REPAIR_TIME * review.pace]
+        lasting = [piece for piece in evidence if _is_lasting(review, piece)]
         yield _failure(review, name if lasting else name + TEMPORARILY, verdict.summary, lasting or evidence, expect)
 
 
-def _duration(review: Review, evidence: Evidence) -> float:
-    """For how many seconds a symptom lasted. It is `inf` unless the symptom is known to have ended."""
-    world, wrong, symptom = review.world, evidence.record, evidence.symptom
-    if not isinstance(wrong, Seen) or symptom is None or symptom.claim is Claim.OLDER:
-        return inf if evidence.lasted is None else evidence.lasted
-    course = world.claims.course(wrong.observer, wrong.subject, Span(evidence.at, inf))
-    ends = [span.began for span, seen in course if _corrects(world, seen, symptom)]
-    # the entry also stops being wrong when either process ends, or the member is back
-    for process in (*world.by_agent.get(wrong.observer, ()), *world.by_member.get(wrong.subject, ())):
-        ends += [process.began, process.ended]
-    return min((at for at in ends if at > evidence.at), default=inf) - _since(review, evidence)
+def _is_lasting(review: Review, evidence: Evidence) -> bool:
+    """Whether a symptom went on for longer than a repair may take, or the program had time and never corrected it."""
+    world, entry, symptom = review.world, evidence.record, evidence.symptom
+    repair_time = REPAIR_TIME * review.pace
+    if not isinstance(entry, Seen) or symptom is None or symptom.claim is Claim.OLDER:
+        return evidence.lasted is None or evidence.lasted >= repair_time
+    since, until = _since(review, evidence), _next_change(review, entry, evidence.at)
+    course = world.claims.course(entry.observer, entry.subject, Span(since, until))
+    wrong = [span for span, seen in course if not _corrects(world, seen, symptom)]
+    if wrong and wrong[-1].ended == inf:
+        has_missed_deadline = wrong[-1].began < evidence.at
+        if has_missed_deadline or until - wrong[-1].began >= review.aftermath:
+            return True
+    return sum(min(span.ended, until) - span.began for span in wrong) >= repair_time
+
+
+def _next_change(review: Review, entry: Seen, at: float) -> float:
+    """When the lab next changes what an entry should say, or the run ends."""
+
+    def situation(epoch: Epoch) -> tuple[object, ...]:
+        processes = [epoch.up.get(entry.observer), *epoch.processes_of(entry.subject)]
+        is_cut = entry.subject in epoch.links.cuts(entry.observer).either_way
+        return processes, epoch.awake & {entry.observer, entry.subject}, is_cut
+
+    first, *later = review.epochs.during(Span(at, inf))
+    return next((epoch.began for epoch in later if situation(epoch) != situation(first)), review.world.end)
 
 
 def _corrects(world: World, seen: Seen, symptom: Symptom) -> bool:

@@ -58,7 +58,7 @@ def real_agents(jobs: int | None, dask: str | None, speed: float) -> Iterator[Ru
     spacing, throttle = 0.0, None
     if dask:
         slots = dask_threads(dask)
-    elif jobs is None and Resources().is_readable:
+    elif jobs is None and Resources().is_readable():
         slots, throttle = CLUSTERS_MAX, Throttle()
     else:
         slots = jobs or usable_cores() * (CLUSTERS_PER_CORE if speed == 1 else 1)

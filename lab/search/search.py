@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.results import Result, Trial
-from moot.lab.search.categories import Category, category_of, was_overloaded
+from moot.lab.search.categories import Category, category_of, is_spoiled
 from moot.lab.search.failures import Failure, failures_of
 from moot.lab.search.findings import Case, Example, Finding
 from moot.lab.search.runners import Runner
@@ -101,8 +101,7 @@ class Search:
     def _finish_run(self, future: Future[Result]) -> None:
         result = future.result()
         if throttle := self._runner.throttle:
-            is_spoiled = category_of(result) is Category.INVALID and was_overloaded(result)
-            throttle.note_end(self.running, is_spoiled=is_spoiled)
+            throttle.note_end(self.running, is_spoiled=is_spoiled(result))
         self._pending.pop(future)(result)
         if not any(example.result is result for finding in self.findings for example in finding.examples):
             self._runner.discard(result)
@@ -110,7 +109,7 @@ class Search:
     def _record(self, result: Result) -> None:
         """One bug often shows under several names. So apart from crashes, a run gives only its worst new finding."""
         failures: dict[str, Failure] = {}
-        for failure in sorted(failures_of(result), key=lambda failure: failure.is_temporary):
+        for failure in sorted(failures_of(result), key=lambda failure: -failure.harm):
             failures.setdefault(failure.name, failure)
         earlier = {finding.name: finding for finding in self.findings}
         reported = {each.family for each in self.findings if each.shrinks and each.name in failures}
@@ -124,6 +123,12 @@ class Search:
                 has_new = True
                 self._add_finding(Example(result, failure))
         category = Category.FAILED if failures else category_of(result)
+        if (
+            failures
+            and is_spoiled(result)
+            and not any(each.shrinks for each in self.findings if each.name in failures)
+        ):
+            category = Category.INVALID  # a known finding says nothing about what the overload has hidden
         self.categories[category] += 1
         if category in (Category.INCONCLUSIVE, Category.INVALID):
             self.doubts.setdefault(category, f"{result}: {headline_of(result).reason}")

@@ -11,11 +11,11 @@ LOOK_INTERVAL: Final = 1.0
 """The seconds over which the load is measured. A cluster that starts keeps one core busy for about that long."""
 RESERVE: Final = 0.35
 """This share of the cores stays idle, because members must get a core as soon as they need one."""
-CLUSTER_MEMORY: Final = 1 << 30
+CLUSTER_MEMORY: Final = 1 << 29
 """The bytes that must be free for each start."""
 BACKOFF: Final = 0.75
 RECOVERY: Final = 0.5
-"""After an overload has spoiled a run, the limit is that share of the runs. Each other run raises it by this."""
+"""After an overload has spoiled a run, the limit is that share of the runs. Each later run raises it by this."""
 
 
 class Usage(NamedTuple):
@@ -39,6 +39,8 @@ class Throttle:
         self._before = read_usage()
         self._starts_left = 0
         self._limit = inf
+        self._exposed = 0
+        """How many more runs the overload behind the last backoff can have spoiled."""
 
     def admit(self, running: int) -> bool:
         """Whether another run may start now. One run always may."""
@@ -53,7 +55,12 @@ class Throttle:
 
     def note_end(self, running: int, *, is_spoiled: bool) -> None:
         """Note that one of `running` runs has ended."""
-        self._limit = min(self._limit, BACKOFF * running) if is_spoiled else self._limit + RECOVERY
+        if self._exposed:
+            self._exposed -= 1
+        elif is_spoiled:
+            self._limit, self._exposed = max(1.0, BACKOFF * running), running - 1
+        else:
+            self._limit += RECOVERY
 
 
 def _room(before: Usage, now: Usage) -> int:

@@ -75,7 +75,7 @@ class StarvationWatch:
     async def run(self) -> None:
         """Watch until cancelled."""
         resources = Resources()
-        if not resources.is_readable:
+        if not await trio.to_thread.run_sync(resources.is_readable):
             return
         cores = await trio.to_thread.run_sync(resources.cores)
         before = Reading(time.monotonic(), {}, set())

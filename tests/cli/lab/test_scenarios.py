@@ -328,7 +328,7 @@ def test_a_violation_is_found_shrunk_and_reproduced() -> None:
     assert "(detection)" in lab_prints(1, *reproduce)
     small = json.loads(lab_prints(0, "shrink", "hasty.toml", "--jobs", "1", "--json"))
     assert (small["size"]["members"], small["size"]["operations"]) == (2, 1)
-    assert small["name"] == "dead-as-alive-after-crash"
+    assert small["name"] == "dead-as-alive-after-crash-temporarily"
     lab_prints(1, *small["command"].split()[2:])
     lab_prints(1, "shrink", "hasty.toml", "--jobs", "1", "--symptom", "left-as-alive")
     lab_prints(1, "shrink", "dead-seed", "--jobs", "1")
@@ -337,7 +337,8 @@ def test_a_violation_is_found_shrunk_and_reproduced() -> None:
 @pytest.mark.slow
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("command", "stem"), [("explore --seeds=1", "findings/dead-as-alive-after-crash"), ("shrink", "hasty-small")]
+    ("command", "stem"),
+    [("explore --seeds=1", "findings/dead-as-alive-after-crash-temporarily"), ("shrink", "hasty-small")],
 )
 def test_a_search_never_replaces_an_earlier_result(command: str, stem: str) -> None:
     earlier = [Path(f"{stem}.toml"), Path(f"{stem}-2-report/summary.md")]

@@ -32,7 +32,7 @@ def ran(run: History, *expects: Expect, name: str = "by hand") -> Result:
 
 def violated() -> Result:
     """`c` crashes at 10, `a` sees it at 15, and `b` never."""
-    run = history(crash(10, "c"), saw(15, "a", "c", "failed"), prune(20, "c"), EventSent(41, "a", "deploy"), end=200)
+    run = history(crash(10, "c"), saw(15, "a", "c", "failed"), prune(20, "c"), EventSent(41, "a", "deploy"), end=400)
     return ran(
         run,
         Expect(check="zombie", bounds={}, verdict="violated"),

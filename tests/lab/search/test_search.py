@@ -19,7 +19,7 @@ from moot.lab.search.categories import Category
 from moot.lab.search.runners import Runner
 from moot.lab.search.search import Search
 from moot.lab.search.shrink import Size
-from tests.support.runs import history, saw
+from tests.support.runs import history, life, saw
 
 SYMPTOM = Symptom("moot-1", "moot-2", Truth.RUNNING, Claim.LEAVING)
 
@@ -142,12 +142,21 @@ def test_a_run_gives_its_worst_new_finding_and_its_crashes() -> None:
     crash = Life(399, "c", LifeEvent.KILLED, is_unasked=True, exit_code=-11)
     split = [saw(50, "a", "b", "failed"), saw(51, "b", "a", "none")]
     search = searched(lambda trial: failed_with(trial, *FLAP, *split, crash), Scenario(name="case"))
-    assert [finding.name for finding in search.findings] == ["running-as-failed", "crash-signal-11"]
+    assert [finding.name for finding in search.findings] == ["crash-signal-11", "running-as-failed"]
 
 
-@pytest.mark.parametrize(("healed_at", "ending"), [(12, "-temporarily"), (300, ""), (None, "")])
-def test_a_flap_and_a_lasting_split_have_different_names(healed_at: float | None, ending: str) -> None:
-    views = [saw(10, "a", "b", "failed"), *([saw(healed_at, "a", "b", "alive")] if healed_at else [])]
+@pytest.mark.parametrize(
+    ("later", "ending"),
+    [
+        ([saw(12, "a", "b", "alive")], "-temporarily"),
+        ([life(11, "a", "killed"), *(saw(15, name, "a", "failed") for name in "bc")], "-temporarily"),
+        ([life(99, "a", "killed"), *(saw(105, name, "a", "failed") for name in "bc")], ""),
+        ([saw(300, "a", "b", "alive")], ""),
+        ([], ""),
+    ],
+)
+def test_a_flap_and_a_lasting_split_have_different_names(later: list[Record], ending: str) -> None:
+    views = [saw(10, "a", "b", "failed"), *later]
     (finding,) = searched(lambda trial: failed_with(trial, *views), Scenario(name="case")).findings
     assert finding.name == f"running-as-failed{ending}"
 

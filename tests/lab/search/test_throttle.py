@@ -22,7 +22,7 @@ def test_the_scarcest_resource_limits_the_starts() -> None:
     assert starts_in_a_second(large) == 40
     assert starts_in_a_second(large, CpuBudget(cores=2, used=1)) == 1
     assert starts_in_a_second(large, CpuBudget(cores=1, used=1)) == 0
-    assert starts_in_a_second(large, memory=3 * GIB) == 3
+    assert starts_in_a_second(large, memory=3 * GIB) == 6
     assert starts_in_a_second(large, own_cpu=0.9) == 0
 
 
@@ -30,9 +30,10 @@ def test_one_run_always_proceeds() -> None:
     assert starts_in_a_second(CpuBudget(cores=2, used=2), memory=0, running=0) == 1
 
 
-def test_a_spoiled_run_lowers_the_limit_until_others_succeed() -> None:
+def test_an_overload_lowers_the_limit_once_until_later_runs_succeed() -> None:
     throttle = Throttle((Usage(at, [CpuBudget(2, 0)], 99 * GIB, 0) for at in itertools.count()).__next__)
-    throttle.note_end(8, is_spoiled=True)
+    for running in range(8, 0, -1):
+        throttle.note_end(running, is_spoiled=True)
     assert (throttle.admit(5), throttle.admit(6)) == (True, False)
     for _ in range(2):
         throttle.note_end(6, is_spoiled=False)
@@ -68,3 +69,11 @@ def test_the_limits_of_a_container_count(tmp_path: Path, membership: str, cgroup
         (tmp_path / name).write_text(text)
     resources = Resources(tmp_path)
     assert (resources.cpu_budgets()[1:], resources.free_memory()) == ([CpuBudget(0.5, 7.0)], 300)
+
+
+@pytest.mark.parametrize("stat", ["", "cpu 1 2", "cpu 0 0 0 0 0 0 0 0"])
+def test_a_machine_that_hides_its_load_is_not_taken_for_idle(tmp_path: Path, stat: str) -> None:
+    (tmp_path / "proc").mkdir()
+    (tmp_path / "proc/stat").write_text(stat)
+    (tmp_path / "proc/meminfo").write_text("MemAvailable: 9 kB")
+    assert not Resources(tmp_path).is_readable()
