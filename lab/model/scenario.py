@@ -48,7 +48,7 @@ class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     at: Seconds | None = None
     """The start time, counted from when the members first agreed. The previous step's `for` does not delay it."""
     after: Seconds = 0.0
-    """The start time, counted from the end of the previous step."""
+    """The start time, counted from when all earlier steps have ended."""
 
     def __post_init__(self) -> None:
         if self.at is not None and self.after:
@@ -155,7 +155,7 @@ def schedule(steps: Iterable[AnyStep]) -> Iterator[tuple[float, AnyStep]]:
     start = end = 0.0
     for step in steps:
         start = step.due(0.0, end if step.at is None else start)
-        end = start + step.duration
+        end = max(end, start + step.duration)
         yield start, step
 
 

@@ -4,8 +4,10 @@ Members need time to notice a fault. So a goal that is met in the instant in whi
 that fault, and neither does a run that ends it in that instant. Lenient steps, and so all generated ones, are exempt.
 """
 
+from collections import Counter
 from collections.abc import Iterator
 from itertools import pairwise, takewhile
+from math import inf
 from typing import Final
 
 from msgspec.structs import replace
@@ -23,7 +25,7 @@ from moot.lab.model.selectors import ALL
 from moot.lab.model.waiting import GoalCheck
 from moot.lab.model.walk import walk
 from moot.lab.model.world import World
-from moot.lab.model.world.epochs import Epochs
+from moot.lab.model.world.epochs import Epochs, Trouble
 from moot.lab.model.world.present import Present
 from moot.lab.model.world.processes import Span
 
@@ -46,6 +48,10 @@ def _instant(history: History) -> float:
 
 def is_disruption(operation: op.Operation) -> bool:
     """Whether an operation begins a fault, or kills or pauses members."""
+    if isinstance(operation, op.Delay):
+        return bool(operation.effect.delay or operation.effect.jitter)
+    if isinstance(operation, op.Loss):
+        return bool(operation.effect.loss)
     return isinstance(operation, op.Fault | op.Kill | op.Pause) and op.inverse(operation) is not None
 
 
@@ -85,22 +91,22 @@ def _early_goals(scenario: Scenario, history: History) -> Iterator[str]:
         waited = next(waits, None)  # a cluster that was operated by hand records no waits
         if waited is None or not waited.is_immediate or step.at is not None or step.after:
             continue
-        if (
-            isinstance(previous, Step)
-            and _leaves_disruption(previous)
-            and was_met_before(waited, previous.do[-1], history)
-        ):
+        if not isinstance(previous, Step) or not (disruption := _lasting_disruption(previous)):
+            continue
+        if was_met_before(waited, disruption, history):
             change = "remove `background` from" if previous.background else 'add `for = "30s"` to'
             yield (
-                f"`{format_goal(step.until)}` was met before `{format_operation(previous.do[-1])}` could have an "
+                f"`{format_goal(step.until)}` was met before `{format_operation(disruption)}` could have an "
                 f'effect; {change} step {number - 1} to test the recovery, or add `after = "10s"` to step {number}'
             )
 
 
-def _leaves_disruption(step: Step) -> bool:
-    """Whether a strict step ends with a disruption that outlasts it."""
-    is_lasting = step.lasts is None or step.background
-    return is_lasting and not step.lenient and bool(step.do) and is_disruption(step.do[-1])
+def _lasting_disruption(step: Step) -> op.Operation | None:
+    """The disruption with which a strict step ends, apart from requests, if it outlasts the step."""
+    if step.lenient or not (step.lasts is None or step.background):
+        return None
+    last = next((each for each in reversed(step.do) if not isinstance(each, op.Request)), None)
+    return last if last is not None and is_disruption(last) else None
 
 
 # faults that get no time
@@ -109,19 +115,44 @@ def _leaves_disruption(step: Step) -> bool:
 def _instant_faults(scenario: Scenario, history: History, world: World) -> Iterator[str]:
     # A real fault that is meant to be brief is no mistake.
     instant = min([_instant(history), *(time / 2 for time in _written_times(scenario) if time)])
-    spans = [(Span(span.began, min(span.ended, world.end)), fault) for span, fault in world.faults]
-    if all(span.lasts(instant) for span, _ in spans):
+    troubles = _troubles(history, world, instant)
+    if all(had_time for _, had_time in troubles):
         return
+    written: Counter[Trouble] = Counter()
     for number, step, part, roster in walk(scenario):
-        if not isinstance(part, op.Fault) or not isinstance(step, Step) or step.lenient:
+        if not isinstance(part, Trouble) or not isinstance(step, Step) or step.lenient:
             continue
-        # A fault has several spans if another one replaces it for a while.
-        own = [span for span, fault in spans if _is_written_as(fault, part, roster)]
-        if own and not any(span.lasts(instant) or _covers_work(span, history) for span in own):
-            yield (
-                f"`{format_operation(part)}` was over as soon as it began; "
-                f'give it time, for example with `for = "30s"` in step {number}'
-            )
+        written[part] += 1
+        # A fault also has several spans if another one replaces it for a while.
+        own = [had_time for trouble, had_time in troubles if _is_written_as(trouble, part, roster)]
+        if not all(own) and sum(own) < written[part]:
+            advice = f'give it time, for example with `for = "30s"` in step {number}'
+            if step.lasts:
+                advice = f"move the operation that ends or replaces it to a step that follows step {number}"
+            yield f"`{format_operation(part)}` was over as soon as it began; {advice}"
+
+
+def without_time(history: History) -> Trouble | None:
+    """The first fault or pause that was over as soon as it began each time, or that has only just begun."""
+    troubles = _troubles(history, World.of(history), _instant(history))
+    return next((trouble for trouble, _ in troubles if (trouble, True) not in troubles), None)
+
+
+def _troubles(history: History, world: World, instant: float) -> list[tuple[Trouble, bool]]:
+    """Each fault and pause, and whether it had time to take effect."""
+
+    def had_time(span: Span) -> bool:
+        so_far = Span(span.began, min(span.ended, world.end))
+        return so_far.lasts(instant) or _covers_work(so_far, history)
+
+    found: list[tuple[Trouble, bool]] = [(each, had_time(span)) for span, each in world.faults if is_disruption(each)]
+    for process in world.processes:
+        # a process that is paused and then killed has had no chance to react to its end
+        found += [
+            (op.Pause((process.agent,)), had_time(span) or span.ended == process.ended < inf)
+            for span in process.pauses
+        ]
+    return found
 
 
 def _written_times(scenario: Scenario) -> Iterator[float]:
@@ -130,7 +161,7 @@ def _written_times(scenario: Scenario) -> Iterator[float]:
     yield from (later - earlier for (earlier, _), (later, _) in pairwise(schedule(scenario.steps)))
 
 
-def _is_written_as(fault: op.Fault, written: op.Fault, roster: Roster) -> bool:
+def _is_written_as(fault: Trouble, written: Trouble, roster: Roster) -> bool:
     try:
         return fault in changes_of(roster.resolve(written))
     except GossipError:  # only the run knew the members of a selector such as `leader`

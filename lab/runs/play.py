@@ -42,19 +42,19 @@ class Player:
         """Run all steps, wait for the last undo and the last request, and then let the cluster settle."""
         session = self._session
         began = session.now
-        end = _StepEnd()
+        ends: list[_StepEnd] = []
         for step in expand_random_steps(self._scenario, self._seed, list(session.members())).steps:
             if step.at is None:
-                self._wait_for(end)
+                self._wait_for(ends)
+                ends = []
             # A fault that began late still lasts its full time, so a step that should follow its undo waits for it.
             undos = [actual for planned, actual in self._undos if step.at is not None and planned <= step.at]
             session.sleep_until(max([step.due(began, session.now), *undos]))
             if isinstance(step, Wait):
                 session.until(step.until, step.within)
-                end = _StepEnd()
             elif isinstance(step, Step):
-                end = self._run_step(step)
-        self._wait_for(end)
+                ends.append(self._run_step(step))
+        self._wait_for(ends)
         session.finish()
         if self._scenario.settle:
             session.report(f"observing for {format_duration(self._scenario.settle)}")
@@ -71,10 +71,11 @@ class Player:
         """A copy of the session's history that names the scenario and the seed."""
         return replace(history, scenario=self._scenario.name, seed=self._seed)
 
-    def _wait_for(self, end: _StepEnd) -> None:
-        self._session.sleep_until(end.earliest)
-        for injection in end.injections:
-            self._session.wait_for_undo(injection)
+    def _wait_for(self, ends: list[_StepEnd]) -> None:
+        for end in ends:
+            self._session.sleep_until(end.earliest)
+            for injection in end.injections:
+                self._session.wait_for_undo(injection)
 
     def _run_step(self, step: Step) -> _StepEnd:
         """Run the operations in order. The last stays in the background, where a later step can interrupt it."""

@@ -23,10 +23,11 @@ class Checked(NamedTuple):
     name: str
     verdict: Verdict
     undecided: Sequence[tuple[str, float]]
+    history: History
 
     @classmethod
-    def by_one(cls, name: str, verdict: Verdict) -> "Checked":
-        return cls(name, verdict, [] if verdict.decided_at is None else [(name, verdict.decided_at)])
+    def by_one(cls, name: str, verdict: Verdict, history: History) -> "Checked":
+        return cls(name, verdict, [] if verdict.decided_at is None else [(name, verdict.decided_at)], history)
 
 
 def prepare_check(
@@ -34,7 +35,7 @@ def prepare_check(
 ) -> Callable[[History], Checked]:
     """The function that the arguments of `BaseCluster.check` ask for. Raises TypeError."""
     if isinstance(checker, OwnChecker):
-        return lambda history: Checked.by_one(checker.function.__name__, checker(history, *args, **kwargs))
+        return lambda history: Checked.by_one(checker.function.__name__, checker(history, *args, **kwargs), history)
     if checker is None and not (args or kwargs):
         return partial(_by_promises, scenario)
     if not isinstance(checker, Checker) or type(checker) not in CHECKERS.values() or args or kwargs:
@@ -47,7 +48,7 @@ def prepare_check(
 
 def _by_expect(scenario: Scenario, expect: Expect, history: History) -> Checked:
     (_, verdict), *_ = judge(replace(scenario, expects=(expect,)), history).verdicts
-    return Checked.by_one(expect.name, verdict)
+    return Checked.by_one(expect.name, verdict, history)
 
 
 def _by_promises(scenario: Scenario, history: History) -> Checked:
@@ -56,6 +57,8 @@ def _by_promises(scenario: Scenario, history: History) -> Checked:
     result = judge(replace(scenario, expects=expects), history)
     for expect, verdict in result.verdicts:
         if result.is_failure(expect, verdict):
-            return Checked(expect.name, verdict, undecided=())
+            return Checked(expect.name, verdict, (), history)
     reason = headline_of(result).reason
-    return Checked("standing promises", holds(reason) if result.as_expected else unknown(reason), result.undecided)
+    return Checked(
+        "standing promises", holds(reason) if result.as_expected else unknown(reason), result.undecided, history
+    )

@@ -31,7 +31,7 @@ _NEEDED_LINKS: Final = "WAY [udp|tcp] [port NAME]"
 _ADD_WORDS: Final = ("clients", "region", "dc", "config", "tag", "alone")
 PATH_WORDS: Final = ("binary", "config")
 """A path follows these words. It is written as `escaped` returns it."""
-_NUMBERED_MEMBERS: Final = re.compile(r"[\w,-]*\d")
+_NUMBERED_MEMBERS: Final = re.compile(r"(?!-)[\w,-]*\d")
 _ARROW: Final = re.compile("(<>|>|↔|→)")
 
 

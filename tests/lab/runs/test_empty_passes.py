@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from moot.lab.model.history import load
-from moot.lab.model.history.records import FaultEnded
+from moot.lab.model.history.records import FaultEnded, Waited
 from moot.lab.model.world import World
 from moot.lab.runs import scenario_file
 from moot.lab.runs.empty_passes import empty_pass
@@ -32,6 +32,10 @@ def complaint(result: Result) -> str:
         ('{do = "loss 90%"}', "`loss 90%` was over as soon as it began"),
         ('{do = "partition 1"}, {do = "heal"}, {until = "agreed", after = 5}', '`for = "30s"` in step 1'),
         ('{do = "slow 1,2 1s", for = 0}', "`slow 1,2 1s` was over"),
+        ('{do = "pause 3", for = 0}', "`pause 3` was over"),
+        ('{do = "loss 1%", for = 5}, {do = "loss 1%", after = 5}', "in step 2"),
+        ('{do = ["partition 1", "event x"]}, {until = "agreed"}', "before `partition 1`"),
+        ('{do = ["partition 1", "partition 2"], for = 9}', "ends or replaces it"),
     ],
 )
 def test_a_run_that_tested_nothing_is_inconclusive(steps: str, expected: str) -> None:
@@ -50,6 +54,8 @@ def test_a_run_that_tested_nothing_is_inconclusive(steps: str, expected: str) ->
         '{do = "delay 1ms", lenient = true}, {until = "agreed"}',
         '{do = "kill 3"}, {until = "agreed"}',  # not met at the first look
         '{do = "partition 3"}, {until = "groups 2"}, {do = "kill 3"}, {until = "agreed"}',  # not met before
+        '{do = "delay 1ms"}, {do = "delay 0ms", after = 5}, {until = "agreed"}',
+        '{do = ["pause 3", "kill 3"]}',
         '{do = "partition 3"}',  # the run goes on
         '{do = "delay 1ms"}, {do = "delay 2ms", after = 5, for = 5}',  # the first returns at the very end
     ],
@@ -89,3 +95,16 @@ def test_a_test_is_warned_only_if_it_gives_a_fault_no_time() -> None:
         cluster.do("delay 1ms")
         cluster.sleep(1)
         cluster.until("agreed")
+
+
+def test_a_condition_and_a_check_warn_too() -> None:
+    with SimulatedCluster() as cluster:
+        with cluster.fault("partition 1"), pytest.warns(UserWarning, match="the condition was met before"):
+            cluster.until(bool)
+        with pytest.warns(UserWarning, match="had no time to take effect"):
+            cluster.check()
+
+
+def test_a_step_with_at_does_not_release_the_steps_after_it() -> None:
+    result = play('{do = "partition 1", for = 40}, {do = "event x", at = 1}, {until = "agreed"}')
+    assert result.history.of(Waited)[-1].at > 40
