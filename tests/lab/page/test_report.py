@@ -32,10 +32,10 @@ def ran(run: History, *expects: Expect, name: str = "by hand") -> Result:
 
 def violated() -> Result:
     """`c` crashes at 10, `a` sees it at 15, and `b` never."""
-    run = history(crash(10, "c"), saw(15, "a", "c", "failed"), prune(20, "c"), EventSent(41, "a", "deploy"), end=400)
+    run = history(crash(10, "c"), saw(15, "a", "c", "failed"), prune(20, "c"), EventSent(41, "a", "deploy"))
     return ran(
         run,
-        Expect(check="zombie", bounds={}, verdict="violated"),
+        Expect(check="zombie", bounds={"within": 60.0}, verdict="violated"),
         Expect(check="detection", bounds={"within": 30.0}),
         Expect(check="delivery", bounds={"within": 1000.0}),
     )
@@ -171,7 +171,7 @@ def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Pa
     }
     cases = {case.get("name"): [child.tag for child in case] for case in root[0]}
     assert cases == {
-        "zombie": ["skipped"],
+        "zombie within=60.0": ["skipped"],
         "detection within=30.0": ["failure"],
         "delivery within=1000.0": ["error"],
         "accuracy": ["system-out"],

@@ -146,6 +146,7 @@ def commands(history: History) -> list[tuple[str, str]]:
 
 
 @pytest.mark.parametrize("experiment", EXPERIMENTS.values(), ids=EXPERIMENTS)
+@pytest.mark.filterwarnings("ignore:.* had no time to take effect")  # some faults are only there to be undone
 def test_a_scenario_and_a_test_agree(experiment: Experiment) -> None:
     expects = tuple(Expect(check=checker.check_name()) for checker in CHECKERS)
     played = run(scenario_of(*experiment.steps, expects=expects, size=4), seed=1)
