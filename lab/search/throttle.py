@@ -14,7 +14,7 @@ RESERVE: Final = 0.35
 CLUSTER_MEMORY: Final = 1 << 29
 """The bytes that must be free for each start."""
 BACKOFF: Final = 0.75
-RECOVERY: Final = 0.5
+RECOVERY: Final = 1
 """After an overload has spoiled a run, the limit is that share of the runs. Each later run raises it by this."""
 
 
