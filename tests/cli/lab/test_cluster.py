@@ -253,7 +253,8 @@ def test_a_cluster_reports_changes_until_a_signal_ends_it(attached: Attached) ->
     up, pids = attached
     os.kill(pids[2], signal.SIGKILL)
     assert any("moot-3: failed (seen by 2 of 2)" in line for line in up.stdout)
-    assert up.finish(signal.SIGINT) == (0, "ending 3 members\n")
+    hint = "Ctrl-C ends the cluster; use another terminal meanwhile, or start it with --detach"
+    assert up.finish(signal.SIGINT) == (0, f"{hint}\nending 3 members\n")
     assert not any(map(is_running, pids))
     assert running_clusters() == []
 
