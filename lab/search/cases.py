@@ -16,6 +16,7 @@ from typing import Final, NamedTuple, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
+from moot.lab.checks.convergence import REPAIR_TIME
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.directory import Purpose
 from moot.lab.model import operations as op
@@ -93,8 +94,6 @@ CLEANUP_SHARE: Final = 0.6
 # All times are seconds at the pace 1, which is that of memberlist's profile `lan`.
 REPAIR_INTERVAL: Final = 30.0
 """The time between push/pulls, and between attempts to reconnect."""
-LEADER_WITHIN: Final = 5 * REPAIR_INTERVAL
-"""Servers may have to find each other again before they can elect a leader."""
 IDLE_WAIT: Final = (13, 35)
 """Before the first operation, the gossip about the start dies down, and `quiet` measures the idle rate."""
 NO_WAIT: Final = (0, 0)
@@ -323,7 +322,8 @@ def _expectations(target: Target, operations: Sequence[Operation], end: Outlook)
     # A consensus protocol can lose its quorum for good if members stay down, or lose their files or addresses.
     # It may also drop a voter that is out of touch, so the lab cannot count a majority until all are back.
     if target.has_leader and not absent and not any(map(_replaces_member, operations)):
-        one_leader = Expect(check="same-value", bounds={"within": LEADER_WITHIN * target.pace, "calm-only": True})
+        # servers may have to find each other again before they can elect a leader
+        one_leader = Expect(check="same-value", bounds={"within": REPAIR_TIME * target.pace, "calm-only": True})
         if not any(is_same_promise(one_leader, own) for own in target.promised):
             yield one_leader
 

@@ -14,7 +14,7 @@ from moot.lab.model.history import History
 from moot.lab.model.scenario import Expect, Scenario
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.judge import judge
-from moot.lab.runs.standing import ABOUT_STEPS
+from moot.lab.runs.standing import ABOUT_STEPS, IMPLICIT_CHECKS
 
 
 class Checked(NamedTuple):
@@ -47,7 +47,8 @@ def prepare_check(
 
 
 def _by_expect(scenario: Scenario, expect: Expect, history: History) -> Checked:
-    (_, verdict), *_ = judge(replace(scenario, expects=(expect,)), history).verdicts
+    others = (Expect(check=check, off=True) for check in IMPLICIT_CHECKS)
+    (_, verdict), *_ = judge(replace(scenario, expects=(expect, *others)), history).verdicts
     return Checked.by_one(expect.name, verdict, history)
 
 
