@@ -5,8 +5,8 @@ from typing import Final
 import trio
 
 from moot.agent.logs import Log
+from moot.gossip.address import Address
 from moot.gossip.net.interfaces import is_this_host
-from moot.gossip.record import Address
 
 INTERVAL: Final = 5.0
 """Seconds between checks. A check takes a few system calls, and sends nothing."""

@@ -10,14 +10,14 @@ import trio
 
 from moot.agent.logs import Log
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError, NoResponse
+from moot.gossip.address import Address
 from moot.gossip.durations import go_duration
 from moot.gossip.net.node import Node
 from moot.gossip.net.per_member import PerMember
 from moot.gossip.net.targets import PortError, ResolveError, resolve_target
-from moot.gossip.record import Address
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.pools import is_nomad_server
-from moot.http.schema.nomad import MemberInfo, MembersResponse
+from moot.http.nomad_schema import MemberInfo, MembersResponse
 
 PORT: Final = 4647
 TIMEOUT: Final = 5.0

@@ -19,10 +19,10 @@ from typing import Final, NamedTuple, TextIO
 import trio
 
 from moot.agent.output import QueuedOutput
+from moot.gossip.address import Address
 from moot.gossip.counters import Counters
 from moot.gossip.net.event_feed import EventsLost, NodeEvent, SnapshotNote, StreamRefused
 from moot.gossip.rate_limit import per_subject
-from moot.gossip.record import Address
 from moot.gossip.serf.events import (
     CommandDone,
     EventsDropped,

@@ -17,6 +17,7 @@ from moot.agent.event_handlers import Delivery, Handlers
 from moot.agent.joining import Joiner
 from moot.agent.keyring import PoolKeys
 from moot.agent.logs import EventLog, Logs
+from moot.gossip.address import Address
 from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, ConfigError, GossipError, NameTaken
@@ -25,7 +26,6 @@ from moot.gossip.net.disk.thread import DiskThread
 from moot.gossip.net.event_feed import NodeEvent, PeerUnreadable, StreamRefused
 from moot.gossip.net.machine import Machine
 from moot.gossip.net.node import Node
-from moot.gossip.record import Address
 from moot.gossip.serf.events import (
     Coalescer,
     MemberChange,

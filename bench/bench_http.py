@@ -10,8 +10,8 @@ from bench.peer.machine import cpu_seconds
 from bench.peer.table import summary
 from bench.sections import Table, write_option
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.goals import Agreed
-from moot.lab.model.spec import build_spec
+from moot.lab.language.goals import Agreed
+from moot.lab.language.spec import build_spec
 
 CONNECTIONS = 8
 ROUNDS = 1000

@@ -15,10 +15,10 @@ from bench.peer.machine import cpu_seconds, memory_mib
 from bench.peer.table import Samples
 from bench.sections import Table, repeats_option, write_option
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.goals import Agreed
-from moot.lab.model.operations.syntax import parse_operation
-from moot.lab.model.scenario import Scenario, Step
-from moot.lab.model.spec import build_spec
+from moot.lab.language.goals import Agreed
+from moot.lab.language.scenario import Scenario, Step
+from moot.lab.language.spec import build_spec
+from moot.lab.language.syntax import parse_operation
 from moot.lab.page.bundle import ASSETS, embedded_modules, one_file
 from moot.lab.page.commentary import notes_on
 from moot.lab.programs.description import local_spec

@@ -14,10 +14,10 @@ from bench.peer.machine import cpu_seconds
 from bench.peer.table import Samples
 from bench.sections import Table, repeats_option, write_option
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.errors import ClusterError
-from moot.lab.model.goals import Agreed
-from moot.lab.model.history.records import Life
-from moot.lab.model.spec import build_spec
+from moot.lab.history.records import Life
+from moot.lab.language.errors import ClusterError
+from moot.lab.language.goals import Agreed
+from moot.lab.language.spec import build_spec
 from tests.support.namespaces import HostSockets, children_of
 
 NAME = "bench-programs"

@@ -13,8 +13,8 @@ from typing import Final, NamedTuple
 import click
 
 from bench.sections import Table, write_option
+from moot.lab.checks.results import Result, Trial
 from moot.lab.programs.intended import intended_findings
-from moot.lab.runs.results import Result, Trial
 from moot.lab.search import runners
 from moot.lab.search.cases import examine, generate
 from moot.lab.search.categories import Category, category_of

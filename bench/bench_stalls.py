@@ -26,11 +26,11 @@ import msgpack
 from bench.peer.machine import cpu_seconds, isolate
 from bench.peer.table import summary
 from bench.sections import Table, write_option
+from moot.gossip.address import Address
 from moot.gossip.config import WireConfig
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import SerfPushPull
 from moot.gossip.messages.swim import Ack, Alive, Ping, PushPull
-from moot.gossip.record import Address
 from moot.gossip.serf.members import encode_tags
 from moot.gossip.serf.pools import pool_wire
 from moot.gossip.wire.packet import PacketCodec

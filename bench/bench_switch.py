@@ -22,9 +22,9 @@ from bench.peer.table import summary
 from bench.sections import Table, repeats_option, write_option
 from moot.lab.cluster import client
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.network.namespaces.wire import WIRE_BUFFER
-from moot.lab.model.history.records import Overload
-from moot.lab.model.spec import build_spec
+from moot.lab.history.records import Overload
+from moot.lab.language.spec import build_spec
+from moot.lab.network.switch.wire import WIRE_BUFFER
 from tests.support.namespaces import SEND_SOCKETS, HostSockets, receive_sockets
 
 SECONDS = 5.0
@@ -34,7 +34,7 @@ DEFAULT_LIMIT = 212_992
 CHUNK = 1024 * 1024
 SUPERVISOR = """
 from moot.lab import supervise
-from moot.lab.cluster.network.namespaces import wire
+from moot.lab.network.switch import wire
 wire.WIRE_BUFFER = {buffer}
 supervise.main()
 """

@@ -13,16 +13,16 @@ from typing import Final, TypeAlias
 import click
 
 from bench.sections import Table, write_option
-from moot.lab.model.history import History
-from moot.lab.model.history.records import FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen, Waited
-from moot.lab.model.operations import Partition
-from moot.lab.model.scenario import Scenario
-from moot.lab.model.views import Status, Views, alive_in, groups
-from moot.lab.model.world import World
+from moot.lab.checks.results import Result, Trial
+from moot.lab.history.history import History
+from moot.lab.history.records import FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen, Waited
+from moot.lab.language.operations import Partition
+from moot.lab.language.scenario import Scenario
+from moot.lab.language.views import Status, Views, alive_in, groups
 from moot.lab.runs.processes import RunOptions, run_on_agents
-from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulated import run
+from moot.lab.world.world import World
 
 SCENARIOS: Final = Path(__file__).parent / "truth"
 HEADER: Final = (

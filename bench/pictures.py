@@ -9,10 +9,11 @@ from pathlib import Path
 
 import trio
 
+from moot.lab.checks.judge import judge
 from moot.lab.cluster.client import Cluster
-from moot.lab.page.report import write_report
+from moot.lab.report.report import write_report
 from moot.lab.runs import library
-from moot.lab.runs.judge import judge
+from moot.lab.runs.recipes import promised_by_recipes
 from tests.lab.page.pages import shows, until
 from tests.support.agents import do, run_cluster
 from tests.support.chromium import Chromium, chromium
@@ -64,7 +65,7 @@ async def live_pictures(browser: Chromium) -> None:
 
 
 async def report_picture(browser: Chromium) -> None:
-    result = judge(library.scenario("servers-return"), library.history_of(CONSUL_RUN))
+    result = judge(library.scenario("servers-return"), library.history_of(CONSUL_RUN), promised_by_recipes)
     with tempfile.TemporaryDirectory() as folder:
         await browser.open(write_report([result], Path(folder)).as_uri())
         await shows(browser, "#cell", "✗")

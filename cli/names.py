@@ -18,10 +18,10 @@ from moot.http.client.environment import with_standard_port
 from moot.http.client.inspection import member_list
 from moot.http.client.nomad import Member
 from moot.lab.cluster.access import agent_urls, reachable_clusters
-from moot.lab.cluster.directory import may_be_in_cluster, selected_cluster
+from moot.lab.cluster.discovery import may_be_in_cluster, selected_cluster
 
 if TYPE_CHECKING:  # the cluster's modules are imported on demand, because they load msgspec
-    from moot.lab.cluster.model import ClusterAgent, ClusterStatus
+    from moot.lab.cluster.status import ClusterAgent, ClusterStatus
 
 
 class Target(NamedTuple):

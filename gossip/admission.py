@@ -14,10 +14,10 @@ This module performs no I/O. A driver runs an `Exchange` for each stream that th
 from collections.abc import Callable, Collection, Generator, Iterable
 from typing import Final, NamedTuple, TypeAlias, cast
 
+from moot.gossip.address import Address
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
 from moot.gossip.messages.member import Member
 from moot.gossip.messages.swim import PushPull, StreamMessage, StreamResult
-from moot.gossip.record import Address
 from moot.gossip.serf.members import decode_tags
 from moot.gossip.serf.pools import NOMAD_LABEL, PoolKind, is_consul_agent, is_nomad_server
 from moot.gossip.swim.core import Swim

@@ -5,11 +5,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from random import Random
 
+from moot.gossip.address import Address
 from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
 from moot.gossip.messages.member import VERSIONS
-from moot.gossip.record import Address
 from moot.gossip.serf.context import SerfEffects
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.key_changes import SaveKeys

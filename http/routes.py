@@ -11,7 +11,7 @@ from moot.http.handlers.event_stream import StreamApi
 from moot.http.handlers.moot_api import MootApi
 from moot.http.handlers.view import ViewApi
 from moot.http.messages import EVENT_STREAM, HTML, JSON, LINES, TEXT, Request, Response
-from moot.http.schema.nomad import Health, MetricsResponse
+from moot.http.nomad_schema import Health, MetricsResponse
 
 KEY_ERRORS: Final = {409: Content(JSON, schema.KeyRefusal, "the change could cut members off")}
 

@@ -7,12 +7,12 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from moot.lab.checks.own import checker
-    from moot.lab.checks.run import Run, State
+    from moot.lab.checks.custom.loading import checker
+    from moot.lab.checks.custom.run import Run, State
     from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, unknown, violated
 
 __all__ = ["Evidence", "Outcome", "Run", "State", "Verdict", "checker", "holds", "unknown", "violated"]
-_MODULES = {"checker": "own", "Run": "run", "State": "run"}
+_MODULES = {"checker": "custom.loading", "Run": "custom.run", "State": "custom.run"}
 
 
 def __getattr__(name: str) -> object:

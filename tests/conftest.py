@@ -41,7 +41,8 @@ PORTABLE = """
     test_portable agent/test_handlers cli/lab/test_chaos cli/lab/test_cluster cli/lab/test_scenarios_live
     cli/lab/test_ui gossip/golden gossip/library/test_handles gossip/library/test_lifetime gossip/library/test_view
     gossip/serf gossip/net/test_timers gossip/sim gossip/swim gossip/test_ gossip/wire lab/checks
-    lab/cluster/test_loopback lab/cluster/test_supervisor lab/model lab/page/test_live lab/page/test_server
+    lab/network/test_loopback lab/supervisor/test_supervisor
+    lab/language lab/history lab/world lab/interpreter lab/page/test_live lab/page/test_server
     lab/programs lab/test_conformance lab/testing
 """
 

@@ -14,6 +14,7 @@ ROOT = Path(__file__).parents[1]
 PACKAGES = ("agent", "cli", "gossip", "http", "lab")
 CODE = [path for folder in PACKAGES for path in sorted((ROOT / folder).rglob("*.py"))]
 PYTHON = [*CODE, *sorted((ROOT / "tests").rglob("*.py")), *sorted((ROOT / "bench").rglob("*.py"))]
+SEEDED = ("gossip", "lab/language", "lab/history", "lab/world", "lab/interpreter")
 SHADOWED = {"queue", "types", "select", "random", "time", "logging", "signal"}
 
 
@@ -21,7 +22,7 @@ def test_the_protocol_and_the_simulator_use_no_global_randomness() -> None:
     calls = [
         f"{path.relative_to(ROOT)}:{node.lineno} calls {ast.unparse(node.func)}"
         for path in CODE
-        if path.is_relative_to(ROOT / "gossip") or path.is_relative_to(ROOT / "lab" / "model")
+        if any(path.is_relative_to(ROOT / folder) for folder in SEEDED)
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.Call) and re.fullmatch(r"random\.(?!Random$)\w+", ast.unparse(node.func))
     ]

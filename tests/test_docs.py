@@ -21,8 +21,8 @@ from moot.http.app import Route
 from moot.http.handlers.agent_api import LEADER_TIMEOUT
 from moot.http.routes import build_app
 from moot.http.server import Limits
-from moot.lab.model.spec import PROCESSES_MAX
-from moot.lab.model.spec_file import load_cluster
+from moot.lab.language.spec import PROCESSES_MAX
+from moot.lab.language.spec_file import load_cluster
 from moot.lab.programs.description import local_spec
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs import scenario_file

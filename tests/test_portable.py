@@ -12,19 +12,19 @@ from pathlib import Path
 import pytest
 import trio
 
+from moot.gossip.address import Address
 from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.transport import Transport
-from moot.gossip.record import Address
-from moot.lab.cluster import directory
+from moot.lab.cluster import discovery
 from moot.lab.cluster.client import find
-from moot.lab.cluster.folder import ClusterFolder
-from moot.lab.cluster.model import ClusterAgent, Endpoint
-from moot.lab.cluster.network.shared_host import BLOCK_SIZE, PortAllocator
-from moot.lab.model.errors import Unsupported
-from moot.lab.model.history.records import EventDelivered
-from moot.lab.model.roster import Roster
-from moot.lab.model.spec import build_spec
+from moot.lab.cluster.folder_lifecycle import ClusterFolder
+from moot.lab.cluster.status import ClusterAgent, Endpoint
+from moot.lab.history.records import EventDelivered
+from moot.lab.language.errors import Unsupported
+from moot.lab.language.roster import Roster
+from moot.lab.language.spec import build_spec
+from moot.lab.network.shared_host import BLOCK_SIZE, PortAllocator
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.output import Entry
 from moot.lab.programs.recipe.polling import KnownAgents
@@ -109,8 +109,8 @@ def test_an_operation_that_names_a_member_by_its_host_is_refused(tmp_path: Path)
 
 def test_a_clusters_directory_may_have_a_long_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / ("x" * 120)))
-    folder = ClusterFolder.create("a", directory.Purpose.USER, numbered=False)
-    with folder.listener, socket.socket(socket.AF_UNIX) as client, directory.socket_path(folder.path) as address:
+    folder = ClusterFolder.create("a", discovery.Purpose.USER, numbered=False)
+    with folder.listener, socket.socket(socket.AF_UNIX) as client, discovery.socket_path(folder.path) as address:
         client.connect(address)
     folder.remove()
 

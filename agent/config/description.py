@@ -13,10 +13,10 @@ from msgspec import Struct
 
 from moot import __version__
 from moot.agent.config import Config
+from moot.gossip.address import Address
 from moot.gossip.counters import Counters
 from moot.gossip.durations import go_duration
 from moot.gossip.net.node import Node
-from moot.gossip.record import Address
 
 SECOND: Final = 1_000_000_000
 """One second in nanoseconds."""

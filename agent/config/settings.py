@@ -32,9 +32,9 @@ from moot.agent.config.values import (
     LogLevels,
 )
 from moot.agent.event_handlers import Handler
+from moot.gossip.address import Address
 from moot.gossip.config import PACKET_SIZE, PROFILES, SerfConfig, SwimConfig
 from moot.gossip.net.interfaces import Ip
-from moot.gossip.record import Address
 from moot.gossip.serf.pools import NOMAD_LABEL, PoolKind
 from moot.http.agent import ApiSettings
 

@@ -8,15 +8,15 @@ from typing import Final, TypeVar
 import msgspec
 import trio
 
-from moot.agent.nomad_rpc import Header, MessageReader, Mode, encode_request
+from moot.agent.nomad_rpc.protocol import Header, MessageReader, Mode, encode_request
+from moot.gossip.address import Address
 from moot.gossip.decoding import convert
 from moot.gossip.errors import WireError
 from moot.gossip.net.sockets import Zones
 from moot.gossip.net.streams import wrong_port
-from moot.gossip.pack import unpack_large
-from moot.gossip.record import Address
+from moot.gossip.wire.pack import unpack_large
 from moot.http.errors import PERMISSION_DENIED, TOKEN_NOT_FOUND, AccessDenied, ServerError
-from moot.http.schema.nomad import MembersResponse
+from moot.http.nomad_schema import MembersResponse
 
 RESPONSE_MAX: Final = 16 * 1024 * 1024
 """Maximum size of a result in bytes. A list of 10,000 members needs a third of this."""

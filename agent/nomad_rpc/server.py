@@ -12,14 +12,14 @@ from msgspec import Struct
 
 from moot.agent.go_formats import rpc_member
 from moot.agent.logs import Log
-from moot.agent.nomad_rpc import EMPTY, HEADER_MAX, Header, MessageReader, Mode
-from moot.gossip import pack
+from moot.agent.nomad_rpc.protocol import EMPTY, HEADER_MAX, Header, MessageReader, Mode
+from moot.gossip.address import Address
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, WireError
 from moot.gossip.net.listeners import OpenConnections, connections_allowed, serve_clients
 from moot.gossip.net.per_member import PerMember
 from moot.gossip.net.streams import RPC, refuse_protocol
-from moot.gossip.record import Address
+from moot.gossip.wire import pack
 from moot.http.agent import ApiAgent
 from moot.http.app import check_token
 from moot.http.errors import AccessDenied, ServerError

@@ -9,8 +9,9 @@ from typing import Final
 from msgspec import Struct
 
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED, VERSION, WITH_BODY, fields_of
+from moot.gossip.address import Address
 from moot.gossip.errors import GossipError, WireError
-from moot.gossip.pack import (
+from moot.gossip.wire.pack import (
     Cursor,
     Fields,
     list_of,
@@ -23,7 +24,6 @@ from moot.gossip.pack import (
     u64,
     unpack_large,
 )
-from moot.gossip.record import Address
 
 TIMEOUT: Final = 120.0
 OBJECT_MAX: Final = 64 * 1024 * 1024

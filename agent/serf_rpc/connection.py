@@ -7,7 +7,7 @@ from typing import Final
 import trio
 
 from moot.agent.serf_rpc.protocol import fields_of
-from moot.gossip.pack import Cursor, Fields, unpack_large
+from moot.gossip.wire.pack import Cursor, Fields, unpack_large
 
 REQUEST_MAX: Final = 64 * 1024
 """Maximum size in bytes of a request's header or arguments. This is well above the size limit for user events."""

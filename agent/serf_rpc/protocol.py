@@ -8,7 +8,7 @@ record for each event.
 from typing import Final
 
 from moot.gossip.errors import WireError
-from moot.gossip.pack import Fields
+from moot.gossip.wire.pack import Fields
 
 VERSION: Final = 1
 WITHOUT_ARGUMENTS: Final = frozenset({"leave", "list-keys", "members", "stats"})

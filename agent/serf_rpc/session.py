@@ -31,9 +31,9 @@ from moot.gossip.expressions import ExpressionError
 from moot.gossip.messages.serf import Coordinate, KeyOperation, QueryParams
 from moot.gossip.net.event_feed import Reply
 from moot.gossip.net.node import Node
-from moot.gossip.pack import Fields, flag, i64, list_of, octets, pack_typed, text, text_map_of, text_of, u8, u64
 from moot.gossip.serf.events import KeyReport, MemberEvents, QueryAnswered, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import SerfMember
+from moot.gossip.wire.pack import Fields, flag, i64, list_of, octets, pack_typed, text, text_map_of, text_of, u8, u64
 from moot.http.handlers.agent_api import multi_error
 
 T = TypeVar("T")

@@ -7,10 +7,10 @@ from typing import Final, NamedTuple
 from bench.findings.plan import Job
 from bench.findings.runner import summary_of
 from bench.findings.symptoms import FINDINGS, SYMPTOMS, Finding, Symptom
+from moot.lab.checks.results import Conclusion, Result
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.programs.known_problems import known_problems
 from moot.lab.runs import library
-from moot.lab.runs.results import Conclusion, Result
 
 INTRODUCTION: Final = """\
 # Findings in real programs

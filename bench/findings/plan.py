@@ -12,7 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model.scenario import Scenario, Wait
+from moot.lab.language.scenario import Scenario, Wait
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs import library
 from moot.lab.runs.scenario_file import dump

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from bench.findings.plan import ROOT, Job
 from moot.gossip.decoding import decode_json
-from moot.lab.runs.results import Conclusion
+from moot.lab.checks.results import Conclusion
 
 MOOT: Final = (sys.executable, "-P", "-m", "moot")
 START_INTERVAL: Final = 3.0

@@ -4,13 +4,13 @@ from collections.abc import Callable
 from itertools import permutations
 from typing import Final, NamedTuple
 
-from moot.lab.checks.run import Run
+from moot.lab.checks.custom.run import Run
+from moot.lab.checks.results import Result
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.model.history.records import Life, LifeEvent
-from moot.lab.model.selectors import original_of
-from moot.lab.model.views import Status, alive_in
-from moot.lab.model.world import World
-from moot.lab.runs.results import Result
+from moot.lab.history.records import Life, LifeEvent
+from moot.lab.language.selectors import original_of
+from moot.lab.language.views import Status, alive_in
+from moot.lab.world.world import World
 
 # The roles in the scenario `zombie-after-prune`.
 CUT_OFF: Final = "moot-7"

@@ -15,15 +15,15 @@ from pathlib import Path
 from bench.peer import machine
 from bench.peer.pool import PROGRAMS, MeasuredPool, Plan
 from bench.peer.table import Row
+from moot.gossip.address import Address
 from moot.gossip.config import WireConfig
 from moot.gossip.messages.swim import Ping
-from moot.gossip.record import Address
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.model.goals import Agreed
+from moot.lab.cluster.status import ClusterAgent
+from moot.lab.language.goals import Agreed
 from moot.lab.programs.description import local_spec
 from tests.support.processes import GOSSIP_PORT, SERF_RPC_PORT
 

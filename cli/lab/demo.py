@@ -12,11 +12,11 @@ from moot.cli.lab.cluster.tables import table
 from moot.gossip.errors import GossipError
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.directory import Purpose
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.model.abilities import abilities_of
-from moot.lab.model.errors import ClusterError
-from moot.lab.model.operations import Add, Kill
+from moot.lab.cluster.discovery import Purpose
+from moot.lab.cluster.status import ClusterAgent
+from moot.lab.language.abilities import abilities_of
+from moot.lab.language.errors import ClusterError
+from moot.lab.language.operations import Add, Kill
 from moot.lab.programs.description import local_spec
 
 AGENTS = 5

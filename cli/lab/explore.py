@@ -21,7 +21,7 @@ from moot.cli.console import (
 )
 from moot.cli.lab.findings import FindingFiles, earlier_result, finding_json, follow, print_finding, save
 from moot.cli.lab.options import program_option, speed_option
-from moot.cli.lab.search import (
+from moot.cli.lab.run_options import (
     CORES,
     all_option,
     dask_option,
@@ -33,15 +33,15 @@ from moot.cli.lab.search import (
 )
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
-from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import program_name
-from moot.lab.model.symptoms import TEMPORARILY
+from moot.lab.checks.results import Trial
+from moot.lab.history.symptoms import TEMPORARILY
+from moot.lab.language.scenario import Scenario
+from moot.lab.language.spec import program_name
 from moot.lab.programs.intended import intended_findings
 from moot.lab.programs.versions import version_of
 from moot.lab.runs import library
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.processes import check_speed
-from moot.lab.runs.results import Trial
 from moot.lab.runs.workers import workers
 from moot.lab.search import cases, runners
 from moot.lab.search.categories import Category, format_categories

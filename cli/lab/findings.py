@@ -18,9 +18,9 @@ from moot.cli.console import echo
 from moot.gossip import text
 from moot.gossip.durations import go_duration
 from moot.gossip.errors import ConfigError
-from moot.lab.page.report import write_report
+from moot.lab.checks.results import Result
+from moot.lab.report.report import write_report
 from moot.lab.runs import library
-from moot.lab.runs.results import Result
 from moot.lab.runs.scenario_file import dump
 from moot.lab.runs.workers import PROGRESS_INTERVAL
 from moot.lab.search.categories import Category

@@ -13,10 +13,10 @@ from moot.cli.console import echo, parsed_by
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.client import find
 from moot.lab.cluster.clock import SPEED_MAX
-from moot.lab.cluster.directory import Phase, check_name, clusters_in
-from moot.lab.model.errors import ClusterError
-from moot.lab.model.spec import PROCESSES_MAX
-from moot.lab.model.spec_file import locate_program
+from moot.lab.cluster.discovery import Phase, check_name, clusters_in
+from moot.lab.language.errors import ClusterError
+from moot.lab.language.spec import PROCESSES_MAX
+from moot.lab.language.spec_file import locate_program
 
 
 def _complete_cluster(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
@@ -89,7 +89,7 @@ def open_in_browser(url: str) -> None:
     import webbrowser  # few commands need these
 
     from moot.gossip.net.disk.files import replace_file
-    from moot.lab.cluster.folder import create_state_folder
+    from moot.lab.cluster.folder_lifecycle import create_state_folder
 
     redirect = f'<!doctype html><meta http-equiv="refresh" content="0; url={url}"><a href="{url}">Open moot</a>\n'
     try:

@@ -25,7 +25,7 @@ from moot.cli.console import (
 from moot.cli.lab.explore import explore, shrink
 from moot.cli.lab.findings import describe_size
 from moot.cli.lab.options import network_option, program_option, serf_option, speed_option
-from moot.cli.lab.search import (
+from moot.cli.lab.run_options import (
     CORES,
     FIRST_SEED,
     all_option,
@@ -41,21 +41,21 @@ from moot.cli.lab.sweep import sweep
 from moot.cli.lab.trace import trace
 from moot.gossip import text
 from moot.gossip.errors import ConfigError, GossipError
+from moot.lab.checks.results import Conclusion, Result, Trial, exit_code, not_started
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
-from moot.lab.model.history import Source
-from moot.lab.model.scenario import Expect, Scenario
-from moot.lab.model.spec import SIZE_MAX, NetworkKind, with_serf
-from moot.lab.page.redaction import Redaction
-from moot.lab.page.report import write_report
+from moot.lab.history.history import Source
+from moot.lab.language.scenario import Expect, Scenario
+from moot.lab.language.spec import SIZE_MAX, NetworkKind, with_serf
+from moot.lab.report.redaction import Redaction
+from moot.lab.report.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.applicability import skip_reasons
+from moot.lab.runs.dask import run_on_workers
 from moot.lab.runs.headlines import format_tally, headline_of, tally
 from moot.lab.runs.processes import RunOptions, check_on_agents, check_speed, run_on_agents
-from moot.lab.runs.remote import run_on_workers
+from moot.lab.runs.recipes import recipes_of
 from moot.lab.runs.resize import resized
-from moot.lab.runs.results import Conclusion, Result, Trial, exit_code, not_started
 from moot.lab.runs.simulated import check_in_simulator, run_trial
-from moot.lab.runs.standing import recipes_of
 from moot.lab.runs.workers import workers
 from moot.lab.search.shrink import Size
 

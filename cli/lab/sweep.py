@@ -7,12 +7,12 @@ from typing import Final
 import click
 
 from moot.cli.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
-from moot.cli.lab.search import check_simulated, dask_option, jobs_option, runnable_scenario, scenario_argument
+from moot.cli.lab.run_options import check_simulated, dask_option, jobs_option, runnable_scenario, scenario_argument
 from moot.gossip import text
 from moot.gossip.errors import ConfigError
-from moot.lab.model.operations import Delay, Loss
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.scenario import Scenario, Step
+from moot.lab.language.operations import Delay, Loss
+from moot.lab.language.scenario import Scenario, Step
+from moot.lab.language.syntax import format_operation
 from moot.lab.programs.moot.settings import agent_block, as_hcl, format_setting
 from moot.lab.runs.workers import with_progress, workers
 from moot.lab.search.categories import Category, count_categories, format_categories

@@ -14,14 +14,14 @@ import click
 from msgspec import Struct
 
 from moot.cli.console import DURATION, echo, usage_errors
-from moot.cli.lab.search import scenario_argument, scenario_of, seed_option
+from moot.cli.lab.run_options import scenario_argument, scenario_of, seed_option
 from moot.gossip.durations import format_duration
 from moot.gossip.errors import ConfigError
 from moot.gossip.sim.trace import Sent
 from moot.gossip.text import count
+from moot.lab.capture.capture import Capture, Captured, OtherTraffic
 from moot.lab.checks.verdicts import describe
-from moot.lab.model.goals import format_goal
-from moot.lab.model.history.records import (
+from moot.lab.history.records import (
     FaultBegan,
     FaultEnded,
     Introduced,
@@ -33,14 +33,14 @@ from moot.lab.model.history.records import (
     Value,
     Waited,
 )
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.selectors import parse_selector, select
-from moot.lab.model.world import World
+from moot.lab.language.goals import format_goal
+from moot.lab.language.selectors import parse_selector, select
+from moot.lab.language.syntax import format_operation
 from moot.lab.page.recorded import find_histories
 from moot.lab.runs import library
-from moot.lab.runs.capture import Capture, Captured, OtherTraffic
 from moot.lab.runs.simulated import run_on
 from moot.lab.session.simulated import SimulatedSession
+from moot.lab.world.world import World
 
 ROWS_MAX: Final = 400
 WIDTH_IN_PIPES: Final = 160

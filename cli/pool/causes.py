@@ -8,13 +8,13 @@ from msgspec.structs import replace
 from moot.cli.pool.diagnoses import Facts, Problem, Process
 from moot.cli.pool.local import LocalAgent
 from moot.http.situations import Situation
-from moot.lab.cluster.directory import name_suffix
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.model import operations as op
-from moot.lab.model.backend import ProcessState
-from moot.lab.model.history.records import LifeEvent
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.selectors import original_of
+from moot.lab.cluster.discovery import name_suffix
+from moot.lab.cluster.status import ClusterAgent
+from moot.lab.history.records import LifeEvent
+from moot.lab.interpreter.backend import ProcessState
+from moot.lab.language import operations as op
+from moot.lab.language.selectors import original_of
+from moot.lab.language.syntax import format_operation
 
 NETWORK_SITUATIONS = frozenset(
     {

@@ -12,7 +12,7 @@ from moot.gossip.text import address_of, count
 from moot.http.client.nomad import Member
 from moot.http.schema import Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation
-from moot.lab.model.backend import ProcessState
+from moot.lab.interpreter.backend import ProcessState
 
 PORT_ANSWERS: Final = "answers"
 REFUTATION_THRESHOLD: Final = 3

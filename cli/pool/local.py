@@ -16,10 +16,10 @@ from moot.http.client.api import ApiError, Product
 from moot.http.client.inspection import MemberList, member_list
 from moot.http.client.nomad import Member
 from moot.lab.cluster.client import Cluster, find
-from moot.lab.cluster.directory import selected_cluster
-from moot.lab.cluster.model import ClusterAgent, ClusterStatus
-from moot.lab.model.abilities import abilities_of
-from moot.lab.model.selectors import parse_selector
+from moot.lab.cluster.discovery import selected_cluster
+from moot.lab.cluster.status import ClusterAgent, ClusterStatus
+from moot.lab.language.abilities import abilities_of
+from moot.lab.language.selectors import parse_selector
 
 
 class LocalAgent(NamedTuple):

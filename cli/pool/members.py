@@ -20,7 +20,7 @@ from moot.gossip.text import address_of, tag_text
 from moot.http.client.inspection import MemberList, member_list
 from moot.http.client.nomad import Member
 from moot.lab.cluster.access import programs_in
-from moot.lab.model.abilities import abilities_of
+from moot.lab.language.abilities import abilities_of
 
 NOMAD_COLUMNS = {"Build": "build", "Datacenter": "dc", "Region": "region"}
 CONSUL_COLUMNS = {"Role": "role", "Build": "build", "Datacenter": "dc"}

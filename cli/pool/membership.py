@@ -18,11 +18,11 @@ from moot.gossip.text import printable
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import member_list
 from moot.http.schema import ForcedStatus, ForceLeaveReport, ForceLeaveResult, JoinReport, JoinResult
-from moot.lab.cluster.model import ClusterAgent, ClusterStatus
-from moot.lab.model import operations as op
-from moot.lab.model.errors import ClusterError, Unsupported
-from moot.lab.model.selectors import ALL, Selector, original_of, parse_selector
-from moot.lab.model.views import Status, alive_in
+from moot.lab.cluster.status import ClusterAgent, ClusterStatus
+from moot.lab.language import operations as op
+from moot.lab.language.errors import ClusterError, Unsupported
+from moot.lab.language.selectors import ALL, Selector, original_of, parse_selector
+from moot.lab.language.views import Status, alive_in
 
 DETECTION_TIMEOUT: Final = 90.0
 """How long a force-leave waits for a crash to be detected, in seconds. Nomad's servers can need a minute."""

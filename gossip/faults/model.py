@@ -11,8 +11,8 @@ from typing import Annotated, TypeAlias
 
 from msgspec import Meta, Struct
 
+from moot.gossip.address import Address, Transport
 from moot.gossip.errors import ConfigError
-from moot.gossip.record import Address, Transport
 from moot.gossip.text import natural
 
 Share: TypeAlias = Annotated[float, Meta(ge=0.0, le=1.0)]

@@ -4,7 +4,7 @@ import enum
 
 from msgspec import Struct
 
-from moot.gossip.record import Address
+from moot.gossip.address import Address
 
 
 class SwimStatus(enum.IntEnum):

@@ -6,7 +6,7 @@ from typing import Annotated, TypeAlias
 
 from msgspec import Meta, Struct, field
 
-from moot.gossip.record import Address
+from moot.gossip.address import Address
 
 
 class LeaveIntent(Struct, frozen=True):

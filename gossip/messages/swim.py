@@ -5,9 +5,9 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
+from moot.gossip.address import Address
 from moot.gossip.join_failure import JoinFailure
 from moot.gossip.messages.member import Member
-from moot.gossip.record import Address
 
 
 class Ping(Struct, frozen=True):

@@ -13,8 +13,8 @@ from typing import Final
 
 import trio
 
+from moot.gossip.address import Address
 from moot.gossip.net.transport import peer_address
-from moot.gossip.record import Address
 
 DESCRIPTORS_PER_CONNECTION: Final = 4
 """A server may have one connection for this many of the process's file descriptors, so that gossip never runs out."""

@@ -5,7 +5,7 @@ import socket
 from contextlib import suppress
 from typing import Any, Final
 
-from moot.gossip.record import Address
+from moot.gossip.address import Address
 
 ZONES_MAX: Final = 1024
 

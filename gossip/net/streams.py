@@ -14,6 +14,7 @@ from typing import Final, TypeAlias
 
 import trio
 
+from moot.gossip.address import Address
 from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CryptoError, GossipError, LabelMissing, WireError
@@ -21,7 +22,6 @@ from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.messages.swim import Ack, ErrorReply, PacketMessage, Ping, PushPull, StreamMessage, User
 from moot.gossip.net.event_feed import ErrorReports, NodeEvent, StreamRefused
 from moot.gossip.net.transport import ByteStream, Transport, peer_address, to_address
-from moot.gossip.record import Address
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.stream import FIRST_BYTES, StreamReader, encode_content, error_text, read_failure, wrap_content
 

@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 import trio
 from msgspec import Struct
 
+from moot.gossip.address import Address
 from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials
 from moot.gossip.errors import CommandError
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.net.sockets import Zones, interface_index
-from moot.gossip.record import Address
 from moot.gossip.swim.events import JoinDone
 
 

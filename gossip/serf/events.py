@@ -7,8 +7,8 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
+from moot.gossip.address import Address, Ticket
 from moot.gossip.messages.serf import KeyOperation, KeyResponse, Query, UserEvent
-from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.swim.events import Origin, SwimEvent
 

@@ -2,9 +2,9 @@
 
 from typing import Final
 
+from moot.gossip.address import Ticket
 from moot.gossip.messages.serf import LeaveIntent
 from moot.gossip.messages.swim import PushPull, StreamResult, User
-from moot.gossip.record import Ticket
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import CommandDone, EventsDropped, LeftUnannounced
 from moot.gossip.serf.membership import Membership

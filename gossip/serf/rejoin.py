@@ -3,9 +3,9 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 
+from moot.gossip.address import Address, Ticket
 from moot.gossip.messages.member import Member
 from moot.gossip.messages.swim import Ack, StreamResult
-from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import NameInUse, RejoinAbandoned
 from moot.gossip.serf.members import MemberStatus

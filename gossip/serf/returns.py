@@ -8,8 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
+from moot.gossip.address import Address
 from moot.gossip.messages.member import Member
-from moot.gossip.record import Address
 from moot.gossip.swim.pings import PINGS_MAX, Pings
 
 ATTEMPTS = 4

@@ -27,8 +27,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from moot.gossip.pack import text_size
-from moot.gossip.record import Address
+from moot.gossip.address import Address
 from moot.gossip.serf.events import (
     Event,
     MemberChange,
@@ -38,6 +37,7 @@ from moot.gossip.serf.events import (
     UserEventReceived,
 )
 from moot.gossip.serf.lamport import LTIME_MAX
+from moot.gossip.wire.pack import text_size
 
 COMPACT_SIZE_MIN = 128 * 1024
 """Files smaller than this many bytes are not compacted."""

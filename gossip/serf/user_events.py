@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from moot.gossip.errors import MessageTooLarge
 from moot.gossip.messages.serf import EventSlot, SerfPushPull, UserEvent
 from moot.gossip.messages.swim import User
-from moot.gossip.pack import check_text, text_size
 from moot.gossip.serf.context import SerfContext
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.serf.lamport import RecentMessages
+from moot.gossip.wire.pack import check_text, text_size
 from moot.gossip.wire.serf_codec import encode_serf
 
 BUDGET_BYTES = 4736 * 1024

@@ -10,13 +10,13 @@ from typing import Final, TypeAlias, TypeVar
 
 from msgspec import Struct
 
+from moot.gossip.address import Address, Ticket
 from moot.gossip.build import CoreSettings, build_core
 from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
 from moot.gossip.errors import CommandError
 from moot.gossip.faults.model import Clock
 from moot.gossip.join_policy import JoinPolicy
 from moot.gossip.messages.member import Member, SwimStatus
-from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.events import CommandDone, Event, NameInUse
 from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS, PoolKind

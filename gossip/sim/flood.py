@@ -4,11 +4,11 @@ from collections.abc import Sequence
 from random import Random
 from typing import Final
 
+from moot.gossip.address import Address
 from moot.gossip.faults.model import FORGED_NAMES
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, UserEvent
 from moot.gossip.messages.swim import Ack, Alive, Dead, Nack, PacketMessage, Ping, Suspect, User
-from moot.gossip.record import Address
 from moot.gossip.wire.serf_codec import encode_serf
 
 FLOOD_INTERVAL: Final = 0.05

@@ -4,11 +4,11 @@ from collections.abc import Callable, Sequence
 from itertools import count
 from typing import NamedTuple, TypeAlias
 
+from moot.gossip.address import Address, Ticket
 from moot.gossip.admission import Admission, Exchange, Request
 from moot.gossip.build import CoreSettings
 from moot.gossip.faults.model import TRUE_CLOCK, SkewedClock
 from moot.gossip.messages.swim import ErrorReply, PacketMessage, StreamMessage, StreamResult
-from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.events import CommandDone, Event, KeysDone, QueryDone
 from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay

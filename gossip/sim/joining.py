@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Sequence
 
+from moot.gossip.address import Address
 from moot.gossip.join_policy import JoinPolicy, JoinSchedule
-from moot.gossip.record import Address
 from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.sim.event_queue import EventQueue

@@ -6,13 +6,13 @@ from itertools import pairwise
 from random import Random
 from typing import Final, Literal, NamedTuple, Protocol
 
+from moot.gossip.address import Address, Ticket, Transport
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError
 from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, Faults, MessageKind, datagram_size
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent
 from moot.gossip.messages.swim import Alive, Dead, Message, PacketMessage, StreamMessage, StreamResult, Suspect, User
-from moot.gossip.record import Address, Ticket, Transport
 from moot.gossip.serf.core import Serf
 from moot.gossip.sim.event_queue import EventQueue
 from moot.gossip.sim.sizes import MessageSizes

@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from moot.gossip.messages.member import Member, is_versioned
 from moot.gossip.messages.serf import SerfPushPull
 from moot.gossip.messages.swim import Message, PushPull
-from moot.gossip.pack import pack
 from moot.gossip.serf.members import LamportTimes, SerfMember
 from moot.gossip.swim.members import Pages, TableSnapshot
 from moot.gossip.wire.codec import encode_member, encode_push_pull_header, size_of
+from moot.gossip.wire.pack import pack
 from moot.gossip.wire.serf_codec import encode_serf
 
 T = TypeVar("T")

@@ -22,9 +22,9 @@ import enum
 from dataclasses import dataclass
 from functools import partial
 
+from moot.gossip.address import Address
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, StreamResult, short_ping
-from moot.gossip.record import Address
 from moot.gossip.swim.effects import Action, Timer
 from moot.gossip.swim.events import NameConflict
 from moot.gossip.swim.member_state import MemberStates

@@ -22,8 +22,8 @@ from collections.abc import Callable, Sequence
 from itertools import count
 from typing import Protocol, TypeAlias
 
+from moot.gossip.address import Address, Ticket
 from moot.gossip.messages.swim import PacketMessage, StreamMessage
-from moot.gossip.record import Address, Ticket
 from moot.gossip.swim.events import SwimEvent
 
 Action: TypeAlias = Callable[[float], object]

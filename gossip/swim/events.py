@@ -4,9 +4,9 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
+from moot.gossip.address import Address, Ticket, Transport
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.messages.member import Member
-from moot.gossip.record import Address, Ticket, Transport
 
 
 class Origin(Struct, frozen=True):

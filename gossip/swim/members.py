@@ -14,8 +14,8 @@ from random import Random
 from typing import Generic, Protocol, Self, TypeVar
 from zlib import crc32
 
+from moot.gossip.address import Address
 from moot.gossip.messages.member import VERSIONS, Member, SwimStatus, is_versioned
-from moot.gossip.record import Address
 
 T = TypeVar("T")
 

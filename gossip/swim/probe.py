@@ -9,6 +9,7 @@ extends the deadlines of later probes.
 from dataclasses import dataclass
 from math import inf
 
+from moot.gossip.address import Address
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import (
     Ack,
@@ -21,7 +22,6 @@ from moot.gossip.messages.swim import (
     Suspect,
     short_ping,
 )
-from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import MemberForgotten, ProbeFailed, StreamPingOnly
 from moot.gossip.swim.gossip import CRC_PROTOCOL_MIN, Gossip

@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec.structs import astuple
 
+from moot.gossip.address import Address
 from moot.gossip.config import META_MAX
 from moot.gossip.errors import LimitExceeded, WireError
 from moot.gossip.messages.member import Member, SwimStatus
@@ -25,10 +26,9 @@ from moot.gossip.messages.swim import (
     Suspect,
     User,
 )
-from moot.gossip.pack import Fields, flag, octets, pack, text, u8, u32, unpack
-from moot.gossip.record import Address
 from moot.gossip.wire.layout import Layout, address, node_name
 from moot.gossip.wire.limits import ERROR_TEXT_MAX, VERSIONS_MAX
+from moot.gossip.wire.pack import Fields, flag, octets, pack, text, u8, u32, unpack
 from moot.gossip.wire.serf_codec import decode_serf, encode_serf
 
 PING: Final = 0

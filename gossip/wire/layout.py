@@ -3,10 +3,10 @@
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
+from moot.gossip.address import Address
 from moot.gossip.errors import LimitExceeded, WireError
-from moot.gossip.pack import Fields, as_fields, octets, text_of, u16
-from moot.gossip.record import Address
 from moot.gossip.wire.limits import NAME_MAX
+from moot.gossip.wire.pack import Fields, as_fields, octets, text_of, u16
 
 T = TypeVar("T", covariant=True)
 

@@ -10,10 +10,10 @@ from typing import Final
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError, LabelMissing, LimitExceeded, WireError
 from moot.gossip.messages.swim import Ack, ErrorReply, IndirectPing, Nack, PacketMessage, Ping, short_ping
-from moot.gossip.pack import DecodeCache, as_fields, octets, pack, u8, unpack
 from moot.gossip.wire import codec, limits, lzw
 from moot.gossip.wire.codec import COMPOUND, COMPRESS, HAS_CRC, HAS_LABEL, decode, encode, size_of
 from moot.gossip.wire.keyring import OVERHEAD, Keyring
+from moot.gossip.wire.pack import DecodeCache, as_fields, octets, pack, u8, unpack
 
 GOSSIP_TYPES: Final = frozenset({codec.SUSPECT, codec.ALIVE, codec.DEAD, codec.USER})
 CRC_SIZE: Final = 5

@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import astuple
 
+from moot.gossip.address import Address
 from moot.gossip.config import EVENT_SLOTS_MAX
 from moot.gossip.decoding import msgpack_decoder
 from moot.gossip.errors import LimitExceeded, WireError
@@ -30,7 +31,9 @@ from moot.gossip.messages.serf import (
     Unknown,
     UserEvent,
 )
-from moot.gossip.pack import (
+from moot.gossip.wire import limits
+from moot.gossip.wire.layout import Layout, address, node_name
+from moot.gossip.wire.pack import (
     SLICE_BYTES,
     Cursor,
     DecodeCache,
@@ -54,9 +57,6 @@ from moot.gossip.pack import (
     unpack_first,
     unpack_small,
 )
-from moot.gossip.record import Address
-from moot.gossip.wire import limits
-from moot.gossip.wire.layout import Layout, address, node_name
 
 LEAVE: Final = 0
 JOIN: Final = 1

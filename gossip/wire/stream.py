@@ -12,10 +12,10 @@ from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.messages.member import Member
 from moot.gossip.messages.serf import SerfPushPull
 from moot.gossip.messages.swim import Ack, ErrorReply, Ping, PushPull, StreamMessage, User
-from moot.gossip.pack import Cursor, DecodeCache, Slices, as_fields, flag, i64, pack, unpack_small
 from moot.gossip.wire import codec, limits, lzw
 from moot.gossip.wire.codec import ACK, COMPRESS, ENCRYPT, ERROR, HAS_LABEL, PING, PUSH_PULL, USER
 from moot.gossip.wire.keyring import BLOCK_SIZE, OVERHEAD, Keyring
+from moot.gossip.wire.pack import Cursor, DecodeCache, Slices, as_fields, flag, i64, pack, unpack_small
 from moot.gossip.wire.packet import check_label, compressed, label_header, lzw_data
 from moot.gossip.wire.serf_codec import decode_serf, read_state
 

@@ -15,11 +15,11 @@ from typing import Final, NamedTuple, TypeVar
 import msgspec
 import trio
 
+from moot.gossip.address import Address
 from moot.gossip.decoding import decode_json
 from moot.gossip.errors import CommandError
 from moot.gossip.net.disk.thread import DiskThread
 from moot.gossip.net.per_member import PerMember
-from moot.gossip.record import Address
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.pools import PROGRAMS_REGION, is_nomad_server
 from moot.http.agent import ApiAgent, Identity
@@ -27,7 +27,7 @@ from moot.http.app import check_token, json_response, read_bool, read_switch, re
 from moot.http.encoding import encode
 from moot.http.errors import ServerError
 from moot.http.messages import TEXT, HttpError, Request, Response
-from moot.http.schema.nomad import Health, JoinResponse, MemberInfo, MembersResponse, RoleHealth, SelfResponse
+from moot.http.nomad_schema import Health, JoinResponse, MemberInfo, MembersResponse, RoleHealth, SelfResponse
 
 T = TypeVar("T")
 

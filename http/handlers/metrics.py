@@ -20,7 +20,7 @@ from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiAgent
 from moot.http.app import json_response
 from moot.http.messages import HttpError, Request, Response
-from moot.http.schema.nomad import Gauge, MetricsResponse
+from moot.http.nomad_schema import Gauge, MetricsResponse
 
 FORMAT: Final = "text/plain; version=0.0.4; charset=utf-8"
 

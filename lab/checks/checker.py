@@ -21,9 +21,9 @@ from moot.lab.checks.gaps import (
 from moot.lab.checks.promises import Slowdown, TimeLimit
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, end_not_judged, took
-from moot.lab.model.amounts import Seconds
-from moot.lab.model.coverage import Observable
-from moot.lab.model.scenario import TIME_DIGITS
+from moot.lab.history.coverage import Observable
+from moot.lab.language.amounts import Seconds
+from moot.lab.language.scenario import TIME_DIGITS
 
 Count: TypeAlias = Annotated[int, Meta(ge=0)]
 _POLLED: Final = frozenset({Observable.MEMBERS, Observable.VALUES})

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from moot.gossip.text import count
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, too_early, took, unknown
-from moot.lab.model.history.records import Overload, Value
-from moot.lab.model.world.processes import Process, Span
+from moot.lab.history.records import Overload, Value
+from moot.lab.world.processes import Process, Span
 
 BRIEF_GAP: Final = 3.0
 """For how many seconds, plus the polling interval, a list or value may be unreadable. One slow poll takes less."""

@@ -4,15 +4,15 @@ from collections.abc import Callable, Collection, Iterator
 from functools import cache
 from math import inf
 
+from moot.lab.checks.builtin.convergence import Convergence, DownIsGone, RunningIsAlive
+from moot.lab.checks.builtin.detection import Detection, LossIsNoticed
+from moot.lab.checks.builtin.removals import ForcedLeaveIsShown, LeaveIsShown, LeftStaysLeft, PrunedIsUnlisted, Zombie
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.convergence import Convergence, DownIsGone, RunningIsAlive
-from moot.lab.checks.detection import Detection, LossIsNoticed
 from moot.lab.checks.promises import Hindrance, Term, ViewPromise
-from moot.lab.checks.removals import ForcedLeaveIsShown, LeaveIsShown, LeftStaysLeft, PrunedIsUnlisted, Zombie
 from moot.lab.checks.review import Review
-from moot.lab.model.history.records import Seen
-from moot.lab.model.symptoms import Claim, Truth
-from moot.lab.model.views import GONE
+from moot.lab.history.records import Seen
+from moot.lab.history.symptoms import Claim, Truth
+from moot.lab.language.views import GONE
 
 
 class _AliveIfWithinReach(RunningIsAlive):

@@ -12,12 +12,12 @@ from operator import itemgetter
 from moot.gossip.faults.model import MessageKind
 from moot.lab.checks.promises import Hindrance
 from moot.lab.checks.review import Review
-from moot.lab.model.connectivity import is_block
-from moot.lab.model.history.records import RESOLUTION
-from moot.lab.model.views import Status
-from moot.lab.model.world import World
-from moot.lab.model.world.epochs import Disturbance, Epoch
-from moot.lab.model.world.processes import Process, Span
+from moot.lab.history.records import RESOLUTION
+from moot.lab.language.views import Status
+from moot.lab.world.connectivity import is_block
+from moot.lab.world.epochs import Disturbance, Epoch
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.world import World
 
 
 class News:

@@ -11,7 +11,7 @@ premise holds without a change, and in which the observer is ready, awake and re
 | wrong when the term ends    | ends before its deadline          | not judged                                 |
 | wrong when the run ends     | has not reached its deadline yet  | undecided; a real run continues until then |
 
-A false alarm is corrected in a premise, or in `moot.lab.model.world.rumours`, but never here or in a checker.
+A false alarm is corrected in a premise, or in `moot.lab.world.rumours`, but never here or in a checker.
 """
 
 from abc import ABC, abstractmethod
@@ -37,10 +37,10 @@ from moot.lab.checks.verdicts import (
     violated,
     wrong_view,
 )
-from moot.lab.model.history.records import RESOLUTION, Seen
-from moot.lab.model.symptoms import Claim, Truth
-from moot.lab.model.world.epochs import Disturbance, Epoch, Epochs
-from moot.lab.model.world.processes import Process, Span
+from moot.lab.history.records import RESOLUTION, Seen
+from moot.lab.history.symptoms import Claim, Truth
+from moot.lab.world.epochs import Disturbance, Epoch, Epochs
+from moot.lab.world.processes import Process, Span
 
 _ROUNDING: Final = 2 * RESOLUTION
 """The effect of a request can be recorded this much earlier than the request."""

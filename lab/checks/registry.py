@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from moot.lab.checks import accuracy, convergence, detection, membership, removals, services, traffic, values
+from moot.lab.checks.builtin import accuracy, convergence, detection, membership, removals, services, traffic, values
 from moot.lab.checks.checker import Checker
-from moot.lab.model.scenario import Expect
+from moot.lab.language.scenario import Expect
 
 _BUILT_IN: Final[tuple[type[Checker], ...]] = (
     detection.Detection,

@@ -11,12 +11,12 @@ from math import inf
 from typing import NamedTuple
 
 from moot.lab.checks.review import Review
-from moot.lab.model.history.records import RESOLUTION, Seen
-from moot.lab.model.symptoms import Truth
-from moot.lab.model.views import GONE, RUNNING, Status
-from moot.lab.model.world import World
-from moot.lab.model.world.processes import Process, Span
-from moot.lab.model.world.rumours import Doubt
+from moot.lab.history.records import RESOLUTION, Seen
+from moot.lab.history.symptoms import Truth
+from moot.lab.language.views import GONE, RUNNING, Status
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.rumours import Doubt
+from moot.lab.world.world import World
 
 
 class Absence(NamedTuple):

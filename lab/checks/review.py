@@ -8,16 +8,16 @@ from operator import attrgetter
 from msgspec.structs import replace
 
 from moot.gossip.config import LAN, LOCAL, SwimConfig
-from moot.lab.checks.splits import sides_of
 from moot.lab.checks.verdicts import NotApplicable
-from moot.lab.model.coverage import Observable
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Overload
-from moot.lab.model.pools import Pools
-from moot.lab.model.world import AFTERMATH, World
-from moot.lab.model.world.epochs import SHORTEST, Epoch, Epochs
-from moot.lab.model.world.processes import Process, Span
-from moot.lab.model.world.rumours import Rumours
+from moot.lab.history.coverage import Observable
+from moot.lab.history.history import History
+from moot.lab.history.records import Overload
+from moot.lab.language.pools import Pools
+from moot.lab.world.epochs import SHORTEST, Epoch, Epochs
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.rumours import Rumours
+from moot.lab.world.splits import sides_of
+from moot.lab.world.world import AFTERMATH, World
 
 
 class Review:

@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from moot.gossip.durations import format_duration
 from moot.gossip.text import count
-from moot.lab.model.history.records import Record, Seen
-from moot.lab.model.symptoms import Claim, Symptom, Truth
-from moot.lab.model.views import Status
+from moot.lab.history.records import Record, Seen
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.views import Status
 
 EVIDENCE_MAX = 20
 CAUSES_MAX = 3

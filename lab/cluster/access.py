@@ -8,7 +8,7 @@ from contextlib import suppress
 from moot.gossip.errors import ConfigError
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import identify
-from moot.lab.cluster.directory import (
+from moot.lab.cluster.discovery import (
     default_clusters,
     may_be_in_cluster,
     running_clusters,

@@ -14,23 +14,23 @@ from typing import Final, Self, TypeVar
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import natural
-from moot.lab.cluster import control, directory
+from moot.lab.cluster import control, discovery
 from moot.lab.cluster.access import SILENCE_MAX
 from moot.lab.cluster.control import Response
-from moot.lab.cluster.directory import Phase, Purpose
+from moot.lab.cluster.discovery import Phase, Purpose
 from moot.lab.cluster.lines import decode_line, encode_line
-from moot.lab.cluster.model import ClusterStatus, HistoryLocation, HostLocation, SavedCluster
 from moot.lab.cluster.saved import describe_end
-from moot.lab.model.errors import ClusterError
-from moot.lab.model.goals import Goal
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command
-from moot.lab.model.operations import Fault, Operation
-from moot.lab.model.operations.faults import Change
-from moot.lab.model.operations.result import OperationResult
-from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import ClusterSpec
-from moot.lab.model.symptoms import Obstacle
+from moot.lab.cluster.status import ClusterStatus, HistoryLocation, HostLocation, SavedCluster
+from moot.lab.history.history import History
+from moot.lab.history.records import Command
+from moot.lab.history.symptoms import Obstacle
+from moot.lab.interpreter.result import OperationResult
+from moot.lab.language.errors import ClusterError
+from moot.lab.language.faults import Change
+from moot.lab.language.goals import Goal
+from moot.lab.language.operations import Fault, Operation
+from moot.lab.language.scenario import Scenario
+from moot.lab.language.spec import ClusterSpec
 
 T = TypeVar("T")
 START_TIMEOUT: Final = 120.0
@@ -51,7 +51,7 @@ class Unresponsive(ClusterError):
     def __init__(self, folder: Path) -> None:
         advice = ""
         with suppress(OSError, ValueError):
-            pid = int((folder / directory.PID).read_text())
+            pid = int((folder / discovery.PID).read_text())
             advice = f"; `kill -CONT {pid}` resumes it, and `kill -9 {pid}` ends the cluster but keeps its files"
         super().__init__(f"the supervisor of cluster {folder.name} does not respond{advice}")
 
@@ -61,7 +61,7 @@ class Cluster:
 
     def __init__(self, name: str, supervisor: "subprocess.Popen[bytes] | None" = None) -> None:
         self.name = name
-        self.folder = directory.state_folder() / name
+        self.folder = discovery.state_folder() / name
         self.keeps_run = False
         """Whether the logs and the history remain as an old run after `end`."""
         self._supervisor = supervisor
@@ -242,7 +242,7 @@ class Cluster:
         connection = socket.socket(socket.AF_UNIX)
         connection.settimeout(SILENCE_MAX if self._supervisor is None else OWNER_SILENCE_MAX)
         # Wait for a heartbeat first. A paused supervisor would otherwise carry out the request once it is resumed.
-        with suppress(OSError), directory.socket_path(self.folder) as address:
+        with suppress(OSError), discovery.socket_path(self.folder) as address:
             connection.connect(address)
             if connection.recv(1):
                 return connection
@@ -251,7 +251,7 @@ class Cluster:
 
     def _why_no_response(self) -> ClusterError:
         deadline = time.monotonic() + EXIT_TIMEOUT
-        while directory.phase_of(self.folder) is Phase.RUNNING:
+        while discovery.phase_of(self.folder) is Phase.RUNNING:
             if time.monotonic() > deadline:
                 return Unresponsive(self.folder)
             time.sleep(0.02)
@@ -290,20 +290,20 @@ def _check_file_limit(spec: ClusterSpec) -> None:
 
 def find(name: str | None = None) -> Cluster:
     """Find a running cluster. The default is the one in MOOT_CLUSTER, or else the only one. Raises ConfigError."""
-    chosen = choose(name, directory.default_clusters())
-    running = directory.running_clusters()
+    chosen = choose(name, discovery.default_clusters())
+    running = discovery.running_clusters()
     if chosen is not None and chosen in running:
         return Cluster(chosen)
-    can_start = directory.clusters_in(Phase.STOPPED, Phase.DEAD)
-    shown = chosen or next(iter(can_start), directory.DEFAULT_NAME)
-    named = directory.name_suffix(shown)
-    if shown in (*can_start, *directory.clusters_in(Phase.ELSEWHERE)):
+    can_start = discovery.clusters_in(Phase.STOPPED, Phase.DEAD)
+    shown = chosen or next(iter(can_start), discovery.DEFAULT_NAME)
+    named = discovery.name_suffix(shown)
+    if shown in (*can_start, *discovery.clusters_in(Phase.ELSEWHERE)):
         raise ConfigError(describe_end(shown))
     if chosen is None and running:
         raise ConfigError(f"only scenarios or tests have clusters; choose one with --name: {', '.join(running)}")
     which = "no cluster" if chosen is None else f"no cluster {chosen}"
     source = (
-        f" ({directory.CLUSTER_VARIABLE} selects it)" if chosen and chosen == directory.selected_cluster() else ""
+        f" ({discovery.CLUSTER_VARIABLE} selects it)" if chosen and chosen == discovery.selected_cluster() else ""
     )
     raise ConfigError(f"{which} is running{source}; `moot cluster up{named}` starts one")
 
@@ -313,7 +313,7 @@ def choose(name: str | None, candidates: Sequence[str], state: str = "running") 
 
     Raises ConfigError if there are several. `state` describes them.
     """
-    if chosen := name or directory.selected_cluster():
+    if chosen := name or discovery.selected_cluster():
         return chosen
     if len(candidates) > 1:
         raise ConfigError(

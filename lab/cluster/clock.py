@@ -1,4 +1,4 @@
-"""The clock of a cluster, which can run faster than the machine's; see `moot.lab.cluster.fast_clock`.
+"""The clock of a cluster, which can run faster than the machine's; see `moot.lab.processes.fast_clock`.
 
 The members, the history, sessions, the interpreter and delays on links are all on the cluster's clock. A scenario
 therefore means the same at every speed, and checkers need not know the speed.
@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from moot.lab.model.history.records import Command, Overload, Record
+from moot.lab.history.records import Command, Overload, Record
 
 SPEED_MAX: Final = 10
 """Nomad and Consul can stretch Raft's timeouts no further, and polls would miss too much."""

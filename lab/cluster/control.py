@@ -10,13 +10,13 @@ from typing import Final, Generic, Literal, Self, TypeAlias, TypeVar
 
 from msgspec import Struct
 
-from moot.lab.cluster.directory import Purpose
-from moot.lab.cluster.model import SavedCluster
-from moot.lab.model.errors import ClusterError, Refused, Unsupported
-from moot.lab.model.goals import Goal
-from moot.lab.model.operations import Operation
-from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import ClusterSpec
+from moot.lab.cluster.discovery import Purpose
+from moot.lab.cluster.status import SavedCluster
+from moot.lab.language.errors import ClusterError, Refused, Unsupported
+from moot.lab.language.goals import Goal
+from moot.lab.language.operations import Operation
+from moot.lab.language.scenario import Scenario
+from moot.lab.language.spec import ClusterSpec
 
 T = TypeVar("T")
 HEARTBEAT: Final = b" "

@@ -10,7 +10,7 @@ from typing import TypeVar
 from msgspec import to_builtins
 
 from moot.gossip.decoding import convert
-from moot.lab.model.amounts import decode_seconds
+from moot.lab.language.amounts import decode_seconds
 
 T = TypeVar("T")
 

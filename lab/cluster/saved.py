@@ -4,12 +4,12 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from moot.gossip.errors import ConfigError
-from moot.lab.cluster import directory
-from moot.lab.cluster.directory import PREVIOUS, RUN, RUNNING, STOPPED, Phase, name_suffix, phase_of
+from moot.lab.cluster import discovery
+from moot.lab.cluster.discovery import PREVIOUS, RUN, RUNNING, STOPPED, Phase, name_suffix, phase_of
 from moot.lab.cluster.lines import decode_line
-from moot.lab.cluster.model import ClusterStatus, HistoryLocation, RunSummary, SavedCluster
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Ended
+from moot.lab.cluster.status import ClusterStatus, HistoryLocation, RunSummary, SavedCluster
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, Ended
 
 T = TypeVar("T")
 NO_REASON: Final = "its supervisor was killed, or the machine went down"
@@ -30,7 +30,7 @@ class SavedRun:
         """Why the cluster has died, or None if it was asked to end."""
         if self._summary.has_ended:
             return self._summary.cause_of_death
-        log = self.folder / directory.LOG
+        log = self.folder / discovery.LOG
         if log.is_file() and log.stat().st_size:
             return f"its supervisor was killed, or has crashed; see {log}"
         return NO_REASON
@@ -48,7 +48,7 @@ class SavedRun:
         try:
             history = HistoryLocation(None, names, self.status().clock).read(self.folder)
         except ConfigError as error:
-            raise ConfigError(f"{self.folder / directory.HISTORY} has a damaged line ({error}); remove it") from None
+            raise ConfigError(f"{self.folder / discovery.HISTORY} has a damaged line ({error}); remove it") from None
         if cause := self.cause_of_death:
             end = history.records[-1].at if history.records else 0.0
             history.add(Ended(end, f"the cluster died, because {cause}"))
@@ -57,24 +57,24 @@ class SavedRun:
 
 def last_run(name: str | None) -> SavedRun | None:
     """The latest run that is over, of one cluster or of any. Raises ConfigError."""
-    over = [folder for folder in directory.folders() if phase_of(folder) in _OVER]
+    over = [folder for folder in discovery.folders() if phase_of(folder) in _OVER]
     superseded = [folder.with_suffix(PREVIOUS) for folder in over if folder.suffix != PREVIOUS]
     runs = [folder for folder in over if name in (None, folder.stem) and folder not in superseded]
-    return SavedRun(directory.latest_first(runs)[0]) if runs else None
+    return SavedRun(discovery.latest_first(runs)[0]) if runs else None
 
 
 def load_cluster(name: str) -> SavedCluster:
     """The description of a stopped or dead cluster. Raises ConfigError if it cannot be read."""
-    folder = directory.state_folder() / name
+    folder = discovery.state_folder() / name
     return _read(folder / (STOPPED if (folder / STOPPED).exists() else RUNNING), SavedCluster)
 
 
 def describe_end(name: str) -> str:
     """Say what has become of a cluster that is not running, and what to do next. Raises ConfigError."""
-    folder = directory.state_folder() / name
+    folder = discovery.state_folder() / name
     phase = phase_of(folder)
     if phase is Phase.ELSEWHERE:
-        return directory.describe_elsewhere(folder)
+        return discovery.describe_elsewhere(folder)
     start = f"`moot cluster start{name_suffix(name)}` starts it again"
     if phase is Phase.STOPPED:
         return f"cluster {name} is stopped; {start}"

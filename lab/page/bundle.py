@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from moot.http.situations import DESCRIPTIONS
-from moot.lab.model.operations.syntax import VERBS
+from moot.lab.language.syntax import VERBS
 
 ASSETS: Final = Path(__file__).parent / "assets"
 POLICY: Final = "default-src 'none'; base-uri 'none'; form-action 'none'"

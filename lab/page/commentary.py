@@ -11,17 +11,17 @@ from typing import Final, NamedTuple, TypeAlias
 
 from msgspec import Struct, to_builtins
 
-from moot.lab.model.goals import Groups
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, EventDelivered, HttpProbe, Record, Refuted, Sample, Seen, Value
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.selectors import LEADER
-from moot.lab.model.values import named_by
-from moot.lab.model.waiting import GoalCheck
-from moot.lab.model.world import World
-from moot.lab.model.world.causes import Causes, Trigger
-from moot.lab.model.world.epochs import following
-from moot.lab.model.world.present import Present
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, EventDelivered, HttpProbe, Record, Refuted, Sample, Seen, Value
+from moot.lab.language.goals import Groups
+from moot.lab.language.selectors import LEADER
+from moot.lab.language.syntax import format_operation
+from moot.lab.world.causes import Causes, Trigger
+from moot.lab.world.epochs import following
+from moot.lab.world.goals import GoalCheck
+from moot.lab.world.present import Present
+from moot.lab.world.values import named_by
+from moot.lab.world.world import World
 
 MOMENT: Final = 0.01
 """Records that follow each other within this many seconds are applied together."""

@@ -12,17 +12,17 @@ from moot.gossip.errors import ConfigError, GossipError
 from moot.http.client.api import ApiClient, ApiError
 from moot.http.messages import JSON, TEXT, HttpError, Parameters, Request, Response
 from moot.lab.cluster.lines import encode_line
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.processes.logs import read_newest
-from moot.lab.cluster.server.supervisor import Supervisor
-from moot.lab.model.abilities import abilities_of
-from moot.lab.model.backend import Scheduler, supported
-from moot.lab.model.errors import Refused
-from moot.lab.model.operations import Add, Restart
-from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.cluster.status import ClusterAgent
+from moot.lab.interpreter.backend import Scheduler, supported
+from moot.lab.language.abilities import abilities_of
+from moot.lab.language.errors import Refused
+from moot.lab.language.operations import Add, Restart
+from moot.lab.language.syntax import parse_operation
 from moot.lab.page.server import Handler, Page, int_parameter, listen, records_handlers
+from moot.lab.processes.logs import read_newest
 from moot.lab.runs.replay import scenario_of
 from moot.lab.runs.scenario_file import dump
+from moot.lab.supervisor.supervisor import Supervisor
 
 CAPABILITIES: Final = ("process", "faults", "agents", "logs")
 BUTTONS: Final = (

@@ -14,10 +14,10 @@ from typing import Final, NamedTuple
 
 from moot.gossip.text import count, natural, printable
 from moot.lab.checks.verdicts import Evidence
-from moot.lab.cluster.processes.logs import LOG_MAX, read_newest
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Life, Seen, Value
-from moot.lab.model.values import ID
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, Life, Seen, Value
+from moot.lab.processes.logs import LOG_MAX, read_newest
+from moot.lab.world.values import ID
 
 LINES_MAX: Final = 20_000
 """How many lines a page has. Each log gets an equal share, and keeps its end."""

@@ -16,11 +16,11 @@ from moot.http.client.api import ApiClient, ApiError, EventFollower
 from moot.http.client.inspection import MemberList, member_list
 from moot.http.schema import Event, EventKind, MemberView
 from moot.lab.cluster.access import connect
-from moot.lab.cluster.server.records import RecentRecords
-from moot.lab.model.coverage import MOOT
-from moot.lab.model.history.records import Life, LifeEvent, Seen
-from moot.lab.model.views import Status, View
+from moot.lab.history.coverage import MOOT
+from moot.lab.history.records import Life, LifeEvent, Seen
+from moot.lab.language.views import Status, View
 from moot.lab.page.server import records_handlers
+from moot.lab.supervisor.records import RecentRecords
 
 TIMEOUT: Final = 5.0
 """How long an agent may take to respond, in seconds."""

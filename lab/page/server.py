@@ -11,8 +11,8 @@ from typing import Final
 
 import trio
 
+from moot.gossip.address import Address
 from moot.gossip.errors import ConfigError, GossipError
-from moot.gossip.record import Address
 from moot.http.hosts import check_origin, is_local
 from moot.http.messages import (
     HTML,
@@ -27,11 +27,11 @@ from moot.http.messages import (
     text_response,
 )
 from moot.http.server import HttpServer
-from moot.lab.cluster.server.records import RecentRecords
-from moot.lab.model.history import encode_record
-from moot.lab.model.history.records import Record
+from moot.lab.history.history import encode_record
+from moot.lab.history.records import Record
 from moot.lab.page.bundle import asset_files, served_page
 from moot.lab.page.commentary import Commentary, notes_on
+from moot.lab.supervisor.records import RecentRecords
 
 PORTS: Final = range(4640, 4740)
 HEADERS: Final[Headers] = (("X-Content-Type-Options", "nosniff"), ("Referrer-Policy", "no-referrer"))

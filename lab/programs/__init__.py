@@ -1,1 +1,1 @@
-"""The programs that can run in a cluster. Each implements `moot.lab.cluster.program.Program`."""
+"""The programs that can run in a cluster. Each implements `moot.lab.programs.program.Program`."""

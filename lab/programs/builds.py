@@ -9,7 +9,7 @@ from functools import cache
 from typing import Final
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model.builds import Build
+from moot.lab.history.builds import Build
 
 TIMEOUT: Final = 10.0
 DIGEST_LENGTH: Final = 8

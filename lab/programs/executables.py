@@ -1,10 +1,10 @@
 """Finds the file that the members of a group run."""
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model.spec import Group
+from moot.lab.language.spec import Group
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.requirements import executable_of, recipe_for
-from moot.lab.programs.serf import serf_path
+from moot.lab.programs.serf.program import serf_path
 
 
 def executable_for(group: Group) -> str:

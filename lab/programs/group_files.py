@@ -10,8 +10,8 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model.selectors import check_name
-from moot.lab.model.spec import ClusterSpec, Group
+from moot.lab.language.selectors import check_name
+from moot.lab.language.spec import ClusterSpec, Group
 from moot.lab.programs.moot.group_file import MootFile
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.group_file import RecipeFile, user_config

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from moot.lab.model.symptoms import TEMPORARILY
+from moot.lab.history.symptoms import TEMPORARILY
 from moot.lab.programs.recipe.file import load_recipe
 
 _OF_ANY_PROGRAM: Final = {

@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from moot.gossip.errors import ConfigError
-from moot.lab.programs import serf
 from moot.lab.programs.problems import KnownProblem
 from moot.lab.programs.recipe.file import load_recipe
+from moot.lab.programs.serf import program as serf
 
 
 def known_problems(program: str) -> Sequence[KnownProblem]:

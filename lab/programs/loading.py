@@ -3,17 +3,17 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from moot.lab.cluster.network import Network
-from moot.lab.cluster.program import Program
-from moot.lab.model.backend import Scheduler
-from moot.lab.model.spec import ClusterSpec, Group, Role
+from moot.lab.interpreter.backend import Scheduler
+from moot.lab.language.spec import ClusterSpec, Group, Role
+from moot.lab.network.network import Network
 from moot.lab.programs.files import ClusterFiles
-from moot.lab.programs.moot import MootProgram
+from moot.lab.programs.moot.program import MootProgram
+from moot.lab.programs.program import Program
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.model import Recipe
 from moot.lab.programs.recipe.program import RecipeProgram, Supervision
 from moot.lab.programs.recipe.requirements import check_recipe, check_together, recipe_for
-from moot.lab.programs.serf import SerfProgram
+from moot.lab.programs.serf.program import SerfProgram
 
 
 @dataclass(kw_only=True)

@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import Final
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model.abilities import abilities_of
-from moot.lab.model.spec import Group
+from moot.lab.language.abilities import abilities_of
+from moot.lab.language.spec import Group
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.model import Action, OperationAction, word_groups
 from moot.lab.programs.recipe.requirements import recipe_for

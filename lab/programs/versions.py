@@ -5,7 +5,7 @@ from importlib.metadata import version
 from moot.lab.programs.builds import build_of
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.requirements import executable_of
-from moot.lab.programs.serf import serf_path
+from moot.lab.programs.serf.program import serf_path
 
 
 def version_of(program: str) -> str:

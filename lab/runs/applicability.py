@@ -3,16 +3,16 @@
 from collections.abc import Sequence
 
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.directory import Purpose
-from moot.lab.model.abilities import abilities_of
-from moot.lab.model.errors import ClusterError, Unsupported
-from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import build_spec
+from moot.lab.cluster.discovery import Purpose
+from moot.lab.language.abilities import abilities_of
+from moot.lab.language.errors import ClusterError, Unsupported
+from moot.lab.language.scenario import Scenario
+from moot.lab.language.spec import build_spec
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.requirements import check_recipe
 from moot.lab.runs.library import for_program
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.standing import recipes_of
+from moot.lab.runs.recipes import recipes_of
 
 
 def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:

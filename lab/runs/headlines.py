@@ -4,12 +4,12 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from moot.lab.checks.results import INCONCLUSIVE, Conclusion, Result
+from moot.lab.checks.standing import ABOUT_STEPS
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
-from moot.lab.model.scenario import Expect
+from moot.lab.language.scenario import Expect
 from moot.lab.programs.known_problems import known_problems
 from moot.lab.programs.problems import KnownProblem
-from moot.lab.runs.results import INCONCLUSIVE, Conclusion, Result
-from moot.lab.runs.standing import ABOUT_STEPS
 
 
 class Headline(NamedTuple):

@@ -18,19 +18,20 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import printable
+from moot.lab.checks.builtin.values import AtMost, SameValue
+from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import checker_for
-from moot.lab.checks.values import AtMost, SameValue
-from moot.lab.model import history
-from moot.lab.model.abilities import abilities_of
-from moot.lab.model.history import History
-from moot.lab.model.operations import StartOperation
-from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
-from moot.lab.model.spec import program_name
+from moot.lab.checks.results import Result
+from moot.lab.checks.standing import is_switched_off
+from moot.lab.history import history
+from moot.lab.history.history import History
+from moot.lab.language.abilities import abilities_of
+from moot.lab.language.operations import StartOperation
+from moot.lab.language.scenario import TIME_DIGITS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
+from moot.lab.language.spec import program_name
 from moot.lab.programs.recipe.file import joins_peers, load_recipe
-from moot.lab.runs.judge import judge
-from moot.lab.runs.results import Result
+from moot.lab.runs.recipes import promised_by_recipes, recipes_of
 from moot.lab.runs.scenario_file import load
-from moot.lab.runs.standing import is_switched_off, promised_by_recipes, recipes_of
 
 SCENARIOS: Final = files("moot.lab.runs") / "scenarios"
 TEMPLATE: Final = files("moot.lab.runs") / "template.toml"
@@ -254,7 +255,7 @@ def judge_file(file: Path, by: str | None = None) -> Result:
     recorded = history_of(file)
     judge_by = scenario(by) if by else _scenario_recorded_in(file, recorded)
     try:
-        return replace(judge(judge_by, recorded, trusted=bool(by)), logs=logs_beside(file))
+        return replace(judge(judge_by, recorded, promised_by_recipes, trusted=bool(by)), logs=logs_beside(file))
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from None
 

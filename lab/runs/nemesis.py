@@ -15,13 +15,13 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.model import Clock, MessageKind
-from moot.lab.model import operations as op
-from moot.lab.model.errors import Refused
-from moot.lab.model.operations import Links, Operation
-from moot.lab.model.outlook import Outlook
-from moot.lab.model.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step
-from moot.lab.model.selectors import ALL, Selector, select
-from moot.lab.model.walk import walk
+from moot.lab.language import operations as op
+from moot.lab.language.errors import Refused
+from moot.lab.language.operations import Links, Operation
+from moot.lab.language.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step
+from moot.lab.language.selectors import ALL, Selector, select
+from moot.lab.language.walk import walk
+from moot.lab.runs.outlook import Outlook
 
 ATTEMPTS: Final = 50
 """How many operations are drawn until one makes sense."""

@@ -6,15 +6,16 @@ from msgspec.structs import replace
 
 from moot.gossip.durations import format_duration
 from moot.gossip.errors import GossipError
-from moot.lab.model.errors import Aborted, Refused, Unsupported
-from moot.lab.model.history import History
-from moot.lab.model.operations import Operation, Request, inverse
-from moot.lab.model.operations.keys import without_key
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.scenario import TIME_DIGITS, Scenario, Step, Wait
-from moot.lab.runs.judge import judge
+from moot.lab.checks.judge import judge
+from moot.lab.checks.results import Result
+from moot.lab.history.history import History
+from moot.lab.language.errors import Aborted, Refused, Unsupported
+from moot.lab.language.keys import without_key
+from moot.lab.language.operations import Operation, Request, inverse
+from moot.lab.language.scenario import TIME_DIGITS, Scenario, Step, Wait
+from moot.lab.language.syntax import format_operation
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.results import Result
+from moot.lab.runs.recipes import promised_by_recipes
 from moot.lab.session.injections import Injection
 from moot.lab.session.session import Session
 
@@ -63,7 +64,8 @@ class Player:
     def result(self, within: float, *, trusted: bool = True) -> Result:
         """Judge the run, which goes on for up to `within` seconds if it is undecided. `trusted` is as for `judge`."""
         result = self._session.decide(
-            lambda history: judge(self._scenario, self.labelled(history), trusted=trusted), within
+            lambda history: judge(self._scenario, self.labelled(history), promised_by_recipes, trusted=trusted),
+            within,
         )
         return replace(result, omitted=tuple(self.omitted))
 

@@ -6,19 +6,19 @@ from typing import Final
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.lab.cluster.model import ClusterStatus
-from moot.lab.model.force_leave import Removal
-from moot.lab.model.history.records import Command
-from moot.lab.model.operations import (
+from moot.lab.cluster.status import ClusterStatus
+from moot.lab.history.records import Command
+from moot.lab.interpreter.force_leave import Removal
+from moot.lab.language.operations import (
     Clear,
     Join,
     Kill,
     Operation,
     names_in,
 )
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.scenario import Expect, Scenario, Step, Wait
-from moot.lab.runs.standing import recipes_of
+from moot.lab.language.scenario import Expect, Scenario, Step, Wait
+from moot.lab.language.syntax import format_operation
+from moot.lab.runs.recipes import recipes_of
 
 SETTLE: Final = 20.0
 """How long a saved scenario keeps running after its last step, in seconds, to check that the views still agree."""

@@ -6,13 +6,13 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
 from moot.gossip.text import count
-from moot.lab.model.operations import Partition
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import Scenario
-from moot.lab.model.selectors import CLONE, Selector, format_selector, numbered, select, value_names
-from moot.lab.model.spec import SIZE_MAX, ClusterSpec
-from moot.lab.model.walk import Part, Visit, rewrite, selectors_of, walk
+from moot.lab.language.operations import Partition
+from moot.lab.language.roster import Roster
+from moot.lab.language.scenario import Scenario
+from moot.lab.language.selectors import CLONE, Selector, format_selector, numbered, select, value_names
+from moot.lab.language.spec import SIZE_MAX, ClusterSpec
+from moot.lab.language.syntax import format_operation
+from moot.lab.language.walk import Part, Visit, rewrite, selectors_of, walk
 
 
 def resized(scenario: Scenario, size: int) -> tuple[Scenario, list[str]]:

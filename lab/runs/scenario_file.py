@@ -1,4 +1,4 @@
-"""Reads and writes scenario files. `moot.lab.model.scenario` describes the format."""
+"""Reads and writes scenario files. `moot.lab.language.scenario` describes the format."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -9,16 +9,16 @@ import msgspec
 import tomli_w
 
 from moot.gossip.errors import ConfigError
-from moot.lab.checks.own import load_checker
+from moot.lab.checks.custom.loading import load_checker
 from moot.lab.checks.registry import CHECKERS
-from moot.lab.model.errors import Refused
-from moot.lab.model.goals import Goal, format_goal, parse_goal
-from moot.lab.model.operations.syntax import format_operation, parse_operation
-from moot.lab.model.scenario import EXPECT_KEYS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
-from moot.lab.model.selectors import format_selector, parse_selector, select
-from moot.lab.model.spec import SIZE_MAX, ClusterSpec
-from moot.lab.model.spec_file import cluster_table, locate_paths, read_cluster
-from moot.lab.model.tables import (
+from moot.lab.language.errors import Refused
+from moot.lab.language.goals import Goal, format_goal, parse_goal
+from moot.lab.language.scenario import EXPECT_KEYS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
+from moot.lab.language.selectors import format_selector, parse_selector, select
+from moot.lab.language.spec import SIZE_MAX, ClusterSpec
+from moot.lab.language.spec_file import cluster_table, locate_paths, read_cluster
+from moot.lab.language.syntax import format_operation, parse_operation
+from moot.lab.language.toml import (
     Mistake,
     TomlValue,
     each,
@@ -29,7 +29,7 @@ from moot.lab.model.tables import (
     suggestion,
     table_of,
 )
-from moot.lab.model.walk import Part, Visit, map_members, rewrite
+from moot.lab.language.walk import Part, Visit, map_members, rewrite
 from moot.lab.programs.recipe.model import Recipe
 from moot.lab.runs.nemesis import check_kinds
 

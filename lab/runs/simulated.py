@@ -6,11 +6,11 @@ from typing import Final
 
 from moot.gossip.errors import GossipError
 from moot.gossip.faults.model import LinkFault
-from moot.lab.model.history import History
-from moot.lab.model.scenario import Scenario
+from moot.lab.checks.results import Crash, Result, Trial
+from moot.lab.history.history import History
+from moot.lab.language.scenario import Scenario
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.play import Player
-from moot.lab.runs.results import Crash, Result, Trial
 from moot.lab.session.simulated import SimulatedSession
 from moot.lab.session.simulator import check_scenario
 

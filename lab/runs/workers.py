@@ -17,7 +17,7 @@ import click
 
 from moot.gossip.durations import go_duration
 from moot.gossip.errors import ConfigError, GossipError
-from moot.lab.cluster.processes.orphans import die_with
+from moot.lab.processes.orphans import die_with
 
 R = TypeVar("R")
 PROGRESS_INTERVAL: Final = 10.0

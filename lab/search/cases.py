@@ -16,24 +16,24 @@ from typing import Final, NamedTuple, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
-from moot.lab.checks.convergence import REPAIR_TIME
+from moot.lab.checks.builtin.convergence import REPAIR_TIME
+from moot.lab.checks.standing import is_same_promise
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.directory import Purpose
-from moot.lab.model import operations as op
-from moot.lab.model.abilities import abilities_of
-from moot.lab.model.errors import Unsupported
-from moot.lab.model.operations import Operation
-from moot.lab.model.outlook import ISOLATE_LEADER, Outlook
-from moot.lab.model.scenario import Expect, Scenario, Step
-from moot.lab.model.selectors import LEADER
-from moot.lab.model.spec import ClusterSpec, build_spec, program_name
-from moot.lab.model.world.fates import Fate
+from moot.lab.cluster.discovery import Purpose
+from moot.lab.language import operations as op
+from moot.lab.language.abilities import abilities_of
+from moot.lab.language.errors import Unsupported
+from moot.lab.language.operations import Operation
+from moot.lab.language.scenario import Expect, Scenario, Step
+from moot.lab.language.selectors import LEADER
+from moot.lab.language.spec import ClusterSpec, build_spec, program_name
 from moot.lab.programs.recipe.file import has_fixed_peers, load_recipe
 from moot.lab.runs.applicability import possible_sizes
 from moot.lab.runs.nemesis import ATTEMPTS, KINDS, Cast, Nemesis
+from moot.lab.runs.outlook import ISOLATE_LEADER, Outlook
 from moot.lab.runs.scenario_file import expects_of
-from moot.lab.runs.standing import is_same_promise
 from moot.lab.search.variations import renumber
+from moot.lab.world.fates import Fate
 
 RETURN: Final = "return"
 """Stands for the `start` or `resume` of an absent member, which every search can draw."""

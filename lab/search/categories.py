@@ -4,9 +4,9 @@ import enum
 from collections import Counter
 from collections.abc import Iterable
 
+from moot.lab.checks.results import Conclusion, Result
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.runs.results import Conclusion, Result
 
 
 class Category(enum.StrEnum):

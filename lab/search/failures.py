@@ -12,23 +12,23 @@ from typing import Final
 
 from msgspec import Struct
 
-from moot.lab.checks.convergence import REPAIR_TIME
+from moot.lab.checks.builtin.convergence import REPAIR_TIME
+from moot.lab.checks.judge import review_of
+from moot.lab.checks.results import Result
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
-from moot.lab.model import operations as op
-from moot.lab.model.goals import Groups, HasStatus, HasValue
-from moot.lab.model.history.records import RESOLUTION, Ended, Life, Seen, Waited
-from moot.lab.model.scenario import Expect
-from moot.lab.model.selectors import ALL
-from moot.lab.model.symptoms import TEMPORARILY, Claim, Symptom, Truth
-from moot.lab.model.views import GONE, Status
-from moot.lab.model.world import World
-from moot.lab.model.world.epochs import Epoch
-from moot.lab.model.world.fates import fate_of, latest_fate
-from moot.lab.model.world.processes import Span
-from moot.lab.runs.judge import review_of
+from moot.lab.history.records import RESOLUTION, Ended, Life, Seen, Waited
+from moot.lab.history.symptoms import TEMPORARILY, Claim, Symptom, Truth
+from moot.lab.language import operations as op
+from moot.lab.language.goals import Groups, HasStatus, HasValue
+from moot.lab.language.scenario import Expect
+from moot.lab.language.selectors import ALL
+from moot.lab.language.views import GONE, Status
 from moot.lab.runs.library import file_name
-from moot.lab.runs.results import Result
+from moot.lab.world.epochs import Epoch
+from moot.lab.world.fates import fate_of, latest_fate
+from moot.lab.world.processes import Span
+from moot.lab.world.world import World
 
 _UNDOS: Final = (op.Heal, op.Clear, op.Resume)
 _VARYING: Final = re.compile(

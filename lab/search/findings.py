@@ -16,14 +16,14 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from moot.lab.model.scenario import Expect, Scenario
-from moot.lab.model.world import World
-from moot.lab.runs.results import Result, Trial
+from moot.lab.checks.results import Result, Trial
+from moot.lab.checks.standing import IMPLICIT_CHECKS
+from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.runs.scenario_file import dump
-from moot.lab.runs.standing import IMPLICIT_CHECKS
 from moot.lab.search.categories import Category, category_of
 from moot.lab.search.failures import Failure
 from moot.lab.search.shrink import Size, guesses, reductions
+from moot.lab.world.world import World
 
 REPEATS: Final = 6
 """How many runs measure a rate."""

@@ -7,8 +7,8 @@ from concurrent.futures import FIRST_COMPLETED, Future, wait
 from functools import partial
 from typing import Final, TypeAlias
 
+from moot.lab.checks.results import Result, Trial
 from moot.lab.runs.headlines import headline_of
-from moot.lab.runs.results import Result, Trial
 from moot.lab.search.categories import Category, category_of, is_spoiled
 from moot.lab.search.failures import Failure, failures_of
 from moot.lab.search.findings import Case, Example, Finding

@@ -6,15 +6,15 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError, GossipError
-from moot.lab.model import operations as op
-from moot.lab.model.operations import Operation
-from moot.lab.model.outlook import Outlook
-from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import TIME_DIGITS, AnyStep, Scenario, Step, schedule
-from moot.lab.model.selectors import CLONE, original_of
+from moot.lab.language import operations as op
+from moot.lab.language.operations import Operation
+from moot.lab.language.roster import Roster
+from moot.lab.language.scenario import TIME_DIGITS, AnyStep, Scenario, Step, schedule
+from moot.lab.language.selectors import CLONE, original_of
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs import scenario_file
-from moot.lab.runs.standing import recipes_of
+from moot.lab.runs.outlook import Outlook
+from moot.lab.runs.recipes import recipes_of
 from moot.lab.search.cases import GOSSIP_WAIT, SIZE_MIN
 from moot.lab.search.failures import Failure
 from moot.lab.search.variations import names_members_in_text, renumber

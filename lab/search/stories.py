@@ -6,16 +6,16 @@ from math import inf
 from typing import Final, NamedTuple
 
 from moot.gossip.text import count, natural
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Life, Seen
-from moot.lab.model.operations import map_selectors
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.selectors import Selector, numbered
-from moot.lab.model.symptoms import Claim, Truth
-from moot.lab.model.views import Status
-from moot.lab.model.world import World
-from moot.lab.model.world.processes import Span
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, Life, Seen
+from moot.lab.history.symptoms import Claim, Truth
+from moot.lab.language.operations import map_selectors
+from moot.lab.language.selectors import Selector, numbered
+from moot.lab.language.syntax import format_operation
+from moot.lab.language.views import Status
 from moot.lab.search.findings import Example
+from moot.lab.world.processes import Span
+from moot.lab.world.world import World
 
 CHANGES_MAX: Final = 3
 NAMES_MAX: Final = 3

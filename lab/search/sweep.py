@@ -14,17 +14,17 @@ from msgspec.structs import replace
 from moot.gossip.decoding import convert
 from moot.gossip.errors import ConfigError
 from moot.gossip.faults.model import LinkFault
+from moot.lab.checks.results import INCONCLUSIVE, Result, Trial
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.model.amounts import decode_seconds, parse_share
-from moot.lab.model.history import History
-from moot.lab.model.history.records import SAMPLE_INTERVAL, Sample, Waited
-from moot.lab.model.operations.syntax import parse_delay
-from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import SETTING_TYPES, Profile, Setting
-from moot.lab.model.tables import suggestion
+from moot.lab.history.history import History
+from moot.lab.history.records import SAMPLE_INTERVAL, Sample, Waited
+from moot.lab.language.amounts import decode_seconds, parse_share
+from moot.lab.language.scenario import Scenario
+from moot.lab.language.spec import SETTING_TYPES, Profile, Setting
+from moot.lab.language.syntax import parse_delay
+from moot.lab.language.toml import suggestion
 from moot.lab.programs.moot.settings import protocol_of
 from moot.lab.runs.resize import resized
-from moot.lab.runs.results import INCONCLUSIVE, Result, Trial
 from moot.lab.runs.simulated import run_trial
 from moot.lab.search.categories import Category, category_of
 

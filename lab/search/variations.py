@@ -9,13 +9,13 @@ from typing import Final, NamedTuple, TypeAlias
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model import operations as op
-from moot.lab.model.goals import HasStatus, HasValue
-from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step, schedule
-from moot.lab.model.selectors import ALL, CLONE, Selector, is_by_value, is_glob, numbered, original_of, select
-from moot.lab.model.spec import ClusterSpec
-from moot.lab.model.walk import Part, Visit, final_roster, map_members, rewrite, selectors_of, walk
+from moot.lab.language import operations as op
+from moot.lab.language.goals import HasStatus, HasValue
+from moot.lab.language.roster import Roster
+from moot.lab.language.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step, schedule
+from moot.lab.language.selectors import ALL, CLONE, Selector, is_by_value, is_glob, numbered, original_of, select
+from moot.lab.language.spec import ClusterSpec
+from moot.lab.language.walk import Part, Visit, final_roster, map_members, rewrite, selectors_of, walk
 from moot.lab.runs.nemesis import expand_random_steps
 
 JITTER: Final = 0.25

@@ -9,9 +9,9 @@ from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from functools import reduce
 
-from moot.lab.model import operations as op
-from moot.lab.model.operations import Operation
-from moot.lab.model.operations.faults import Change, apply, changes_of, place_of
+from moot.lab.language import operations as op
+from moot.lab.language.faults import Change, apply, changes_of, place_of
+from moot.lab.language.operations import Operation
 
 
 @dataclass(eq=False)

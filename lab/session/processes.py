@@ -11,16 +11,16 @@ from typing import Any, Final, TypeVar
 from msgspec.structs import replace
 
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.errors import Aborted
-from moot.lab.model.goals import Goal
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Overload, Record, Waited
-from moot.lab.model.operations import Operation, Request
-from moot.lab.model.operations.faults import Change
-from moot.lab.model.operations.result import OperationResult
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.symptoms import Obstacle
-from moot.lab.model.views import Views
+from moot.lab.history.history import History
+from moot.lab.history.records import Overload, Record, Waited
+from moot.lab.history.symptoms import Obstacle
+from moot.lab.interpreter.result import OperationResult
+from moot.lab.language.errors import Aborted
+from moot.lab.language.faults import Change
+from moot.lab.language.goals import Goal
+from moot.lab.language.operations import Operation, Request
+from moot.lab.language.syntax import format_operation
+from moot.lab.language.views import Views
 from moot.lab.session.session import POLL_INTERVAL, Progress, Session
 
 T = TypeVar("T")

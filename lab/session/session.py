@@ -24,21 +24,21 @@ from msgspec.structs import replace
 
 from moot.gossip.durations import format_duration
 from moot.gossip.errors import GossipError
-from moot.lab.model import operations as op
-from moot.lab.model.errors import Aborted
-from moot.lab.model.goals import Goal, HasStatus, format_goal
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Ended, Record, Waited
-from moot.lab.model.operations import Operation
-from moot.lab.model.operations.faults import Change
-from moot.lab.model.operations.keys import without_key
-from moot.lab.model.operations.result import OperationResult
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.scenario import TIME_DIGITS
-from moot.lab.model.selectors import select_with_external, with_agent_names
-from moot.lab.model.spec import ClusterSpec
-from moot.lab.model.symptoms import Obstacle
-from moot.lab.model.views import Views
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, Ended, Record, Waited
+from moot.lab.history.symptoms import Obstacle
+from moot.lab.interpreter.result import OperationResult
+from moot.lab.language import operations as op
+from moot.lab.language.errors import Aborted
+from moot.lab.language.faults import Change
+from moot.lab.language.goals import Goal, HasStatus, format_goal
+from moot.lab.language.keys import without_key
+from moot.lab.language.operations import Operation
+from moot.lab.language.scenario import TIME_DIGITS
+from moot.lab.language.selectors import select_with_external, with_agent_names
+from moot.lab.language.spec import ClusterSpec
+from moot.lab.language.syntax import format_operation
+from moot.lab.language.views import Views
 from moot.lab.session.injections import Injection, Injections
 
 POLL_INTERVAL: Final = 0.1

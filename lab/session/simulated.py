@@ -11,16 +11,16 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import GossipError
 from moot.gossip.faults.model import LinkFault
-from moot.lab.model.errors import Aborted
-from moot.lab.model.goals import Goal
-from moot.lab.model.history import History
-from moot.lab.model.history.records import SAMPLE_INTERVAL, Record
-from moot.lab.model.operations import Operation
-from moot.lab.model.operations.faults import Change
-from moot.lab.model.operations.result import OperationResult
-from moot.lab.model.spec import ClusterSpec
-from moot.lab.model.symptoms import Obstacle
-from moot.lab.model.views import Views
+from moot.lab.history.history import History
+from moot.lab.history.records import SAMPLE_INTERVAL, Record
+from moot.lab.history.symptoms import Obstacle
+from moot.lab.interpreter.result import OperationResult
+from moot.lab.language.errors import Aborted
+from moot.lab.language.faults import Change
+from moot.lab.language.goals import Goal
+from moot.lab.language.operations import Operation
+from moot.lab.language.spec import ClusterSpec
+from moot.lab.language.views import Views
 from moot.lab.session.session import POLL_INTERVAL, Session
 from moot.lab.session.simulator import SimulatedBackend
 

@@ -1,4 +1,4 @@
-"""The interpreter's backend for simulated members. It is the counterpart of `moot.lab.cluster.server.supervisor`."""
+"""The interpreter's backend for simulated members. It is the counterpart of `moot.lab.supervisor.supervisor`."""
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
@@ -7,11 +7,11 @@ from random import Random
 from typing import Final, assert_never
 
 from moot.agent.keyring import ATTEMPTS as KEY_ATTEMPTS
+from moot.gossip.address import Address, Ticket
 from moot.gossip.faults.model import LinkFault
 from moot.gossip.join_policy import UNTIL_JOINED
 from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.serf import KeyOperation, QueryParams
-from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import CommandDone, KeysDone, QueryAnswered, QueryDone
 from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS
 from moot.gossip.sim.cluster import Exited, SimEvent, VirtualPool
@@ -19,22 +19,22 @@ from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.sim.host import Done, Host
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import JoinDone
-from moot.lab.model import operations as op
-from moot.lab.model.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup, check_operations
-from moot.lab.model.coverage import MOOT, Coverage
-from moot.lab.model.errors import ClusterError, Unsupported
-from moot.lab.model.history.observer import Observer
-from moot.lab.model.history.records import Introduced, Record, Sample
-from moot.lab.model.interpreter import Interpreter
-from moot.lab.model.operations.faults import ActiveFaults, check_without_ip_packets, effects, flooded
-from moot.lab.model.operations.keys import key_of
-from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import AgentSpec, ClusterSpec, Group, program_name
-from moot.lab.model.values import no_values
-from moot.lab.model.views import Status
+from moot.lab.history.coverage import MOOT, Coverage
+from moot.lab.history.observer import Observer
+from moot.lab.history.records import Introduced, Record, Sample
+from moot.lab.interpreter.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup, check_operations
+from moot.lab.interpreter.interpreter import Interpreter
+from moot.lab.language import operations as op
+from moot.lab.language.errors import ClusterError, Unsupported
+from moot.lab.language.faults import ActiveFaults, check_without_ip_packets, effects, flooded
+from moot.lab.language.keys import key_of
+from moot.lab.language.roster import Roster
+from moot.lab.language.scenario import Scenario
+from moot.lab.language.spec import AgentSpec, ClusterSpec, Group, program_name
+from moot.lab.language.views import Status
 from moot.lab.programs.moot.settings import protocol_of
 from moot.lab.session.virtual_time import VirtualScheduler
+from moot.lab.world.values import no_values
 
 BOOT_SPREAD: Final = 1.0
 """The first processes start at random times within this many seconds."""

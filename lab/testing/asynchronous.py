@@ -7,11 +7,11 @@ from importlib.util import find_spec
 from typing import ParamSpec, Self, TypeVar, Unpack, overload
 
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.own import OwnChecker
+from moot.lab.checks.custom.loading import OwnChecker
 from moot.lab.checks.verdicts import Verdict
-from moot.lab.model.history import History
-from moot.lab.model.operations.result import OperationResult
-from moot.lab.model.views import Views
+from moot.lab.history.history import History
+from moot.lab.interpreter.result import OperationResult
+from moot.lab.language.views import Views
 from moot.lab.testing.base import WITHIN, Condition
 from moot.lab.testing.options import ClusterOptions
 from moot.lab.testing.processes import BlockingCluster

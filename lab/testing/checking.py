@@ -7,14 +7,15 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.own import OwnChecker
+from moot.lab.checks.custom.loading import OwnChecker
+from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import CHECKERS, expect_for
+from moot.lab.checks.standing import ABOUT_STEPS, IMPLICIT_CHECKS
 from moot.lab.checks.verdicts import Verdict, holds, unknown
-from moot.lab.model.history import History
-from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.history.history import History
+from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.runs.headlines import headline_of
-from moot.lab.runs.judge import judge
-from moot.lab.runs.standing import ABOUT_STEPS, IMPLICIT_CHECKS
+from moot.lab.runs.recipes import promised_by_recipes
 
 
 class Checked(NamedTuple):
@@ -48,14 +49,14 @@ def prepare_check(
 
 def _by_expect(scenario: Scenario, expect: Expect, history: History) -> Checked:
     others = (Expect(check=check, off=True) for check in IMPLICIT_CHECKS)
-    (_, verdict), *_ = judge(replace(scenario, expects=(expect, *others)), history).verdicts
+    (_, verdict), *_ = judge(replace(scenario, expects=(expect, *others)), history, promised_by_recipes).verdicts
     return Checked.by_one(expect.name, verdict, history)
 
 
 def _by_promises(scenario: Scenario, history: History) -> Checked:
     # a missed goal and a failed operation have raised their exceptions already, and the test may have expected them
     expects = tuple(Expect(check=check, off=True) for check in ABOUT_STEPS)
-    result = judge(replace(scenario, expects=expects), history)
+    result = judge(replace(scenario, expects=expects), history, promised_by_recipes)
     for expect, verdict in result.verdicts:
         if result.is_failure(expect, verdict):
             return Checked(expect.name, verdict, (), history)

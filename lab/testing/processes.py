@@ -10,21 +10,21 @@ from moot.gossip.text import printable
 from moot.http.client.api import ApiClient
 from moot.http.client.environment import client_of
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.directory import HISTORY, Purpose
-from moot.lab.cluster.model import ClusterAgent
+from moot.lab.cluster.discovery import HISTORY, Purpose
 from moot.lab.cluster.saved import SavedRun
-from moot.lab.model.errors import ClusterError
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Life, LifeEvent
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.selectors import parse_selector
-from moot.lab.model.waiting import describe_views
-from moot.lab.model.world import World
+from moot.lab.cluster.status import ClusterAgent
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, Life, LifeEvent
+from moot.lab.language.errors import ClusterError
+from moot.lab.language.selectors import parse_selector
+from moot.lab.language.syntax import format_operation
 from moot.lab.programs.description import config_warnings
 from moot.lab.session.processes import ProcessSession
 from moot.lab.testing.base import BaseCluster
 from moot.lab.testing.options import ClusterOptions, check_names, spec_of
 from moot.lab.testing.watchers import WATCHERS
+from moot.lab.world.goals import describe_views
+from moot.lab.world.world import World
 
 SHOWN_OPERATIONS: Final = 30
 SHOWN_EXITS: Final = 3

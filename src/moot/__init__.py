@@ -11,7 +11,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 __version__ = "0.1.0"
-__all__ = [
+__all__ = [  # noqa: RUF022  # in the order of the reference
     "member",
     "Membership",
     "AsyncHandle",
@@ -54,7 +54,7 @@ else:  # hidden from type checkers, which would otherwise accept any misspelled 
     _MODULES = ("errors", "library.values", "library.streams", "library.handles", "library.membership")
     """The modules that define the names, from the cheapest to import to the most expensive."""
 
-    def __getattr__(name):
+    def __getattr__(name: str) -> object:
         """Import the exported names lazily, because every command imports this package."""
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
@@ -62,5 +62,5 @@ else:  # hidden from type checkers, which would otherwise accept any misspelled 
         globals()[name] = next(getattr(module, name) for module in modules if hasattr(module, name))
         return globals()[name]
 
-    def __dir__():
+    def __dir__() -> list[str]:
         return sorted({*globals(), *__all__})

@@ -5,19 +5,19 @@
 
 from moot.gossip.errors import ConfigError, GossipError
 from moot.http.client.api import ApiClient, ApiError
-from moot.lab.checks.convergence import Convergence
-from moot.lab.checks.accuracy import Accuracy
-from moot.lab.checks.detection import Detection
-from moot.lab.checks.membership import NeverFalls, Resurrection
-from moot.lab.checks.removals import LeftStaysLeft, StaysOut, Zombie
-from moot.lab.checks.services import Answered, Commands, Delivery, Exits, KeyCoverage, Reached
-from moot.lab.checks.traffic import Quiet
-from moot.lab.checks.values import AtMost, SameValue
+from moot.lab.checks.builtin.accuracy import Accuracy
+from moot.lab.checks.builtin.convergence import Convergence
+from moot.lab.checks.builtin.detection import Detection
+from moot.lab.checks.builtin.membership import NeverFalls, Resurrection
+from moot.lab.checks.builtin.removals import LeftStaysLeft, StaysOut, Zombie
+from moot.lab.checks.builtin.services import Answered, Commands, Delivery, Exits, KeyCoverage, Reached
+from moot.lab.checks.builtin.traffic import Quiet
+from moot.lab.checks.builtin.values import AtMost, SameValue
 from moot.lab.checks.verdicts import Verdict
-from moot.lab.model.operations.result import OperationResult
-from moot.lab.model.errors import ClusterError
-from moot.lab.model.history import History
-from moot.lab.model.views import Views
+from moot.lab.history.history import History
+from moot.lab.interpreter.result import OperationResult
+from moot.lab.language.errors import ClusterError
+from moot.lab.language.views import Views
 from moot.lab.testing.asynchronous import LocalCluster
 from moot.lab.testing.base import BaseCluster, CheckFailed, NotReached
 from moot.lab.testing.options import ClusterOptions, Group, Settings, SimulatedGroup, SimulatedOptions

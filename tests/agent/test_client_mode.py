@@ -9,7 +9,7 @@ from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
 from moot.gossip.net.node import Node
 from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiSettings
-from moot.http.schema.nomad import MembersResponse
+from moot.http.nomad_schema import MembersResponse
 from tests.http.fakes import fake_member, server_tags
 from tests.http.servers import Server, serving_rpc
 from tests.support.pool import ScriptedResolver, until

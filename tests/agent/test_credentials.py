@@ -13,9 +13,9 @@ from moot.gossip.credentials import split_addresses
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import save_keys
 from moot.http.client.api import ApiClient, ApiError
-from moot.lab.model.operations import KeyRequest
-from moot.lab.model.operations.keys import without_key
-from moot.lab.model.operations.syntax import format_operation, parse_operation
+from moot.lab.language.keys import without_key
+from moot.lab.language.operations import KeyRequest
+from moot.lab.language.syntax import format_operation, parse_operation
 from tests.cli.commands import moot
 from tests.support.agents import KEY, run_agent
 from tests.support.processes import until

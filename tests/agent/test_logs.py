@@ -9,12 +9,12 @@ import pytest
 import trio
 
 from moot.agent.logs import MODULES, REPEAT_AFTER, REPEATS_MAX, EventLog, Logs
+from moot.gossip.address import Address, Ticket
 from moot.gossip.counters import Counters
 from moot.gossip.join_failure import FailureKind
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import Query, UserEvent
 from moot.gossip.net.event_feed import EventsLost, NodeEvent, StreamRefused
-from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import (
     CommandDone,
     EventsDropped,

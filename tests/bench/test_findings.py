@@ -11,14 +11,14 @@ from bench.findings import runner
 from bench.findings.page import Cell, load_cell, render
 from bench.findings.plan import EXAMPLES, PROGRAMS, ROOT, SCENARIOS, Job, plan
 from bench.findings.symptoms import SYMPTOMS
+from moot.lab.checks.results import Result
+from moot.lab.checks.standing import IMPLICIT_CHECKS
 from moot.lab.checks.verdicts import Evidence, holds, unknown, violated
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Ended, Life, LifeEvent, Record, Seen
-from moot.lab.model.scenario import Expect
-from moot.lab.model.views import Status
+from moot.lab.history.history import History
+from moot.lab.history.records import Ended, Life, LifeEvent, Record, Seen
+from moot.lab.language.scenario import Expect
+from moot.lab.language.views import Status
 from moot.lab.runs import library
-from moot.lab.runs.results import Result
-from moot.lab.runs.standing import IMPLICIT_CHECKS
 
 PROGRAM = {program.name: program for program in PROGRAMS}
 SCENARIO = library.scenario("servers-return")

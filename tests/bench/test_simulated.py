@@ -9,7 +9,7 @@ from bench.bench_large import event_seconds
 from bench.bench_truth import SCENARIOS, first, measure, scenarios
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import MemberGone, MemberJoined
-from moot.lab.model.history import History
+from moot.lab.history.history import History
 from moot.lab.runs.simulated import run
 from tests.support.runs import life, saw
 

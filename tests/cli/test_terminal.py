@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab.cluster.directory import Phase, clusters_in
+from moot.lab.cluster.discovery import Phase, clusters_in
 from tests.cli.commands import complete, moot
 from tests.support.processes import MOOT, is_running, until
 

@@ -17,13 +17,13 @@ import trio.testing
 from moot.agent.agent import Agent
 from moot.agent.config.files import load
 from moot.agent.logs import Logs
+from moot.gossip.address import Address
 from moot.gossip.counters import Counters
 from moot.gossip.messages.swim import Dead, PacketMessage
 from moot.gossip.net.machine import Machine
 from moot.gossip.net.node import Node, NodeSettings
 from moot.gossip.net.sockets import Zones
 from moot.gossip.net.transport import PacketHandler, Transport
-from moot.gossip.record import Address
 from moot.gossip.serf.members import encode_tags
 from moot.gossip.wire import codec, packet
 from moot.lab.page.bundle import ASSETS

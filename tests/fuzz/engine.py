@@ -6,12 +6,12 @@ from dataclasses import dataclass, replace
 from itertools import permutations
 from typing import Final
 
+from moot.gossip.address import Address, Ticket
 from moot.gossip.config import LOCAL, SerfConfig, WireConfig
 from moot.gossip.errors import WireError
 from moot.gossip.messages.member import Member
 from moot.gossip.messages.serf import KeyOperation, Query, QueryParams
 from moot.gossip.messages.swim import Ack, PacketMessage, Ping, PushPull, StreamMessage
-from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.members import MemberStatus, encode_tags
 from moot.gossip.serf.pools import serf_guard
 from moot.gossip.wire import limits

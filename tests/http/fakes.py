@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from moot.agent.client_requests import ClientRequests
 from moot.agent.keyring import PoolKeys
 from moot.agent.logs import Logs
+from moot.gossip.address import Address
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.member import Member, SwimStatus
@@ -20,7 +21,6 @@ from moot.gossip.messages.serf import KeyOperation, KeyResponse, QueryParams
 from moot.gossip.net.event_feed import Answers
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
-from moot.gossip.record import Address
 from moot.gossip.serf.events import KeyReport
 from moot.gossip.serf.key_changes import apply_key_operation
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags

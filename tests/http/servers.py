@@ -12,7 +12,7 @@ import trio
 
 from moot.agent.nomad_rpc.client import NomadRpcClient
 from moot.agent.nomad_rpc.server import NomadRpcServer, RpcLimits
-from moot.gossip.record import Address
+from moot.gossip.address import Address
 from moot.http.routes import build_app
 from moot.http.server import App, HttpServer, Limits
 from moot.http.tls import HandshakeFailed

@@ -14,7 +14,7 @@ from moot.gossip.errors import CommandError
 from moot.gossip.serf.members import MemberStatus
 from moot.http.agent import ApiSettings
 from moot.http.handlers.metrics import COUNTERS
-from moot.http.schema.nomad import MembersResponse
+from moot.http.nomad_schema import MembersResponse
 from tests.http.fakes import FakeApiAgent, dev_agent, fake_member, identity, server_tags, three_servers
 from tests.http.servers import RunningServer, serving_api
 

@@ -8,11 +8,11 @@ from unittest.mock import ANY, AsyncMock
 import pytest
 import trio
 
+from moot.gossip.address import Address, Ticket
 from moot.gossip.errors import CommandError, MessageTooLarge
 from moot.gossip.messages.serf import Coordinate, Query, QueryParams
 from moot.gossip.messages.swim import Suspect
 from moot.gossip.net.event_feed import Answers, Reply
-from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
 from moot.gossip.serf.members import MemberStatus
 from moot.http.handlers.moot_api import MootApi

@@ -10,11 +10,11 @@ import pytest
 import trio
 
 from moot.agent.keyring import key_id
+from moot.gossip.address import Address
 from moot.gossip.config import LOCAL, WireConfig
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import SerfPushPull
 from moot.gossip.messages.swim import Alive, PushPull
-from moot.gossip.record import Address
 from moot.gossip.swim.push_pull import REGOSSIP_MAX
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.stream import StreamReader, frame

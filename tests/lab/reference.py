@@ -10,11 +10,11 @@ from msgspec.structs import fields
 from moot.gossip.durations import format_duration
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.registry import CHECKERS
-from moot.lab.model.amounts import Seconds
-from moot.lab.model.operations.syntax import VERBS
-from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait, _AnyStep
-from moot.lab.model.selectors import format_selector
-from moot.lab.model.spec import ClusterSpec, Group
+from moot.lab.language.amounts import Seconds
+from moot.lab.language.scenario import Expect, RandomFaults, Scenario, Step, Wait, _AnyStep
+from moot.lab.language.selectors import format_selector
+from moot.lab.language.spec import ClusterSpec, Group
+from moot.lab.language.syntax import VERBS
 from tests.gossip.library.reference import attributes, definition
 
 GENERATED = re.compile(r"^<!-- make docs: (\w+) -->\n.*?^<!-- end -->$", re.MULTILINE | re.DOTALL)

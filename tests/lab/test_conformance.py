@@ -8,11 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.backend import ProcessState
-from moot.lab.model.errors import Refused
-from moot.lab.model.goals import Agreed, Groups
-from moot.lab.model.history import History
-from moot.lab.model.history.records import (
+from moot.lab.history.history import History
+from moot.lab.history.records import (
     Command,
     EventDelivered,
     EventSent,
@@ -23,8 +20,11 @@ from moot.lab.model.history.records import (
     Record,
     Seen,
 )
-from moot.lab.model.operations.syntax import VERBS, parse_operation
-from moot.lab.model.spec import ClusterSpec, build_spec
+from moot.lab.interpreter.backend import ProcessState
+from moot.lab.language.errors import Refused
+from moot.lab.language.goals import Agreed, Groups
+from moot.lab.language.spec import ClusterSpec, build_spec
+from moot.lab.language.syntax import VERBS, parse_operation
 from moot.lab.session.processes import ProcessSession
 from moot.lab.session.session import Session
 from moot.lab.session.simulated import SimulatedSession

@@ -15,9 +15,9 @@ from typing import Any
 from moot.gossip.serf.pools import PoolKind
 from moot.http.client.api import ApiClient
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.goals import Agreed, parse_goal
-from moot.lab.model.operations.result import OperationResult
-from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.interpreter.result import OperationResult
+from moot.lab.language.goals import Agreed, parse_goal
+from moot.lab.language.syntax import parse_operation
 from moot.lab.programs.description import local_spec
 from tests.http.servers import HttpResponse
 from tests.support.processes import MOOT, TIMEOUT, Net, start, until

@@ -10,14 +10,14 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Record, Sample, Seen
-from moot.lab.model.scenario import Scenario
-from moot.lab.model.views import GONE, Status
-from moot.lab.model.world import World
-from moot.lab.model.world.processes import Process, Span
+from moot.lab.history.history import History
+from moot.lab.history.records import Record, Sample, Seen
+from moot.lab.language.scenario import Scenario
+from moot.lab.language.views import GONE, Status
 from moot.lab.runs.simulated import run
 from moot.lab.search.cases import Target, generate
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.world import World
 
 CALM = 800.0
 """The longest deadline in a case with five members is 750 s."""

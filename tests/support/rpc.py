@@ -17,12 +17,12 @@ from moot.agent.client_requests import ClientRequests
 from moot.agent.event_handlers import Delivery, Event, EventFilter
 from moot.agent.logs import Log, Logs
 from moot.agent.serf_rpc.session import LogHistory, ServedAgent, Session
+from moot.gossip.address import Address
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
 from moot.gossip.messages.serf import Coordinate, KeyOperation, Query, QueryParams, UserEvent
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
-from moot.gossip.record import Address
 from moot.gossip.serf.events import KeyReport, QueryAcked, QueryAnswered, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags
 from moot.gossip.serf.reports import Stats

@@ -8,16 +8,16 @@ from msgspec.structs import replace
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Outcome, Verdict
-from moot.lab.model.coverage import Coverage, Observable
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Ended, FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen
-from moot.lab.model.operations import Fault, ForceLeave, Prune
-from moot.lab.model.operations.syntax import parse_operation
-from moot.lab.model.views import Status
-from moot.lab.model.waiting import GoalCheck
-from moot.lab.model.world import World
-from moot.lab.model.world.epochs import Epochs
-from moot.lab.model.world.present import Present
+from moot.lab.history.coverage import Coverage, Observable
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, Ended, FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen
+from moot.lab.language.operations import Fault, ForceLeave, Prune
+from moot.lab.language.syntax import parse_operation
+from moot.lab.language.views import Status
+from moot.lab.world.epochs import Epochs
+from moot.lab.world.goals import GoalCheck
+from moot.lab.world.present import Present
+from moot.lab.world.world import World
 
 NAMES = ("a", "b", "c")
 WITHIN = {"convergence": 60.0, "zombie": 60.0, "left-stays-left": 30.0}

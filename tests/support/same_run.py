@@ -7,21 +7,22 @@ from random import Random
 
 from msgspec.structs import replace
 
-from moot.lab.checks.accuracy import Accuracy
+from moot.lab.checks.builtin.accuracy import Accuracy
+from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import checker_for
+from moot.lab.checks.results import Result
 from moot.lab.checks.review import Review
+from moot.lab.checks.standing import IMPLICIT_CHECKS
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, unknown
-from moot.lab.model.coverage import Coverage, Observable
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Life, Record, Refuted, Seen
-from moot.lab.model.scenario import Expect, Scenario
-from moot.lab.model.symptoms import Claim
-from moot.lab.model.views import Status
-from moot.lab.model.world import World
-from moot.lab.model.world.processes import Process, Span
-from moot.lab.runs.judge import judge
-from moot.lab.runs.results import Result
-from moot.lab.runs.standing import IMPLICIT_CHECKS
+from moot.lab.history.coverage import Coverage, Observable
+from moot.lab.history.history import History
+from moot.lab.history.records import Life, Record, Refuted, Seen
+from moot.lab.history.symptoms import Claim
+from moot.lab.language.scenario import Expect, Scenario
+from moot.lab.language.views import Status
+from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.world import World
 from tests.support.runs import fault, pause
 
 INTERVAL = 0.2
@@ -81,7 +82,7 @@ def with_blips(history: History, moments: list[float]) -> Iterator[History]:
 def verdict_of(scenario: Scenario, expect: Expect, history: History) -> Verdict:
     """The verdict of one expectation. The other checkers are switched off, which saves time."""
     others = (Expect(check=check, off=True) for check in IMPLICIT_CHECKS)
-    verdicts = judge(replace(scenario, expects=(expect, *others)), history).verdicts
+    verdicts = judge(replace(scenario, expects=(expect, *others)), history, promised_by_recipes).verdicts
     return verdicts[0][1] if verdicts else unknown("a lenient checker had nothing to say")
 
 

@@ -10,9 +10,9 @@ show                         print the table
 
 from collections.abc import Iterator
 
+from moot.gossip.address import Address
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Alive, Dead, IndirectPing, PacketMessage, Ping, PushPull, Suspect
-from moot.gossip.record import Address
 from moot.gossip.swim.events import (
     MemberForgotten,
     MemberGone,

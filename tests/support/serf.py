@@ -4,19 +4,19 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any
 
+from moot.gossip.address import Address
 from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.errors import WireError
 from moot.gossip.messages.member import Member
 from moot.gossip.messages.serf import EventSlot, JoinIntent, LeaveIntent, Query, SerfMessage, SerfPushPull, UserEvent
 from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, PushPull, StreamMessage, User
-from moot.gossip.pack import Cursor, run_slices
-from moot.gossip.record import Address
 from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.events import MemberChange, MemberEvent, QueryReceived
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.swim.effects import Timer
 from moot.gossip.wire import serf_codec
+from moot.gossip.wire.pack import Cursor, run_slices
 from tests.support.swim import ME, PEER, Driver, address, member
 
 ORIGIN = address(9, 7946)

@@ -5,10 +5,10 @@ from typing import Any
 from moot.gossip.config import LAN, SwimConfig
 from moot.gossip.serf.events import MemberChange, MemberEvent
 from moot.gossip.sim import VirtualPool
-from moot.lab.model.goals import parse_goal
-from moot.lab.model.operations.syntax import parse_operation
-from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step, Wait
-from moot.lab.model.spec import build_spec
+from moot.lab.language.goals import parse_goal
+from moot.lab.language.scenario import AnyStep, Expect, Scenario, Step, Wait
+from moot.lab.language.spec import build_spec
+from moot.lab.language.syntax import parse_operation
 
 
 def settled(n: int = 5, seed: int = 1, swim: SwimConfig = LAN) -> VirtualPool:

@@ -3,12 +3,12 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from moot.lab.cluster.directory import RUN, STOPPED
-from moot.lab.cluster.folder import create_state_folder
+from moot.lab.cluster.discovery import RUN, STOPPED
+from moot.lab.cluster.folder_lifecycle import create_state_folder
 from moot.lab.cluster.lines import encode_line
-from moot.lab.cluster.model import Endpoint, SavedCluster
-from moot.lab.cluster.network import addresses
-from moot.lab.model.spec import build_spec
+from moot.lab.cluster.status import Endpoint, SavedCluster
+from moot.lab.language.spec import build_spec
+from moot.lab.network import addresses
 
 
 @contextmanager

@@ -5,11 +5,11 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import Any, TypeVar
 
+from moot.gossip.address import Address, Ticket
 from moot.gossip.config import LAN, SwimConfig
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
 from moot.gossip.messages.swim import Alive, PacketMessage, Ping, StreamMessage
-from moot.gossip.record import Address, Ticket
 from moot.gossip.serf.core import Serf
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.delegate import Delegate

@@ -15,8 +15,8 @@ from moot.cli.lab.cluster.tables import print_warnings
 from moot.cli.lab.options import network_option, program_option, serf_option
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.pools import PoolKind
-from moot.lab.model.selectors import check_name
-from moot.lab.model.spec import (
+from moot.lab.language.selectors import check_name
+from moot.lab.language.spec import (
     CLIENTS_MAX,
     JOINS_MAX,
     LOCAL_SIZE_MAX,
@@ -27,7 +27,7 @@ from moot.lab.model.spec import (
     Profile,
     Start,
 )
-from moot.lab.model.spec_file import load_cluster
+from moot.lab.language.spec_file import load_cluster
 from moot.lab.programs.description import config_warnings, local_spec, network_warnings
 
 Command = TypeVar("Command", bound=Callable[..., object])

@@ -4,8 +4,8 @@ from typing import Final, assert_never
 
 from moot.agent.client_requests import ForceLeaveFinished, JoinFinished, LeaveBegan, LeaveFinished, RequestEvent
 from moot.gossip.credentials import redacted
-from moot.lab.model import operations as op
-from moot.lab.model.history.records import Command, Life, LifeEvent, Record
+from moot.lab.history.records import Command, Life, LifeEvent, Record
+from moot.lab.language import operations as op
 
 SUPERVISOR: Final = "moot-supervisor"
 """The User-Agent of the supervisor, which records its own requests."""

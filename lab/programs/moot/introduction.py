@@ -13,15 +13,15 @@ from typing import Final
 
 import trio
 
+from moot.gossip.address import Address
 from moot.gossip.messages.member import Member
 from moot.gossip.net.node import Node
-from moot.gossip.record import Address
 from moot.gossip.serf.core import Serf
 from moot.gossip.serf.snapshot import SnapshotRecorder, replay
 from moot.gossip.swim.events import MemberJoined
 from moot.lab.cluster.lines import decode_line, encode_line
-from moot.lab.cluster.program import Report
-from moot.lab.model.history.records import Introduced
+from moot.lab.history.records import Introduced
+from moot.lab.programs.program import Report
 
 OWN_RECORD: Final = b"member "
 """The prefix of the line in which a process sends its record."""

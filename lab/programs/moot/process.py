@@ -24,12 +24,12 @@ from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node
 from moot.gossip.serf.events import Event
 from moot.lab.cluster.lines import decode_line
-from moot.lab.cluster.network.faulty import FaultInjector, FaultyMachine
-from moot.lab.cluster.network.feed import follow_faults
-from moot.lab.model.history import encode_record
-from moot.lab.model.history.observer import Observer
-from moot.lab.model.history.records import SAMPLE_INTERVAL, Record, Sample
-from moot.lab.model.spec import ClusterSpec, Group
+from moot.lab.history.history import encode_record
+from moot.lab.history.observer import Observer
+from moot.lab.history.records import SAMPLE_INTERVAL, Record, Sample
+from moot.lab.language.spec import ClusterSpec, Group
+from moot.lab.network.faulty import FaultInjector, FaultyMachine
+from moot.lab.network.feed import follow_faults
 from moot.lab.programs.moot.direct_requests import record_of
 from moot.lab.programs.moot.group_file import load_config
 from moot.lab.programs.moot.introduction import add_members, forget_members, own_record, receive_list, record_of_list

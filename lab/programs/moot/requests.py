@@ -10,14 +10,14 @@ import trio
 
 from moot.http.client.api import ApiClient, ApiError
 from moot.http.schema import QueryResponse
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.program import Report
-from moot.lab.model import operations as op
-from moot.lab.model.backend import REQUEST_TIMEOUT
-from moot.lab.model.errors import ClusterError
-from moot.lab.model.history.records import HttpProbe
-from moot.lab.model.operations.keys import key_of
+from moot.lab.cluster.status import ClusterAgent
+from moot.lab.history.records import HttpProbe
+from moot.lab.interpreter.backend import REQUEST_TIMEOUT
+from moot.lab.language import operations as op
+from moot.lab.language.errors import ClusterError
+from moot.lab.language.keys import key_of
 from moot.lab.programs.moot.direct_requests import SUPERVISOR
+from moot.lab.programs.program import Report
 
 PROBE_INTERVAL: Final = 1.0
 PROBE_TIMEOUT: Final = 10.0

@@ -14,8 +14,8 @@ from moot.agent.config.keys import KEYS
 from moot.agent.config.settings import Timing
 from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.durations import format_duration
-from moot.lab.model.amounts import Seconds
-from moot.lab.model.spec import SETTING_TYPES, ClusterSpec, Group, Setting
+from moot.lab.language.amounts import Seconds
+from moot.lab.language.spec import SETTING_TYPES, ClusterSpec, Group, Setting
 
 CONFIG_KEYS: Final = {
     **{field.name: f"moot.timing.{field.name}" for field in fields(Timing)},

@@ -12,11 +12,11 @@ from msgspec.structs import replace
 
 from moot.gossip.errors import GossipError
 from moot.gossip.lab_host import LAB_HOST_VARIABLE
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.network import Network
-from moot.lab.cluster.network.commands import OUTPUT_MAX
-from moot.lab.cluster.processes.fork_server import Execute
-from moot.lab.cluster.processes.secrets import Secrets
+from moot.lab.cluster.status import ClusterAgent
+from moot.lab.network.commands import OUTPUT_MAX
+from moot.lab.network.network import Network
+from moot.lab.processes.fork_server import Execute
+from moot.lab.processes.secrets import Secrets
 from moot.lab.programs.recipe.model import Action, Recipe
 from moot.lab.programs.recipe.output import excerpt
 from moot.lab.programs.recipe.variables import TOKEN_VARIABLES, Variables, fill, fill_json, fill_words

@@ -6,9 +6,9 @@ from typing import Final
 from urllib.parse import parse_qs, unquote
 
 from moot.gossip.credentials import redacted
-from moot.lab.cluster.network.namespaces.http_tap import HttpExchange
-from moot.lab.model import operations as op
-from moot.lab.model.history.records import Command
+from moot.lab.history.records import Command
+from moot.lab.language import operations as op
+from moot.lab.network.ports.http_tap import HttpExchange
 from moot.lab.programs.recipe.model import Recipe
 from moot.lab.programs.recipe.output import excerpt
 from moot.lab.programs.recipe.polling import KnownAgents

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from moot.gossip.errors import ConfigError
-from moot.lab.cluster.model import HttpsPort
+from moot.lab.cluster.status import HttpsPort
 from moot.lab.programs.recipe.model import Https
 from moot.lab.programs.user_config import UserConfig
 

@@ -9,7 +9,7 @@ import msgspec
 
 from moot.gossip.decoding import decode_json
 from moot.gossip.errors import GossipError
-from moot.lab.model.views import IP_ADDRESS
+from moot.lab.language.views import IP_ADDRESS
 from moot.lab.programs.recipe.model import JsonPath, ListedStatus, MemberList, ValueSource
 
 TEXT_MAX: Final = 200

@@ -7,12 +7,12 @@ from typing import Final
 
 import trio
 
-from moot.lab.cluster.directory import SHARED_HOST
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.program import Report
-from moot.lab.model.errors import ClusterError
-from moot.lab.model.history.records import Listing, Seen, Value
-from moot.lab.model.views import IP_ADDRESS, Status
+from moot.lab.cluster.discovery import SHARED_HOST
+from moot.lab.cluster.status import ClusterAgent
+from moot.lab.history.records import Listing, Seen, Value
+from moot.lab.language.errors import ClusterError
+from moot.lab.language.views import IP_ADDRESS, Status
+from moot.lab.programs.program import Report
 from moot.lab.programs.recipe.actions import ActionFailed, Caller
 from moot.lab.programs.recipe.model import ListedStatus, MemberList, Recipe, ValueSource
 from moot.lab.programs.recipe.output import Entry, Mismatch, parse_members, parse_value

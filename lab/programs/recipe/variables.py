@@ -8,9 +8,9 @@ from pathlib import Path
 from string import Template
 from typing import Final, TypeAlias
 
-from moot.lab.cluster.model import AclTokens, ClusterAgent
-from moot.lab.model.selectors import original_of
-from moot.lab.model.spec import AgentSpec, ClusterSpec
+from moot.lab.cluster.status import AclTokens, ClusterAgent
+from moot.lab.language.selectors import original_of
+from moot.lab.language.spec import AgentSpec, ClusterSpec
 from moot.lab.programs.recipe.model import Recipe, Words, word_groups
 
 Variables: TypeAlias = Mapping[str, str | list[str]]

@@ -9,16 +9,16 @@ from typing import Final, assert_never
 from moot.agent.serf_rpc.client import RpcClient
 from moot.gossip.errors import GossipError
 from moot.gossip.net.disk.files import load_keys
-from moot.gossip.pack import i64
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.program import Report
-from moot.lab.model import operations as op
-from moot.lab.model.backend import REQUEST_TIMEOUT
-from moot.lab.model.errors import ClusterError
-from moot.lab.model.history.observer import Observer
-from moot.lab.model.history.records import SAMPLE_INTERVAL, EventDelivered, Listing, Sample, Seen
-from moot.lab.model.operations.keys import key_of
-from moot.lab.model.views import Status
+from moot.gossip.wire.pack import i64
+from moot.lab.cluster.status import ClusterAgent
+from moot.lab.history.observer import Observer
+from moot.lab.history.records import SAMPLE_INTERVAL, EventDelivered, Listing, Sample, Seen
+from moot.lab.interpreter.backend import REQUEST_TIMEOUT
+from moot.lab.language import operations as op
+from moot.lab.language.errors import ClusterError
+from moot.lab.language.keys import key_of
+from moot.lab.language.views import Status
+from moot.lab.programs.program import Report
 
 POLL_INTERVAL: Final = 0.2
 """Seconds between polls of the agent's member list."""

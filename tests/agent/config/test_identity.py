@@ -22,9 +22,9 @@ from moot.agent.config.identity import (
     reloaded_tags,
 )
 from moot.agent.keyring import key_id
+from moot.gossip.address import Address
 from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import save_keys
-from moot.gossip.record import Address
 
 OLD, NEW = bytes(range(32)), bytes(range(100, 132))
 KEY = base64.b64encode(OLD).decode()

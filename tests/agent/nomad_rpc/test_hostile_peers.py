@@ -11,8 +11,8 @@ import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from moot.agent.nomad_rpc import EMPTY, Header, Mode, encode_request
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError, NoResponse
+from moot.agent.nomad_rpc.protocol import EMPTY, Header, Mode, encode_request
 from moot.agent.nomad_rpc.server import REQUEST_MAX, RpcLimits
 from tests.http.fakes import fake_member, server_tags
 from tests.http.servers import Server, serving_rpc

@@ -7,10 +7,10 @@ from typing import Any
 import trio
 import trio.testing
 
-from moot.agent.nomad_rpc import EMPTY, Header, MessageReader, Mode, encode_request
 from moot.agent.nomad_rpc.client import RESPONSE_MAX, decode_result
-from moot.gossip import pack
-from moot.http.schema.nomad import MembersResponse
+from moot.agent.nomad_rpc.protocol import EMPTY, Header, MessageReader, Mode, encode_request
+from moot.gossip.wire import pack
+from moot.http.nomad_schema import MembersResponse
 from tests.http.servers import serving_rpc
 
 RECORDED: dict[str, Any] = json.loads((Path(__file__).parent / "nomad_rpc.json").read_text())

@@ -17,9 +17,9 @@ from moot.agent.logs import LogLine
 from moot.agent.serf_rpc import session as rpc_session
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED
 from moot.agent.serf_rpc.session import LEVELS
+from moot.gossip.address import Ticket
 from moot.gossip.messages.serf import Coordinate, KeyOperation, KeyResponse
 from moot.gossip.net.targets import JoinOutcome
-from moot.gossip.record import Ticket
 from moot.gossip.serf.events import KeyReport, MemberChange, MemberEvents, QueryAcked, QueryAnswered
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.reports import Stats

@@ -9,7 +9,7 @@ import pytest
 
 from moot.http.client.api import ApiClient
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.errors import ClusterError
+from moot.lab.language.errors import ClusterError
 from tests.cli.commands import moot
 from tests.support.agents import KEY, do, reach, run_cluster
 from tests.support.processes import MOOT, Piped, until

@@ -24,11 +24,11 @@ from moot.cli.lab.cluster.tables import majority, matrix, status_json, table
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.access import cluster_token, connect
 from moot.lab.cluster.client import find
-from moot.lab.cluster.directory import SHARED_HOST, Phase, clusters_in, running_clusters
-from moot.lab.cluster.model import ClusterAgent, ClusterStatus
-from moot.lab.model.backend import ProcessState
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.scenario import Step
+from moot.lab.cluster.discovery import SHARED_HOST, Phase, clusters_in, running_clusters
+from moot.lab.cluster.status import ClusterAgent, ClusterStatus
+from moot.lab.interpreter.backend import ProcessState
+from moot.lab.language.scenario import Step
+from moot.lab.language.syntax import format_operation
 from moot.lab.runs.replay import scenario_of
 from tests.cli.commands import moot
 from tests.support.agents import KEY, do, reach, run_agent, run_cluster

@@ -13,7 +13,7 @@ import pytest
 
 from moot.lab.cluster import client
 from moot.lab.cluster.client import find
-from moot.lab.cluster.directory import PID, Phase, clusters_in, running_clusters, state_folder
+from moot.lab.cluster.discovery import PID, Phase, clusters_in, running_clusters, state_folder
 from tests.cli.commands import moot
 from tests.support.processes import MOOT, TIMEOUT, Piped, is_running, until
 from tests.support.stopping import low_networks_taken

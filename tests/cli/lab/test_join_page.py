@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from moot.lab.cluster.client import find
-from moot.lab.model.history.records import Command
+from moot.lab.history.records import Command
 from tests.cli.commands import moot
 from tests.conftest import require_tool
 from tests.support.processes import TIMEOUT, until, within

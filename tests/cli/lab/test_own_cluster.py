@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from moot.lab.cluster.client import Cluster, find
-from moot.lab.cluster.directory import Phase, clusters_in, running_clusters, state_folder
+from moot.lab.cluster.discovery import Phase, clusters_in, running_clusters, state_folder
 from moot.lab.cluster.saved import SavedRun, load_cluster
-from moot.lab.model.errors import ClusterError
-from moot.lab.model.history.records import Life
+from moot.lab.history.records import Life
+from moot.lab.language.errors import ClusterError
 from tests.cli.commands import moot
 from tests.support.agents import reach
 from tests.support.processes import MOOT, TIMEOUT, until

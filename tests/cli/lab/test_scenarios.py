@@ -17,18 +17,18 @@ from msgspec.structs import replace
 from moot.gossip.errors import ConfigError
 from moot.gossip.serf.membership import Membership
 from moot.gossip.swim.core import Swim
-from moot.lab.checks.services import Reached
+from moot.lab.checks.builtin.services import Reached
+from moot.lab.checks.results import Result, Trial
 from moot.lab.checks.verdicts import Evidence, violated
 from moot.lab.cluster.client import Cluster
-from moot.lab.cluster.directory import running_clusters
-from moot.lab.model.errors import ClusterError
-from moot.lab.model.history.records import FaultBegan, Seen
-from moot.lab.model.scenario import RandomFaults
-from moot.lab.model.spec import PROCESSES_MAX
-from moot.lab.model.symptoms import Claim, Symptom, Truth
+from moot.lab.cluster.discovery import running_clusters
+from moot.lab.history.records import FaultBegan, Seen
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.errors import ClusterError
+from moot.lab.language.scenario import RandomFaults
+from moot.lab.language.spec import PROCESSES_MAX
 from moot.lab.runs import library
 from moot.lab.runs.library import run_names
-from moot.lab.runs.results import Result, Trial
 from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulated import run, run_trial
 from moot.lab.runs.workers import workers

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from moot.lab.checks.results import Trial
 from moot.lab.cluster.client import find
-from moot.lab.cluster.directory import running_clusters
-from moot.lab.model.history import History
-from moot.lab.model.history.records import EventDelivered, HttpProbe, KeyState, Life, Sample, Seen
+from moot.lab.cluster.discovery import running_clusters
+from moot.lab.history.history import History
+from moot.lab.history.records import EventDelivered, HttpProbe, KeyState, Life, Sample, Seen
 from moot.lab.runs import processes as lab
 from moot.lab.runs.library import history_of
-from moot.lab.runs.results import Trial
 from moot.lab.runs.scenario_file import load
 from tests.cli.commands import moot
 from tests.support.agents import do, run_cluster

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from moot.agent.config.files import load
-from moot.lab.model.spec import Setting
+from moot.lab.language.spec import Setting
 from moot.lab.programs.moot.settings import CONFIG_KEYS, protocol_of
 from moot.lab.runs import library, workers
 from moot.lab.search.sweep import Measurement, Setup, measure, parse_axis, plan

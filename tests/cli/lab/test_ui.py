@@ -12,7 +12,7 @@ from urllib.request import Request, urlopen
 
 import pytest
 
-from moot.lab.model.operations.syntax import parse_operation
+from moot.lab.language.syntax import parse_operation
 from tests.support.agents import run_cluster
 from tests.support.processes import MOOT, Piped, until
 from tests.support.runs import history

@@ -10,7 +10,7 @@ from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.http.client.nomad import Member
 from moot.http.schema import Contact, Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation
-from moot.lab.model.backend import ProcessState
+from moot.lab.interpreter.backend import ProcessState
 from tests.cli.responses import TIME, event, member_view
 
 HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}

@@ -5,7 +5,7 @@ from moot.gossip.faults.model import MessageKind
 from moot.gossip.messages.serf import LeaveIntent
 from moot.gossip.messages.swim import Alive, User
 from moot.gossip.wire.packet import PacketCodec
-from moot.lab.cluster.network.rewriting import GossipDatagram
+from moot.lab.network.rewriting import GossipDatagram
 from tests.fuzz import inputs
 from tests.fuzz.engine import SETUPS
 from tests.fuzz.targets import packets

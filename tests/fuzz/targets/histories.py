@@ -9,8 +9,7 @@ from typing import NoReturn
 from xml.etree import ElementTree
 
 from moot.lab.checks.registry import CHECKERS
-from moot.lab.model.goals import Agreed
-from moot.lab.model.history.records import (
+from moot.lab.history.records import (
     Command,
     EventDelivered,
     EventSent,
@@ -21,7 +20,8 @@ from moot.lab.model.history.records import (
     Sample,
     Waited,
 )
-from moot.lab.model.operations import ForceLeave
+from moot.lab.language.goals import Agreed
+from moot.lab.language.operations import ForceLeave
 from moot.lab.page.bundle import ASSETS
 from moot.lab.runs import library
 from moot.lab.runs.library import SCENARIOS

@@ -10,13 +10,13 @@ from typing import Any, cast
 import trio
 
 from moot.agent.agent import Agent
-from moot.agent.nomad_rpc import EMPTY, Header, Mode, encode_request
+from moot.agent.nomad_rpc.protocol import EMPTY, Header, Mode, encode_request
 from moot.agent.nomad_rpc.server import METHODS
-from moot.gossip.pack import pack
+from moot.gossip.wire.pack import pack
 from moot.http.encoding import encode
 from moot.http.errors import PERMISSION_DENIED, ServerError
 from moot.http.handlers.agent_api import Regions
-from moot.http.schema.nomad import MembersResponse
+from moot.http.nomad_schema import MembersResponse
 from tests.agent.nomad_rpc.test_recorded import ANSWERS, PLAIN
 from tests.fuzz import inputs, mutations
 from tests.fuzz.agent import CLIENT, TOKEN, Options, ScriptedStream, gossip_seed, run_agent

@@ -7,9 +7,9 @@ from random import Random
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.lab.model import history
-from moot.lab.model.operations import Add
-from moot.lab.model.scenario import AnyStep, RandomFaults, Scenario, Step, Wait
+from moot.lab.history import history
+from moot.lab.language.operations import Add
+from moot.lab.language.scenario import AnyStep, RandomFaults, Scenario, Step, Wait
 from moot.lab.runs import library, scenario_file, simulated
 from moot.lab.runs.library import SCENARIOS
 from tests.fuzz import inputs, mutations

@@ -1,6 +1,6 @@
 """Reads the snapshot of a real agent, and writes the same one."""
 
-from moot.gossip.record import Address
+from moot.gossip.address import Address
 from moot.gossip.serf.events import MemberChange, MemberEvent
 from moot.gossip.serf.snapshot import FAILED, Restored, SnapshotRecorder, replay
 from tests.support.rpc import user_event

@@ -5,10 +5,10 @@ import pytest
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError
 from moot.gossip.messages.swim import ErrorReply, Ping, PushPull, Suspect, User
-from moot.gossip.pack import unpack
 from moot.gossip.wire import lzw
 from moot.gossip.wire.codec import decode, encode
 from moot.gossip.wire.keyring import Keyring
+from moot.gossip.wire.pack import unpack
 from moot.gossip.wire.packet import PacketCodec, compressed, lzw_data
 from moot.gossip.wire.serf_codec import decode_serf
 from moot.gossip.wire.stream import frame

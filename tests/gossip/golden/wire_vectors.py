@@ -3,9 +3,9 @@
 import inspect
 from typing import Any
 
+from moot.gossip.address import Address
 from moot.gossip.messages import serf, swim
 from moot.gossip.messages.member import Member
-from moot.gossip.record import Address
 from moot.gossip.wire.serf_codec import decode_filter
 from tests.support.vectors import load
 

@@ -12,12 +12,12 @@ import anyio
 import pytest
 
 import moot
+from moot.gossip.address import Address
 from moot.gossip.library.lifetime import Lifetime
 from moot.gossip.library.streams import UNREAD_MAX
 from moot.gossip.library.view import View
 from moot.gossip.messages import serf
 from moot.gossip.messages.member import Member, SwimStatus
-from moot.gossip.record import Address
 from moot.gossip.serf import events
 from moot.gossip.serf.events import MemberChange
 from moot.gossip.serf.members import MemberStatus, SerfMember, encode_tags

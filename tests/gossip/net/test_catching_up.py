@@ -6,9 +6,9 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from moot.gossip.address import Address
 from moot.gossip.net.node import Node
 from moot.gossip.net.transport import CATCH_UP_REST, CATCH_UP_TIME, DRAIN_TIME
-from moot.gossip.record import Address
 from tests.support.pool import open_pool, settings_of
 
 CPU_PER_PACKET = 0.001

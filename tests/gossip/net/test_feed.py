@@ -5,6 +5,7 @@ from collections import Counter
 import trio
 from trio.testing import MockClock
 
+from moot.gossip.address import Address
 from moot.gossip.counters import Counters
 from moot.gossip.messages.serf import UserEvent
 from moot.gossip.messages.swim import Ack, Ping, PushPull, User
@@ -19,7 +20,6 @@ from moot.gossip.net.event_feed import (
     SnapshotNote,
 )
 from moot.gossip.net.streams import count_messages
-from moot.gossip.record import Address
 
 EVENTS = [SnapshotNote(str(number)) for number in range(6)]
 

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from moot.gossip.address import Address
 from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
 from moot.gossip.messages.serf import JoinIntent, NodeFilter, Query, TagFilter, UserEvent
 from moot.gossip.messages.swim import Alive, PacketMessage, Ping, Suspect, User
-from moot.gossip.record import Address
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.packet import compound, compressed
 from moot.gossip.wire.serf_codec import encode_filter

@@ -10,11 +10,11 @@ import pytest
 
 from moot.agent.config.syntax import Text
 from moot.agent.config.values import ENDPOINT, IP, IPS, parse_ip
+from moot.gossip.address import Address
 from moot.gossip.errors import ConfigError
 from moot.gossip.net import interfaces, sockets
 from moot.gossip.net.interfaces import InterfaceAddress, advertised
 from moot.gossip.net.sockets import bind_socket, listen_socket
-from moot.gossip.record import Address
 
 WILDCARD = Address.parse("0.0.0.0", 7946)
 Configure: TypeAlias = Callable[[str], None]

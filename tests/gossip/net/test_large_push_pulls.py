@@ -2,12 +2,12 @@
 
 import pytest
 
+from moot.gossip.address import Address
 from moot.gossip.config import WireConfig
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import SerfPushPull, UserEvent
 from moot.gossip.messages.swim import Alive, Dead, PushPull
 from moot.gossip.net.streams import MEMORY_MAX
-from moot.gossip.record import Address
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.serf.membership import TIMES_MAX
 from moot.gossip.swim.effects import Timer

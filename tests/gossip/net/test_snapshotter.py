@@ -16,10 +16,10 @@ import trio
 import trio.testing
 from trio.testing import MockClock
 
+from moot.gossip.address import Address
 from moot.gossip.net.disk import snapshotter
 from moot.gossip.net.disk.files import Disk
 from moot.gossip.net.disk.snapshotter import CLOCK_INTERVAL, COMPACT_INTERVAL, FLUSH_INTERVAL, Snapshotter
-from moot.gossip.record import Address
 from moot.gossip.serf import snapshot
 from moot.gossip.serf.events import Event, MemberChange, MemberEvent, RejoinAbandoned
 from moot.gossip.serf.snapshot import Restored, replay

@@ -12,6 +12,7 @@ import pytest
 import trio
 from trio.testing import MockClock, memory_stream_pair
 
+from moot.gossip.address import Address
 from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
 from moot.gossip.errors import CryptoError
@@ -22,7 +23,6 @@ from moot.gossip.net import streams as streams_module
 from moot.gossip.net.event_feed import NodeEvent, StreamRefused
 from moot.gossip.net.streams import StreamError, Streams
 from moot.gossip.net.transport import ByteStream, Transport
-from moot.gossip.record import Address
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec
 from moot.gossip.wire.stream import StreamReader, encode_content, frame

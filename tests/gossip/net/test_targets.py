@@ -7,9 +7,9 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from moot.gossip.address import Address, Ticket
 from moot.gossip.net.sockets import Zones
 from moot.gossip.net.targets import ResolveError, join_targets, parse_target, resolve_target
-from moot.gossip.record import Address, Ticket
 from moot.gossip.swim.events import JoinDone
 from tests.support.pool import ScriptedResolver
 from tests.support.swim import REFUSED

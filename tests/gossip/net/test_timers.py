@@ -13,7 +13,7 @@ from moot.gossip.faults.model import TRUE_CLOCK, Clock, Faults
 from moot.gossip.net import timers as timers_module
 from moot.gossip.net.timers import Timers
 from moot.gossip.swim.effects import Timer
-from moot.lab.cluster.network.faulty import FaultInjector, FaultyMachine
+from moot.lab.network.faulty import FaultInjector, FaultyMachine
 
 
 class Log:

@@ -10,11 +10,11 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from moot.gossip.address import Address
 from moot.gossip.counters import Counters
 from moot.gossip.errors import ConfigError
 from moot.gossip.net import transport
 from moot.gossip.net.transport import DRAIN_MAX, ByteStream, Transport, peer_address, refused_packets, to_address
-from moot.gossip.record import Address
 from tests.support.counting import another_task
 from tests.support.pool import PATIENCE, until
 

@@ -5,10 +5,10 @@ from collections.abc import Callable
 import pytest
 
 from moot.agent.go_formats import serf_stats
+from moot.gossip.address import Ticket
 from moot.gossip.errors import CommandError, ConfigError
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, QueryParams, UserEvent
 from moot.gossip.messages.swim import Dead, User
-from moot.gossip.record import Ticket
 from moot.gossip.serf.context import SerfState
 from moot.gossip.serf.events import CommandDone, LeftUnannounced
 from moot.gossip.serf.lamport import LTIME_MAX

@@ -5,11 +5,11 @@ from unittest.mock import ANY
 
 import pytest
 
+from moot.gossip.address import Address
 from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent
 from moot.gossip.messages.swim import Ack, PacketMessage, Ping, User
-from moot.gossip.record import Address
 from moot.gossip.serf import membership
 from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import pytest
 from msgspec.structs import replace
 
+from moot.gossip.address import Address
 from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.serf import (
@@ -24,7 +25,6 @@ from moot.gossip.messages.serf import (
     TagFilter,
 )
 from moot.gossip.messages.swim import Ack, Ping, User
-from moot.gossip.record import Address
 from moot.gossip.serf.events import QueryReceived
 from moot.gossip.serf.key_changes import KEY_CHANGES_BURST, KEY_CHANGES_RATE
 from moot.gossip.serf.members import MemberStatus, encode_tags

@@ -5,11 +5,11 @@ import dataclasses
 import pytest
 from msgspec.structs import replace
 
+from moot.gossip.address import Address
 from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import JoinIntent, Query, UserEvent
 from moot.gossip.messages.swim import Ack, Alive, Ping, PushPull
-from moot.gossip.record import Address
 from moot.gossip.serf.events import NameInUse, RejoinAbandoned
 from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus

@@ -2,7 +2,7 @@
 
 import pytest
 
-from moot.gossip.record import Address
+from moot.gossip.address import Address
 from moot.gossip.serf import snapshot
 from moot.gossip.serf.events import Event, MemberChange, MemberLeaving, RejoinAbandoned
 from moot.gossip.serf.members import MemberStatus, SerfMember

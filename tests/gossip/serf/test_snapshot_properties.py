@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from moot.gossip.address import Address
 from moot.gossip.messages.serf import UserEvent
-from moot.gossip.record import Address
 from moot.gossip.serf.events import Event, MemberChange, MemberEvent, RejoinAbandoned, UserEventReceived
 from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 from tests.support.serf import member_event, query_event

@@ -4,10 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from moot.gossip.address import Address
 from moot.gossip.faults.model import Clock, LinkFault
 from moot.gossip.messages.serf import LeaveIntent, UserEvent
 from moot.gossip.messages.swim import Ack, Dead, IndirectPing, Ping, User
-from moot.gossip.record import Address
 from moot.gossip.sim import VirtualPool
 from moot.gossip.sim.event_queue import TICKS_PER_SECOND, EventQueue
 from moot.gossip.sim.trace import Sent, describe

@@ -5,10 +5,10 @@ from typing import Literal, TypeAlias
 
 import pytest
 
+from moot.gossip.address import Address
 from moot.gossip.config import LAN
 from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, Ping
-from moot.gossip.record import Address
 from moot.gossip.swim.address_changes import ATTEMPTS, CHECKS_MAX, RECHECK_INTERVAL, REFUTE_TIME
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import NameConflict

@@ -3,11 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
+from moot.gossip.address import Address
 from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.member import VERSIONS, SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Ping, PushPull, Suspect
-from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.members import TABLE_BYTES_MAX, MemberTable, NameIndex, entry_bytes
 from moot.gossip.swim.state import UINT32_MAX

@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from msgspec.structs import replace
 
+from moot.gossip.address import Address, Ticket
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
 from moot.gossip.messages.swim import (
@@ -21,7 +22,6 @@ from moot.gossip.messages.swim import (
     StreamMessage,
     Suspect,
 )
-from moot.gossip.record import Address, Ticket
 from moot.gossip.swim.events import JoinDone, MemberGone, MemberJoined
 from tests.support.swim import BroadcastFinished, SwimDriver
 

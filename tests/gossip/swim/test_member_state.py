@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from moot.gossip.address import MAPPED_IPV4, Address
 from moot.gossip.config import LAN
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Alive, Dead, Suspect
-from moot.gossip.record import MAPPED_IPV4, Address
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import (
     MemberGone,

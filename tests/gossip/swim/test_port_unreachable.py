@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
+from moot.gossip.address import MAPPED_IPV4, Address, Transport
 from moot.gossip.config import LAN, LOCAL, WAN, SwimConfig
 from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Nack, PacketMessage, Ping, Suspect
-from moot.gossip.record import MAPPED_IPV4, Address, Transport
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import CrashProven, MemberGone, MemberSuspected, ProbeFailed
 from moot.gossip.swim.port_unreachable import CHECKS_MAX, PAUSE, REPORTS_MAX

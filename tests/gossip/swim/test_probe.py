@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
+from moot.gossip.address import Address
 from moot.gossip.config import LAN
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Nack, Ping, Suspect, short_ping
-from moot.gossip.record import Address
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import ProbeFailed, StreamPingOnly

@@ -2,8 +2,8 @@
 
 import pytest
 
+from moot.gossip.address import Address
 from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, PushPull, User
-from moot.gossip.record import Address
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.member_state import UNENCRYPTED_NAME_MAX
 from moot.gossip.swim.validation import STREAM_PINGS_MAX

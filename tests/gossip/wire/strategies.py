@@ -3,9 +3,9 @@
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from moot.gossip.address import Address
 from moot.gossip.messages import serf, swim
 from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
-from moot.gossip.record import Address
 from moot.gossip.wire.serf_codec import encode_serf
 
 

@@ -5,12 +5,11 @@ from random import Random
 
 import pytest
 
+from moot.gossip.address import Address
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import LimitExceeded, WireError
 from moot.gossip.messages.serf import SerfPushPull
 from moot.gossip.messages.swim import IndirectPing, PushPull, StreamMessage, User, short_ping
-from moot.gossip.pack import SLICE_BYTES, Cursor, pack, run_slices
-from moot.gossip.record import Address
 from moot.gossip.wire import limits, lzw
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.limits import (
@@ -24,6 +23,7 @@ from moot.gossip.wire.limits import (
     STREAM_FRAMING_MAX,
     STREAM_MAX,
 )
+from moot.gossip.wire.pack import SLICE_BYTES, Cursor, pack, run_slices
 from moot.gossip.wire.packet import DecodedPacket, PacketCodec, compound, compressed
 from moot.gossip.wire.serf_codec import decode_coordinate, decode_filter, decode_serf, read_state
 from moot.gossip.wire.stream import StreamReader

@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from moot.gossip.errors import ConfigError, WireError
 from moot.gossip.messages.serf import SerfMessage
 from moot.gossip.messages.swim import ErrorReply, PacketMessage, User
-from moot.gossip.pack import as_fields, pack, unpack
 from moot.gossip.serf.members import decode_tags, encode_tags
 from moot.gossip.wire.codec import LAYOUTS, decode, encode, size_of
+from moot.gossip.wire.pack import as_fields, pack, unpack
 from moot.gossip.wire.serf_codec import decode_coordinate, decode_filter, encode_filter, encode_serf
 from tests.gossip.wire import strategies as wire
 from tests.support.serf import decode_any_serf

@@ -9,16 +9,16 @@ from math import inf
 
 import pytest
 
+from moot.gossip.address import Address
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError, WireError
 from moot.gossip.messages.serf import Query, TagFilter
 from moot.gossip.messages.swim import Alive, PushPull
-from moot.gossip.pack import pack
-from moot.gossip.record import Address
 from moot.gossip.serf.members import decode_tags
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.limits import FILTER_NAMES_MAX, KEYS_MAX, PACKET_MAX, STREAM_MAX
+from moot.gossip.wire.pack import pack
 from moot.gossip.wire.packet import PacketCodec, compound, compressed, gossip_cache
 from moot.gossip.wire.serf_codec import decode_coordinate, decode_filter, decode_serf, encode_filter
 from moot.gossip.wire.stream import StreamReader, frame, member_cache

@@ -6,7 +6,8 @@ import pytest
 
 from moot.gossip.errors import LimitExceeded, WireError
 from moot.gossip.messages.serf import ConflictResponse, EventSlot, SerfPushPull
-from moot.gossip.pack import (
+from moot.gossip.wire.limits import EVENT_SLOT_MAX, SLOT_EVENTS_MAX
+from moot.gossip.wire.pack import (
     OBJECT_MAX,
     SLICE_BYTES,
     Cursor,
@@ -26,7 +27,6 @@ from moot.gossip.pack import (
     unpack,
     unpack_first,
 )
-from moot.gossip.wire.limits import EVENT_SLOT_MAX, SLOT_EVENTS_MAX
 from tests.support.serf import decode_any_serf
 
 Reader = Callable[[Fields, bytes], object]

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from moot.gossip.errors import LimitExceeded, WireError
-from moot.gossip.pack import Cursor, unpack_large
+from moot.gossip.wire.pack import Cursor, unpack_large
 
 
 def split(data: bytes, sizes: list[int]) -> tuple[list[bytes], bool]:

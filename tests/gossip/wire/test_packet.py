@@ -2,10 +2,10 @@
 
 import pytest
 
+from moot.gossip.address import Address
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError, LimitExceeded, WireError
 from moot.gossip.messages.swim import Ack, IndirectPing, Nack, PacketMessage, Ping, User, short_ping
-from moot.gossip.record import Address
 from moot.gossip.wire.codec import encode, size_of
 from moot.gossip.wire.packet import PacketCodec, compound
 from tests.support.wire import BLUE, ring

@@ -5,16 +5,16 @@ from typing import Any
 
 import pytest
 
+from moot.gossip.address import Address
 from moot.gossip.config import EVENT_SLOTS_MAX, SerfConfig, WireConfig
 from moot.gossip.errors import ConfigError, CryptoError, LimitExceeded, WireError
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import JoinIntent, SerfPushPull, Unknown
 from moot.gossip.messages.swim import Ack, Ping, PushPull, User
-from moot.gossip.pack import pack
-from moot.gossip.record import Address
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.limits import USER_MAX
 from moot.gossip.wire.lzw import TABLE_SIZE_MAX
+from moot.gossip.wire.pack import pack
 from moot.gossip.wire.serf_codec import encode_serf
 from moot.gossip.wire.stream import StreamReader, frame, member_cache
 from tests.support.wire import BLUE, PLAIN, read, ring

@@ -10,13 +10,14 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.model.scenario import Expect, Scenario
-from moot.lab.model.spec import build_spec
-from moot.lab.model.world import World
-from moot.lab.runs.judge import judge
+from moot.lab.language.scenario import Expect, Scenario
+from moot.lab.language.spec import build_spec
 from moot.lab.runs.library import history_of
+from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.world.world import World
 
 CORPUS = Path(__file__).parents[2] / "fixtures" / "lab" / "corpus"
 VERDICTS = CORPUS / "verdicts.json"
@@ -32,8 +33,8 @@ def verdicts_of(file: Path) -> dict[str, str]:
     ]
     # any recipe without promises of its own will do, because the history has the pace
     scenario = Scenario(name=file.stem, cluster=build_spec(program="etcd"))
-    found: dict[str, str] = {"standing promises": judge(scenario, history).conclusion}
-    for expect, verdict in judge(replace(scenario, expects=tuple(expects)), history).verdicts:
+    found: dict[str, str] = {"standing promises": judge(scenario, history, promised_by_recipes).conclusion}
+    for expect, verdict in judge(replace(scenario, expects=tuple(expects)), history, promised_by_recipes).verdicts:
         if verdict.outcome in (Outcome.HOLDS, Outcome.VIOLATED):
             symptoms = sorted({piece.symptom.name for piece in verdict.evidence if piece.symptom})
             found[expect.check] = " ".join([verdict.outcome, *symptoms])

@@ -6,21 +6,22 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from moot.lab.model.goals import Agreed, HasLeader
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Record, Sample, Seen, Value
-from moot.lab.model.operations import Custom, ForceLeave, Join, Joined, Start
-from moot.lab.model.scenario import Expect, Scenario
+from moot.lab.checks.judge import judge
+from moot.lab.checks.results import Result
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, Record, Sample, Seen, Value
+from moot.lab.language.goals import Agreed, HasLeader
+from moot.lab.language.operations import Custom, ForceLeave, Join, Joined, Start
+from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.runs.headlines import headline_of
-from moot.lab.runs.judge import judge
-from moot.lab.runs.results import Result
+from moot.lab.runs.recipes import promised_by_recipes
 from tests.support.runs import POLLED, at_the_end, covered, crash, fault, history, life, pause, prune, saw, started
 
 FOR_GOOD = 9999
 
 
 def judged(run: History, *expects: Expect) -> Result:
-    return judge(Scenario(name="test", expects=expects), run)
+    return judge(Scenario(name="test", expects=expects), run, promised_by_recipes)
 
 
 def failures(run: History, *expects: Expect) -> list[str]:

@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from moot.lab.model.coverage import Coverage
-from moot.lab.model.goals import parse_goal
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Record, Seen, Waited
+from moot.lab.history.coverage import Coverage
+from moot.lab.history.history import History
+from moot.lab.history.records import Record, Seen, Waited
+from moot.lab.language.goals import parse_goal
 from tests.support.runs import (
     POLLED,
     at_the_end,

@@ -8,16 +8,17 @@ from typing import NamedTuple
 import pytest
 from msgspec.structs import replace
 
+from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import checker_for
+from moot.lab.checks.results import Conclusion, Result
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Ended, Record, Seen
-from moot.lab.model.operations import ForceLeave
-from moot.lab.model.scenario import Expect, Scenario
-from moot.lab.model.views import Status
-from moot.lab.model.world import World
-from moot.lab.runs.judge import judge
-from moot.lab.runs.results import Conclusion, Result
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, Ended, Record, Seen
+from moot.lab.language.operations import ForceLeave
+from moot.lab.language.scenario import Expect, Scenario
+from moot.lab.language.views import Status
+from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.world.world import World
 from tests.support.lies import CALM, Lie, calm_run, lasting_lies, with_records
 from tests.support.runs import fault, pause
 from tests.support.same_run import polled
@@ -57,7 +58,10 @@ def test_the_cases_allow_every_kind_of_lie() -> None:
 
 
 def test_a_lasting_lie_is_caught(case: Case) -> None:
-    conclusions = {str(lie): judge(case.scenario, lie.planted_in(case.history)).conclusion for lie in case.lies}
+    conclusions = {
+        str(lie): judge(case.scenario, lie.planted_in(case.history), promised_by_recipes).conclusion
+        for lie in case.lies
+    }
     assert [lie for lie, conclusion in conclusions.items() if conclusion is not Conclusion.FAILED] == []
 
 
@@ -94,9 +98,12 @@ def test_an_unrelated_operation_changes_no_verdict_about_another_time(case: Case
     for history in map(with_idle_time, [case.history, *case.some_failed_runs()]):
         world = World.of(history)
         early, late = world.ready_at + 20, world.end - 20
-        expected = violations(judge(case.scenario, history), until=late)
+        expected = violations(judge(case.scenario, history, promised_by_recipes), until=late)
         for records in (*unrelated_operations(early, world), *unrelated_operations(late, world)):
-            assert violations(judge(case.scenario, with_records(history, records)), until=late) == expected, records
+            assert (
+                violations(judge(case.scenario, with_records(history, records), promised_by_recipes), until=late)
+                == expected
+            ), records
 
 
 def stricter(expect: Expect) -> Iterator[Expect]:
@@ -113,9 +120,9 @@ def stricter(expect: Expect) -> Iterator[Expect]:
 def test_a_stricter_bound_never_passes_a_failed_run(case: Case) -> None:
     for failed in case.some_failed_runs():
         for history in (failed, polled(failed)):  # not every bound applies to a polled program
-            for expect in violated_in(judge(case.scenario, history)):
+            for expect in violated_in(judge(case.scenario, history, promised_by_recipes)):
                 for strict in stricter(expect):
-                    result = judge(replace(case.scenario, expects=(strict,)), history)
+                    result = judge(replace(case.scenario, expects=(strict,)), history, promised_by_recipes)
                     assert expect.check in [each.check for each in violated_in(result)], strict
 
 

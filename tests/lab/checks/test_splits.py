@@ -5,10 +5,10 @@ from msgspec.structs import replace
 
 from moot.gossip.serf.membership import Membership
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.model.coverage import MOOT
-from moot.lab.model.history.records import Command
-from moot.lab.model.operations import Start
-from moot.lab.model.scenario import Expect, Step
+from moot.lab.history.coverage import MOOT
+from moot.lab.history.records import Command
+from moot.lab.language.operations import Start
+from moot.lab.language.scenario import Expect, Step
 from moot.lab.runs.simulated import run
 from tests.support.runs import covered, crash, force_leave, history, pause, saw, started, verdict
 from tests.support.simulated import do, scenario_of

@@ -4,10 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from moot.lab import Run, Verdict, checker
-from moot.lab.model.coverage import MOOT
-from moot.lab.model.goals import Agreed
-from moot.lab.model.history import History
-from moot.lab.model.history.records import (
+from moot.lab.history.coverage import MOOT
+from moot.lab.history.history import History
+from moot.lab.history.records import (
     Command,
     EventDelivered,
     EventSent,
@@ -20,8 +19,9 @@ from moot.lab.model.history.records import (
     Sockets,
     Waited,
 )
-from moot.lab.model.operations import Join, Joined
-from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
+from moot.lab.history.symptoms import Claim, Obstacle, Symptom, Truth
+from moot.lab.language.goals import Agreed
+from moot.lab.language.operations import Join, Joined
 from tests.support.runs import (
     POLLED,
     covered,

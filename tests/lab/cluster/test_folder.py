@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from moot.gossip.errors import ConfigError
-from moot.lab.cluster import directory
-from moot.lab.cluster.directory import (
+from moot.lab.cluster import discovery
+from moot.lab.cluster.discovery import (
     RUN,
     RUNNING,
     Phase,
@@ -17,7 +17,7 @@ from moot.lab.cluster.directory import (
     running_clusters,
     state_folder,
 )
-from moot.lab.cluster.folder import RUNS_MAX, ClusterFolder, discard, take_over
+from moot.lab.cluster.folder_lifecycle import RUNS_MAX, ClusterFolder, discard, take_over
 from moot.lab.cluster.saved import last_run, load_cluster
 
 
@@ -114,7 +114,7 @@ def test_a_folder_that_moot_did_not_make_is_never_removed() -> None:
 
 def move_to(host: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Another host sees no locks, so to it a folder that was released looks like one that is in use."""
-    monkeypatch.setattr(directory, "this_host", lambda: host)
+    monkeypatch.setattr(discovery, "this_host", lambda: host)
 
 
 @pytest.mark.parametrize("purpose", Purpose)
@@ -159,10 +159,10 @@ def test_a_name_that_another_host_takes_at_the_same_moment_stays_with_that_host(
     def this_host() -> str:  # it is first called once the name has been chosen
         if not (state_folder() / "a").exists():
             (state_folder() / "a").mkdir()
-            (state_folder() / "a" / directory.HOST).write_text("first")
+            (state_folder() / "a" / discovery.HOST).write_text("first")
         return "second"
 
-    monkeypatch.setattr(directory, "this_host", this_host)
+    monkeypatch.setattr(discovery, "this_host", this_host)
     running("a", Purpose.COMMAND, numbered=True).release()
     assert (clusters_in(Phase.ELSEWHERE), clusters_in(Phase.ENDED)) == (["a"], ["a-2"])
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import trio
 
-from moot.lab.model.history import History
+from moot.lab.history.history import History
 from moot.lab.page.recorded import RecordedRuns
 from moot.lab.page.server import Page, listen
 from tests.support.chromium import Chromium

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab.model.history import History
+from moot.lab.history.history import History
 from moot.lab.page.bundle import ASSETS, asset_files, one_file
 from tests.lab.page.pages import until
 from tests.support.chromium import Chromium

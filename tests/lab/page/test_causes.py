@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Overload, Record, Seen, Sockets
-from moot.lab.model.operations.syntax import parse_operation
-from moot.lab.model.scenario import Scenario, Step
-from moot.lab.model.spec import build_spec
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, Overload, Record, Seen, Sockets
+from moot.lab.language.scenario import Scenario, Step
+from moot.lab.language.spec import build_spec
+from moot.lab.language.syntax import parse_operation
 from moot.lab.runs.simulated import run
 from tests.lab.page.pages import recorded, shows, text, until
 from tests.support.chromium import Chromium

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, HttpProbe, Record, Value
-from moot.lab.model.operations.syntax import format_operation, parse_operation
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, HttpProbe, Record, Value
+from moot.lab.language.syntax import format_operation, parse_operation
 from moot.lab.page.commentary import Commentary, notes_on
 from tests.support.runs import POLLED, at_the_end, covered, crash, fault, history, pause, saw, started
 

@@ -10,8 +10,8 @@ import trio
 
 from moot.cli.lab.options import open_in_browser
 from moot.lab.cluster.client import Cluster
-from moot.lab.model.operations.syntax import format_operation, parse_operation
-from moot.lab.model.scenario import Step
+from moot.lab.language.scenario import Step
+from moot.lab.language.syntax import format_operation, parse_operation
 from moot.lab.runs.scenario_file import load
 from tests.lab.page.pages import ERROR_EVENTS, shows, text, until
 from tests.support.agents import run_cluster

@@ -9,14 +9,14 @@ import pytest
 from msgspec.structs import replace
 
 from moot.lab.checks.verdicts import describe
-from moot.lab.model.history import History
-from moot.lab.model.history.records import FaultBegan, FaultEnded
-from moot.lab.model.operations import Fault, Links, Loss
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.views import groups
-from moot.lab.model.world import World
+from moot.lab.history.history import History
+from moot.lab.history.records import FaultBegan, FaultEnded
+from moot.lab.language.operations import Fault, Links, Loss
+from moot.lab.language.syntax import format_operation
+from moot.lab.language.views import groups
 from moot.lab.page.bundle import one_file
 from moot.lab.runs import library, simulated
+from moot.lab.world.world import World
 from tests.support.chromium import Chromium
 from tests.support.runs import life, saw
 

@@ -9,19 +9,19 @@ from msgspec.structs import replace
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, find_problems
 from moot.http.client.nomad import Member
 from moot.http.situations import DESCRIPTIONS, Situation
-from moot.lab.model.coverage import Coverage, Observable
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, FaultBegan, Life, LifeEvent, Record, Refuted, Seen, Value
-from moot.lab.model.operations import Fault, Responded
-from moot.lab.model.operations.syntax import parse_operation
-from moot.lab.model.scenario import Expect
-from moot.lab.model.views import Status
+from moot.lab.history.coverage import Coverage, Observable
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, FaultBegan, Life, LifeEvent, Record, Refuted, Seen, Value
+from moot.lab.language.operations import Fault, Responded
+from moot.lab.language.scenario import Expect
+from moot.lab.language.syntax import parse_operation
+from moot.lab.language.views import Status
 from moot.lab.page.bundle import asset_files
-from moot.lab.page.report import write_report
+from moot.lab.report.report import write_report
 from moot.lab.runs import library, simulated
 from tests.cli.responses import event
 from tests.lab.page.pages import ERROR_EVENTS, recorded, shows, text, until
-from tests.lab.page.test_report import violated, with_logs
+from tests.lab.report.test_report import violated, with_logs
 from tests.support.chromium import Chromium
 from tests.support.runs import POLLED, covered, crash, fault, history, life, saw
 

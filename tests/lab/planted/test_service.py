@@ -11,12 +11,12 @@ from typing import NamedTuple
 import msgspec
 import pytest
 
+from moot.lab.checks.results import Conclusion
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Listing, Overload
+from moot.lab.history.history import History
+from moot.lab.history.records import Listing, Overload
 from moot.lab.runs import library
 from moot.lab.runs.library import history_of
-from moot.lab.runs.results import Conclusion
 from tests.lab.planted import service
 from tests.support.processes import MOOT, Piped, within
 

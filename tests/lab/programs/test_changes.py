@@ -6,8 +6,8 @@ from urllib.request import Request, urlopen
 
 import pytest
 
-from moot.lab.model.errors import ClusterError, Refused
-from moot.lab.page.summary import setup_of
+from moot.lab.language.errors import ClusterError, Refused
+from moot.lab.report.summary import setup_of
 from moot.testing import BlockingCluster
 from tests.cli.commands import moot
 from tests.support.stopping import low_networks_taken

@@ -5,10 +5,10 @@ import gzip
 import pytest
 
 from moot.agent.client_requests import ForceLeaveFinished
-from moot.lab.cluster.model import ClusterAgent
-from moot.lab.cluster.network.namespaces.http_tap import HttpExchange, HttpTap
-from moot.lab.model.history.records import Command
-from moot.lab.model.operations.syntax import format_operation
+from moot.lab.cluster.status import ClusterAgent
+from moot.lab.history.records import Command
+from moot.lab.language.syntax import format_operation
+from moot.lab.network.ports.http_tap import HttpExchange, HttpTap
 from moot.lab.programs.moot.direct_requests import record_of
 from moot.lab.programs.recipe.direct_requests import command_of
 from moot.lab.programs.recipe.file import load_recipe

@@ -10,12 +10,12 @@ from urllib.request import urlopen
 
 import pytest
 
+from moot.lab.checks.builtin.services import Exits
 from moot.lab.checks.review import Review
-from moot.lab.checks.services import Exits
 from moot.lab.cluster.client import find
-from moot.lab.model.errors import ClusterError, Refused
-from moot.lab.model.goals import parse_goal
-from moot.lab.model.history.records import Life, LifeEvent, Listing, Sockets, Value
+from moot.lab.history.records import Life, LifeEvent, Listing, Sockets, Value
+from moot.lab.language.errors import ClusterError, Refused
+from moot.lab.language.goals import parse_goal
 from moot.lab.runs.library import history_of
 from moot.testing import BlockingCluster
 from tests.cli.commands import moot

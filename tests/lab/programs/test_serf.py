@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab.model.backend import ProcessState
-from moot.lab.model.history.records import Listing, Record
+from moot.lab.history.records import Listing, Record
+from moot.lab.interpreter.backend import ProcessState
 from moot.lab.programs.serf.rpc import observe_members
 from tests.support.agents import run_cluster
 from tests.support.processes import until

@@ -14,9 +14,9 @@ from moot.gossip.sim.host import Disk
 from moot.gossip.sim.trace import Sent
 from moot.gossip.swim.events import JoinDone, PushPullFailed
 from moot.gossip.wire.packet import PacketCodec
-from moot.lab.model.history.records import Seen
-from moot.lab.model.scenario import Scenario
-from moot.lab.model.spec import ClusterSpec, build_spec
+from moot.lab.history.records import Seen
+from moot.lab.language.scenario import Scenario
+from moot.lab.language.spec import ClusterSpec, build_spec
 from moot.lab.runs.simulated import run_on
 from moot.lab.session.simulated import SimulatedSession
 from tests.support.simulated import do, failures, joined, settled

@@ -6,8 +6,8 @@ from functools import cache
 import pytest
 
 from moot.gossip.errors import ConfigError
+from moot.lab.checks.results import Conclusion, Result
 from moot.lab.runs import library
-from moot.lab.runs.results import Conclusion, Result
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulated import run
 from tests.support import digests

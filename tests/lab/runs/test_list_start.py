@@ -4,12 +4,13 @@ import pytest
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
-from moot.lab.checks.run import Run
-from moot.lab.model.history import History, load
-from moot.lab.model.history.records import Introduced, Seen
-from moot.lab.model.spec import JOINS_MAX, ClusterSpec, build_spec
+from moot.lab.checks.custom.run import Run
+from moot.lab.checks.judge import judge
+from moot.lab.history.history import History, load
+from moot.lab.history.records import Introduced, Seen
+from moot.lab.language.spec import JOINS_MAX, ClusterSpec, build_spec
 from moot.lab.runs import library, simulated
-from moot.lab.runs.judge import judge
+from moot.lab.runs.recipes import promised_by_recipes
 
 
 def with_pairs(history: History) -> History:
@@ -59,5 +60,8 @@ def test_a_list_means_the_same_as_a_record_for_each_pair(name: str) -> None:
     assert [tuple(record.members) for record in history.of(Introduced)] == scenario.cluster.pools
     assert all(seen.observer == seen.subject for seen in history.of(Seen) if seen.at == 0.0)
     expanded = with_pairs(history)
-    assert judge(scenario, history).verdicts == judge(scenario, expanded).verdicts
+    assert (
+        judge(scenario, history, promised_by_recipes).verdicts
+        == judge(scenario, expanded, promised_by_recipes).verdicts
+    )
     assert [state.views for state in Run(history).states()] == [state.views for state in Run(expanded).states()]

@@ -12,14 +12,15 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from msgspec.structs import replace
 
 from moot.gossip.serf.members import MemberStatus
+from moot.lab.checks.judge import judge
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.model.errors import Refused
-from moot.lab.model.goals import Agreed
-from moot.lab.model.history.records import Life
-from moot.lab.model.operations.syntax import parse_operation
-from moot.lab.model.scenario import AnyStep, Expect, Scenario, Step, Wait
-from moot.lab.model.spec import build_spec
-from moot.lab.runs.judge import judge
+from moot.lab.history.records import Life
+from moot.lab.language.errors import Refused
+from moot.lab.language.goals import Agreed
+from moot.lab.language.scenario import AnyStep, Expect, Scenario, Step, Wait
+from moot.lab.language.spec import build_spec
+from moot.lab.language.syntax import parse_operation
+from moot.lab.runs.recipes import promised_by_recipes
 from moot.lab.runs.scenario_file import dump
 from moot.lab.session.simulated import SimulatedSession
 
@@ -162,7 +163,7 @@ class PoolMachine(RuleBasedStateMachine):
         self.lab.until(Agreed(), self.scenario.start_within)
         self.lab.sleep_until(self.lab.now + SETTLE)
         self.lab.end()
-        verdicts = judge(self.scenario, self.lab.history()).verdicts
+        verdicts = judge(self.scenario, self.lab.history(), promised_by_recipes).verdicts
         self.steps.append(Wait(until=Agreed(), within=self.scenario.start_within))
         note(dump(replace(self.scenario, steps=tuple(self.steps), settle=SETTLE)))
         note(f"save this as found.toml, then: moot lab run found.toml --sim --seed {self.seed}")

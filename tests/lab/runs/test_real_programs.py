@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from moot.lab.checks.results import Conclusion, Trial
 from moot.lab.runs import library
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.processes import run_on_agents
-from moot.lab.runs.results import Conclusion, Trial
 
 ALWAYS_FAILS = {
     "serf": {"snapshot-in-outage", "replaced-pod", "prune-live-ghost", "zombie-after-prune"},

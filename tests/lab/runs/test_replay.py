@@ -2,9 +2,9 @@
 
 import pytest
 
-from moot.lab.cluster.model import ClusterAgent, ClusterStatus
-from moot.lab.model.backend import ProcessState
-from moot.lab.model.history.records import Command
+from moot.lab.cluster.status import ClusterAgent, ClusterStatus
+from moot.lab.history.records import Command
+from moot.lab.interpreter.backend import ProcessState
 from moot.lab.programs.description import local_spec
 from moot.lab.runs.replay import scenario_of
 from moot.lab.runs.simulated import run

@@ -5,17 +5,18 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
+from moot.lab.checks.judge import judge
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.model.history import History, load
-from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life, Waited
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.scenario import Expect, RandomFaults, Step, Wait
-from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
-from moot.lab.model.waiting import GoalCheck
+from moot.lab.history.history import History, load
+from moot.lab.history.records import Command, FaultBegan, FaultEnded, Life, Waited
+from moot.lab.history.symptoms import Claim, Obstacle, Symptom, Truth
+from moot.lab.language.scenario import Expect, RandomFaults, Step, Wait
+from moot.lab.language.syntax import format_operation
 from moot.lab.runs import scenario_file
-from moot.lab.runs.judge import judge
 from moot.lab.runs.nemesis import KINDS, expand_random_steps
+from moot.lab.runs.recipes import promised_by_recipes
 from moot.lab.runs.simulated import run
+from moot.lab.world.goals import GoalCheck
 from tests.support.simulated import do, scenario_of, wait
 
 UNDOABLE = tuple(kind for kind in KINDS if kind not in ("join", "force-leave", "prune", "move", "fresh", "clone"))
@@ -175,7 +176,7 @@ def test_expectations_of_the_other_driver_are_not_checked() -> None:
     assert [expect.check for expect, _ in result.verdicts] == ["accuracy", "convergence"]
     assert result.outcome is Outcome.HOLDS
     result.history.source = "processes"
-    verdicts = judge(result.scenario, result.history).verdicts
+    verdicts = judge(result.scenario, result.history, promised_by_recipes).verdicts
     assert [verdict.outcome for _, verdict in verdicts[:2]] == [Outcome.UNKNOWN, Outcome.HOLDS]
 
 
@@ -239,7 +240,9 @@ def outcomes(*steps: Step | Wait, checks: list[str], **cluster: object) -> list[
     scenario = scenario_of(*steps, settle=200.0, expects=tuple(Expect(check=check) for check in checks), **cluster)
     result = run(scenario, 1)
     found = [verdict.outcome for _, verdict in result.verdicts]
-    assert [verdict.outcome for _, verdict in judge(scenario, load(result.history.dump())).verdicts] == found
+    assert [
+        verdict.outcome for _, verdict in judge(scenario, load(result.history.dump()), promised_by_recipes).verdicts
+    ] == found
     return found[: len(checks)]
 
 

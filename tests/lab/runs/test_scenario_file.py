@@ -9,11 +9,11 @@ from hypothesis import strategies as st
 from moot.gossip.errors import ConfigError
 from moot.lab.cluster.control import CheckScenario
 from moot.lab.cluster.lines import decode_line, encode_line
-from moot.lab.model.goals import HasStatus
-from moot.lab.model.operations import Loss, Partition
-from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
-from moot.lab.model.spec import build_spec
-from moot.lab.model.views import Status
+from moot.lab.language.goals import HasStatus
+from moot.lab.language.operations import Loss, Partition
+from moot.lab.language.scenario import Expect, RandomFaults, Scenario, Step, Wait
+from moot.lab.language.spec import build_spec
+from moot.lab.language.views import Status
 from moot.lab.runs.scenario_file import dump, load
 
 WHOLE = """

@@ -8,8 +8,8 @@ from moot.gossip.messages.serf import JoinIntent, LeaveIntent, UserEvent
 from moot.gossip.messages.swim import Alive, Dead, Message, Suspect, User
 from moot.gossip.sim.event_queue import TICKS_PER_SECOND
 from moot.gossip.sim.trace import Sent
-from moot.lab.model.history.records import EventDelivered, Seen
-from moot.lab.model.views import Status
+from moot.lab.history.records import EventDelivered, Seen
+from moot.lab.language.views import Status
 from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulated import run_on
 from moot.lab.session.simulated import SimulatedSession

@@ -12,20 +12,20 @@ import pytest
 from msgspec.structs import replace
 
 from moot.gossip.errors import ConfigError
+from moot.lab.checks.builtin.services import Commands
+from moot.lab.checks.results import Conclusion, Trial
 from moot.lab.checks.review import Review
-from moot.lab.checks.services import Commands
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.cluster.clock import ClusterClock
-from moot.lab.cluster.fast_clock import FastClock
-from moot.lab.cluster.processes.fork_server import Execute
-from moot.lab.model.history.records import Command, Life, Overload, Waited
-from moot.lab.model.operations import Join, Leave, Operation, Restart
-from moot.lab.model.scenario import Scenario
-from moot.lab.page.report import write_report
+from moot.lab.history.records import Command, Life, Overload, Waited
+from moot.lab.language.operations import Join, Leave, Operation, Restart
+from moot.lab.language.scenario import Scenario
+from moot.lab.processes.fast_clock.fast_clock import FastClock
+from moot.lab.processes.fork_server import Execute
+from moot.lab.report.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.processes import RunOptions, check_speed, run_on_agents
-from moot.lab.runs.results import Conclusion, Trial
 from moot.lab.runs.scenario_file import load
 from tests.support.runs import history
 

@@ -7,16 +7,16 @@ from functools import cache
 import pytest
 
 from moot.lab.checks.review import Review
-from moot.lab.model import operations as op
-from moot.lab.model.errors import Unsupported
-from moot.lab.model.outlook import ISOLATE_LEADER, Outlook
-from moot.lab.model.roster import Roster
-from moot.lab.model.scenario import Scenario, Step
-from moot.lab.model.world.fates import Fate, fate_of
+from moot.lab.language import operations as op
+from moot.lab.language.errors import Unsupported
+from moot.lab.language.roster import Roster
+from moot.lab.language.scenario import Scenario, Step
+from moot.lab.runs.outlook import ISOLATE_LEADER, Outlook
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulated import run
 from moot.lab.search.cases import Target, generate
 from moot.lab.search.shrink import reductions
+from moot.lab.world.fates import Fate, fate_of
 
 
 @cache

@@ -4,16 +4,17 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab.model.crashes import last_output
-from moot.lab.model.goals import parse_goal
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, Life, LifeEvent, Record, Value, Waited
-from moot.lab.model.operations import Custom, Prune
-from moot.lab.model.scenario import Expect, Scenario
-from moot.lab.model.symptoms import Claim, Obstacle, Symptom, Truth
-from moot.lab.page.report import write_report
-from moot.lab.runs.judge import judge
-from moot.lab.runs.results import Result
+from moot.lab.checks.judge import judge
+from moot.lab.checks.results import Result
+from moot.lab.history.crashes import last_output
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, Life, LifeEvent, Record, Value, Waited
+from moot.lab.history.symptoms import Claim, Obstacle, Symptom, Truth
+from moot.lab.language.goals import parse_goal
+from moot.lab.language.operations import Custom, Prune
+from moot.lab.language.scenario import Expect, Scenario
+from moot.lab.report.report import write_report
+from moot.lab.runs.recipes import promised_by_recipes
 from moot.lab.search.failures import failures_of
 from tests.support.runs import (
     NAMES,
@@ -63,7 +64,7 @@ VALKEY = "7:M # === ASSERTION FAILED ===\n7:M # ==> cluster.c:95 'n != NULL' is 
 
 def result_of(run: History) -> Result:
     scenario = Scenario(name="by hand", expects=(Expect(check="zombie", lenient=True),))
-    return judge(scenario, run)
+    return judge(scenario, run, promised_by_recipes)
 
 
 def names(*records: Record | list[Record]) -> set[str]:

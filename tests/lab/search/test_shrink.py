@@ -5,17 +5,17 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
+from moot.lab.checks.results import Trial
 from moot.lab.checks.verdicts import Evidence
-from moot.lab.model.goals import format_goal
-from moot.lab.model.history.records import Command
-from moot.lab.model.operations.syntax import format_operation, parse_operation
-from moot.lab.model.scenario import Expect, RandomFaults, Scenario, Step, Wait
-from moot.lab.model.selectors import numbered
-from moot.lab.model.spec import build_spec
-from moot.lab.model.symptoms import Claim, Symptom, Truth
+from moot.lab.history.records import Command
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.goals import format_goal
+from moot.lab.language.scenario import Expect, RandomFaults, Scenario, Step, Wait
+from moot.lab.language.selectors import numbered
+from moot.lab.language.spec import build_spec
+from moot.lab.language.syntax import format_operation, parse_operation
 from moot.lab.runs import library
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.results import Trial
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulated import run, run_trial
 from moot.lab.search.failures import Failure, failures_of

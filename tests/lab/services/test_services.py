@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from moot.lab.checks.results import Conclusion, Trial
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.model.history.records import Overload
+from moot.lab.history.records import Overload
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.processes import RunOptions, run_on_agents
-from moot.lab.runs.results import Conclusion, Trial
 from moot.lab.runs.scenario_file import load
 from moot.lab.search.cases import examine
 

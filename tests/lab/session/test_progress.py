@@ -2,9 +2,9 @@
 
 import pytest
 
-from moot.lab.model.goals import parse_goal
-from moot.lab.model.operations.syntax import parse_operation
-from moot.lab.model.spec import build_spec
+from moot.lab.language.goals import parse_goal
+from moot.lab.language.spec import build_spec
+from moot.lab.language.syntax import parse_operation
 from moot.lab.session.simulated import SimulatedSession
 
 

@@ -6,10 +6,10 @@ from typing import NamedTuple
 
 import pytest
 
-from moot.lab.model.history import History
-from moot.lab.model.history.records import Command, FaultBegan, FaultEnded, Life, Waited
-from moot.lab.model.operations.syntax import format_operation
-from moot.lab.model.scenario import AnyStep, Expect
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, FaultBegan, FaultEnded, Life, Waited
+from moot.lab.language.scenario import AnyStep, Expect
+from moot.lab.language.syntax import format_operation
 from moot.lab.runs.simulated import run
 from moot.testing import Accuracy, CheckFailed, Convergence, Detection, SimulatedCluster
 from tests.support.simulated import do, scenario_of, wait

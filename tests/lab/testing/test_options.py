@@ -9,8 +9,8 @@ from click.testing import CliRunner
 
 from moot.cli.lab.cluster.lifecycle import up
 from moot.lab.cluster.client import Cluster
-from moot.lab.model import spec
-from moot.lab.model.spec import SETTING_TYPES, ClusterSpec
+from moot.lab.language import spec
+from moot.lab.language.spec import SETTING_TYPES, ClusterSpec
 from moot.testing import BlockingCluster, ClusterOptions, ConfigError, Group, LocalCluster, Settings, SimulatedCluster
 
 

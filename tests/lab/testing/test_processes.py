@@ -12,7 +12,7 @@ import trio
 import yaml
 
 import moot
-from moot.lab.model.history import load
+from moot.lab.history.history import load
 from moot.testing import BlockingCluster, ClusterError, ConfigError, LocalCluster, NotReached
 from tests.conftest import python_examples
 

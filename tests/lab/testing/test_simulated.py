@@ -8,7 +8,7 @@ import pytest
 from moot import testing
 from moot.lab import Run, Verdict, checker, holds, violated
 from moot.lab.checks.registry import CHECKERS
-from moot.lab.model.history import load
+from moot.lab.history.history import load
 from moot.testing import (
     Accuracy,
     CheckFailed,

@@ -12,7 +12,7 @@ from typing import Any
 
 from moot.agent.serf_rpc.client import RpcClient, RpcMember
 from moot.agent.serf_rpc.protocol import VERSION
-from moot.gossip.pack import Cursor
+from moot.gossip.wire.pack import Cursor
 from tests.support.networks.hosts import Host, NetworkError
 from tests.support.processes import GOSSIP_PORT, HTTP_PORT, MOOT, SERF_RPC_PORT, TIMEOUT, within
 

@@ -1,4 +1,4 @@
-// Values that agents report, such as the leader. The meaning of `id` and `leader` is that of lab/model/values.py.
+// Values that agents report, such as the leader. The meaning of `id` and `leader` is that of lab/world/values.py.
 import { lastBefore } from "moot/model/state.js";
 import { printable } from "moot/format.js";
 

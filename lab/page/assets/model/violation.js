@@ -1,4 +1,4 @@
-// The violation in a report's headline; see lab/page/violation.py.
+// The violation in a report's headline; see lab/report/violation.py.
 import { NONE } from "moot/model/state.js";
 
 const ENDS = ["left", "killed", "ended"];

@@ -1,0 +1,88 @@
+"""The arguments and options of the commands that run scenarios."""
+
+import os
+from glob import escape, glob
+from typing import Final
+
+import click
+
+from moot.cli.console import echo, usage_errors
+from moot.gossip.system import usable_cores
+from moot.lab.language.scenario import Scenario
+from moot.lab.runs import library
+from moot.lab.runs.recipes import promised_by_recipes
+
+
+def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
+    files = sorted(glob(f"{escape(incomplete)}*{library.SUFFIX}"))
+    return [*files, *(name for name in library.names() if name.startswith(incomplete))]
+
+
+CORES: Final = usable_cores()
+FIRST_SEED: Final = 1
+scenario_argument = click.argument("name", metavar="NAME|FILE", shell_complete=_complete)
+scenarios_argument = click.argument("names", nargs=-1, metavar="NAME|FILE...", shell_complete=_complete)
+all_option = click.option("--all", "everything", is_flag=True, help="Use all built-in scenarios.")
+seed_option = click.option(
+    "--seed", type=int, default=FIRST_SEED, show_default=True, help="Seed for all random choices."
+)
+jobs_option = click.option(
+    "--jobs",
+    type=click.IntRange(1, 256),
+    default=min(CORES, 256),
+    metavar="N",
+    help="Number of worker processes.  [default: one per core]",
+)
+dask_option = click.option("--dask", metavar="ADDRESS", help="Run on this Dask scheduler's workers, not locally.")
+
+
+def scenarios_of(names: tuple[str, ...], everything: bool) -> dict[str, Scenario]:
+    """Load the named scenarios, or the whole library. Raises UsageError."""
+    if everything == bool(names):
+        raise click.UsageError("give a scenario's name or file, or --all; `moot lab list` shows the names")
+    if everything:
+        with usage_errors():
+            return {name: library.scenario(name) for name in library.names()}
+    return {name: runnable_scenario(name) for name in names}
+
+
+def runnable_scenario(name: str) -> Scenario:
+    """Like `valid_scenario`, but raises UsageError."""
+    with usage_errors():
+        return valid_scenario(name)
+
+
+def valid_scenario(name: str) -> Scenario:
+    """Load a scenario with its own checkers and its recipes, so that mistakes show early. Raises ConfigError."""
+    note_hidden_file(name)
+    scenario = library.scenario(name, import_checkers=True)
+    promised_by_recipes(scenario, import_checkers=True)
+    library.check_value_names(scenario)
+    for warning in scenario.cluster.warnings():
+        echo(f"warning: {warning}", err=True)
+    return scenario
+
+
+def check_simulated(scenario: Scenario) -> Scenario:
+    """Return the scenario. Raises UsageError if it needs real agents."""
+    if not (obstacle := library.needs_processes(scenario)):
+        return scenario
+    raise click.UsageError(
+        f"{scenario.name}: this command uses the simulator, which cannot {obstacle}; "
+        "`moot lab run --repeat N` tries several seeds on real members"
+    )
+
+
+def scenario_of(name: str) -> Scenario:
+    """Load a scenario from the library or a file, without running any of its code. Raises UsageError."""
+    note_hidden_file(name)
+    with usage_errors():
+        return library.scenario(name)
+
+
+def note_hidden_file(name: str) -> None:
+    """Print a note if a built-in scenario takes precedence over the file `NAME.toml`."""
+    file = f"{name}{library.SUFFIX}"
+    # the file is empty during `moot lab show NAME > NAME.toml`
+    if library.is_built_in(name) and os.path.isfile(file) and os.path.getsize(file):
+        echo(f"note: {name} is the built-in scenario; to use your file, write {file}", err=True)

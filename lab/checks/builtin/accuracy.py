@@ -1,0 +1,236 @@
+"""The checker for accuracy, which is the second property of a failure detector: running members are not accused."""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from math import inf
+
+from msgspec.structs import replace
+
+from moot.gossip.faults.model import FORGED_NAMES
+from moot.gossip.text import count
+from moot.lab.checks.checker import Checker, Count, exceeds
+from moot.lab.checks.gaps import describe_outsiders
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import (
+    Evidence,
+    Verdict,
+    excused_by,
+    holds,
+    not_yet_due,
+    nothing_to_judge,
+    took,
+    violated,
+    wrong_view,
+)
+from moot.lab.history.coverage import Observable
+from moot.lab.history.records import Refuted, Seen
+from moot.lab.history.symptoms import Truth
+from moot.lab.language.amounts import Seconds
+from moot.lab.language.operations import Flood
+from moot.lab.language.views import Status
+from moot.lab.world.processes import Span
+from moot.lab.world.rumours import ALWAYS_EXCUSING, Doubt, Rumour
+from moot.lab.world.world import World
+
+
+@dataclass
+class _Accusations:
+    """The accusations of running members. `excused` counts them by cause."""
+
+    false: list[Seen] = field(default_factory=list)
+    excused: Counter[str] = field(default_factory=Counter)
+    second_hand: int = 0
+    """How many of the excused ones repeat what a third member may have said."""
+    after_cause: dict[tuple[str, str], list[float]] = field(default_factory=dict)
+    """The times of the excused accusations whose causes had already ended, for each observer and member."""
+
+
+class Accuracy(Checker):
+    """Running members are rarely accused without cause, and no view lists a member that never existed.
+
+    A false failure is a change from alive to failed, left, leaving or unlisted. `most` limits them in all, `per-view`
+    limits them for each observer and member, and `suspicions` limits false suspicions.
+
+    An accusation is excused if the observer can have heard a rumour whose cause ended at most `grace` seconds ago.
+    With `direct-only`, the cause must have affected the observer or the accused member. If `healthy-only` is set,
+    members that are slow or have a clock fault may be accused too.
+    """
+
+    most: Count = 0
+    per_view: Count | None = None
+    suspicions: Count | None = None
+    healthy_only: bool = False
+    direct_only: bool = False
+    grace: Seconds = 30.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS] if self.suspicions is None else [Observable.MEMBERS, Observable.SUSPICIONS]
+
+    def judge(self, review: Review) -> Verdict:
+        world = review.world
+        watched = _count_views(review)
+        if not watched:
+            return nothing_to_judge("no member observed another one")
+        failures = self._sort(review, _failures(review))
+        suspicions = self._sort(review, _suspicions(review))
+        phantoms = list(_phantoms(review))
+        figures = {
+            "false_failures": len(failures.false),
+            "false_suspicions": len(suspicions.false),
+            "excused": failures.excused.total(),
+            "second_hand": failures.second_hand,
+            "longest": max((_lasted(world, seen) for seen in failures.false), default=0.0),
+            "watched": watched,
+        }
+        if not any(Observable.SUSPICIONS in world.coverage[agent].observables for agent in review.observers):
+            del figures["false_suspicions"]
+        parts = [f"{count(len(failures.false), 'false failure')} in {count(watched, 'view')}"]
+        if suspicions.false:
+            parts.append(count(len(suspicions.false), "false suspicion"))
+        if phantoms:
+            parts.append(f"{count(len(phantoms), 'view')} of a member that never existed")
+        too_many = self._too_many(failures.false, suspicions.false)
+        refutations = review.history.of(Refuted) if too_many else []
+        evidence = [*(_evidence(world, seen, refutations) for seen in too_many), *phantoms]
+        summary = ", ".join(parts)
+        calm_at = self._calm_at(failures)
+        if evidence:
+            verdict = violated(summary, evidence, **figures)
+        elif calm_at > world.end:
+            verdict = not_yet_due(f"{summary}, but the run ended while a view was still flapping", calm_at, **figures)
+        else:
+            verdict = holds(summary, **figures)
+        return verdict.noting(*self._remarks(review, failures, suspicions))
+
+    def _sort(self, review: Review, accusations: Iterable[Seen]) -> _Accusations:
+        found = _Accusations()
+        for seen in accusations:
+            if not _is_untrue(review, seen) or review.blames_lab(seen.at):
+                continue
+            rumour = self._excuse(review, seen)
+            if rumour is None:
+                found.false.append(seen)
+                continue
+            found.excused[rumour.cause.text] += 1
+            found.second_hand += seen.observer not in rumour.origin
+            if rumour.span.ended < seen.at:
+                found.after_cause.setdefault((seen.observer, seen.subject), []).append(seen.at)
+        return found
+
+    def _excuse(self, review: Review, seen: Seen) -> Rumour | None:
+        excusing = set(ALWAYS_EXCUSING)
+        if review.is_lenient:
+            excusing.add(Doubt.NOISE)
+        if self.healthy_only:
+            excusing.add(Doubt.AILMENT)
+        rumours = review.rumours.explaining(seen, excusing, self.grace)
+        return next((rumour for rumour in rumours if seen.observer in rumour.origin or not self.direct_only), None)
+
+    def _calm_at(self, failures: _Accusations) -> float:
+        """The time at which each view that keeps accusing a member has been quiet for twice its last interval.
+
+        Otherwise a run could end within the grace period of a view that never stops flapping.
+        """
+        repeated = [times for times in failures.after_cause.values() if len(times) > 1]
+        return max((times[-1] + min(self.grace, 2 * (times[-1] - times[-2])) for times in repeated), default=0.0)
+
+    def _too_many(self, failures: list[Seen], suspicions: list[Seen]) -> list[Seen]:
+        """The false accusations that exceed a bound."""
+        if not exceeds(len(failures), self.most):
+            by_view = Counter((seen.observer, seen.subject) for seen in failures)
+            failures = [seen for seen in failures if exceeds(by_view[seen.observer, seen.subject], self.per_view)]
+        return failures + suspicions if exceeds(len(suspicions), self.suspicions) else failures
+
+    def _remarks(self, review: Review, failures: _Accusations, suspicions: _Accusations) -> Iterator[str]:
+        yield from excused_by(failures.excused, "false failure")
+        if self.suspicions is not None and suspicions.excused:
+            yield f"{count(suspicions.excused.total(), 'suspicion')} excused"
+        if forged := _forged(review.world):
+            yield f"{count(len(forged), 'member')} forged by a flood"
+        yield describe_outsiders(review)
+
+
+def _count_views(review: Review) -> int:
+    """The number of pairs of an observer and another member that it has listed."""
+    claims = review.world.claims
+    total = 0
+    for observer in review.observers:
+        introduced = claims.introduced_to(observer)
+        later = sum(member != observer and member not in introduced for member in claims.changed_in(observer))
+        total += later + len(introduced) - (observer in introduced)
+    return total
+
+
+def _failures(review: Review) -> Iterator[Seen]:
+    """Yield the changes from `alive` to any other status, except for the empty list of a new process."""
+    world = review.world
+    for observer in review.observers:
+        starts = {process.began for process in world.by_agent[observer]}
+        for before, seen in world.claims.transitions(observer):
+            if before.status is Status.ALIVE and seen.status is not Status.ALIVE and seen.at not in starts:
+                yield seen
+
+
+def _suspicions(review: Review) -> Iterator[Seen]:
+    observers = set(review.observers)
+    for (observer, _), suspicions in review.world.claims.suspicions.items():
+        if observer in observers:
+            yield from (seen for _, seen in suspicions)
+
+
+def _is_untrue(review: Review, seen: Seen) -> bool:
+    """Whether an observer in a cluster that has formed accuses a process, although neither is on its way out."""
+    world = review.world
+    if seen.at <= (world.formed_at or 0.0) + review.polling:
+        return False
+    observer = world.process_at(seen.observer, seen.at)
+    if observer is None or observer.is_leaving(seen.at) or world.is_old_address(seen.subject, seen.address, seen.at):
+        return False
+    processes = [process for process in world.by_member.get(seen.subject, ()) if process.covers(seen.at)]
+    return bool(processes) and not any(process.is_leaving(seen.at) for process in processes)
+
+
+def _forged(world: World) -> set[str]:
+    has_flood = any(isinstance(fault, Flood) for _, fault in world.faults)
+    return world.claims.listed.intersection(FORGED_NAMES) if has_flood else set()
+
+
+def _phantoms(review: Review) -> Iterator[Evidence]:
+    """Yield evidence for each view that lists a member as alive that never existed."""
+    world = review.world
+    for member in sorted(
+        world.claims.listed.difference(world.by_member, world.names, world.outsiders, _forged(world))
+    ):
+        for observer in review.observers:
+            if alive := [seen for seen in world.claims.changes(observer, member) if seen.status is Status.ALIVE]:
+                yield wrong_view(alive[0].at, alive[0], Truth.NONEXISTENT)
+
+
+def _lasted(world: World, accusation: Seen) -> float:
+    """For how many seconds a view kept up an accusation."""
+    course = world.claims.course(accusation.observer, accusation.subject, Span(accusation.at, inf))
+    cleared = (span.began for span, seen in course if seen.status is Status.ALIVE and not seen.suspected)
+    return next(cleared, inf) - accusation.at
+
+
+def _evidence(world: World, seen: Seen, refutations: Iterable[Refuted]) -> Evidence:
+    evidence = wrong_view(seen.at, seen, Truth.RUNNING)
+    parts = [evidence.text]
+    if seen.accuser:
+        parts.append(f"accused by {seen.accuser}")
+    if seen.confirmed:
+        parts.append(f"confirmed by {count(seen.confirmed, 'other')}")
+    refuted_at = [
+        refuted.at
+        for refuted in refutations
+        if refuted.agent == seen.subject and refuted.at >= seen.at and refuted.incarnation > (seen.incarnation or 0)
+    ]
+    lasted = _lasted(world, seen)
+    coverage = world.coverage.get(seen.subject)
+    if refuted_at and refuted_at[0] - seen.at <= lasted:  # a later refutation is that of another accusation
+        parts.append(f"refuted after {took(refuted_at[0] - seen.at)}")
+    elif lasted == inf and coverage is not None and Observable.INCARNATIONS in coverage.observables:
+        parts.append("never refuted")
+    parts.append(f"alive again after {took(lasted)}" if lasted < inf else "never alive again")
+    return replace(evidence, text=", ".join(parts))

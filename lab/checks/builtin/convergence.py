@@ -1,0 +1,189 @@
+"""The checker for the convergence of views."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Set
+from functools import cache, cached_property, partial
+from math import inf
+from typing import Final
+
+from msgspec.structs import replace
+
+from moot.lab.checks.builtin.detection import MarkedAsGone
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.gaps import describe_outsiders
+from moot.lab.checks.promises import Hindrance, Mistake, Premise, Term, ViewPromise, kept
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, wrong_view
+from moot.lab.history.coverage import Observable
+from moot.lab.history.records import Seen
+from moot.lab.history.symptoms import Claim, Truth
+from moot.lab.language.amounts import Seconds
+from moot.lab.language.views import GONE, Status
+from moot.lab.world.epochs import Disturbance, Epoch
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.rumours import Doubt, Rumour
+from moot.lab.world.world import World
+
+REPAIR_TIME: Final = 150.0
+"""The seconds for five push/pulls, or five attempts to reconnect, at the pace 1."""
+
+
+class Convergence(Checker):
+    """At most `within` seconds after a disturbance, views list exactly the running members of their pool as alive.
+
+    Views must stay right until the next disturbance. A member counts as alive only at its current address, and
+    until a view has suspected it for 30 s (times the program's pace). If `listed` is set, views must also agree
+    about the status of members that are gone.
+    """
+
+    within: Seconds = REPAIR_TIME
+    listed: bool = False
+
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
+
+    def judge(self, review: Review) -> Verdict:
+        alive = RunningIsAlive(review, self.within)
+        gone = DownIsListedAlike(review) if self.listed else DownIsGone(review)
+        tally = kept(review, [alive, gone], self.time_limit(partial(reconnect_slowdown, review)))
+        success = holds(f"views agreed at most {took(tally.slowest)} after a disturbance", slowest=tally.slowest)
+        verdict = tally.agreement(success, failure=f"views did not converge within {took(self.within)}")
+        return verdict.noting(describe_outsiders(review))
+
+
+def reconnect_slowdown(review: Review, epoch: Epoch) -> float:
+    """An attempt to reconnect goes to a random failed member, so each one that is down wastes its share."""
+    at = min(epoch.began + REPAIR_TIME * review.pace, epoch.ended)
+    return max([1, *(_reconnect_targets(review.world, epoch, observer, at) for observer in epoch.awake)])
+
+
+def _reconnect_targets(world: World, epoch: Epoch, observer: str, at: float) -> int:
+    """Among how many members an attempt to reconnect chooses. Any running member will do, so these count as one."""
+    failed = {
+        member
+        for member in world.claims.changed_in(observer)
+        if world.claims.at(observer, member, at).status is Status.FAILED
+    }
+    running = {member for member in failed if epoch.truth(member) is Truth.RUNNING}
+    return len({*epoch.crashed, *failed} - running) + bool(running)
+
+
+class RunningIsAlive(ViewPromise):
+    """A running member of the observer's pool is alive, unless the observer keeps hearing that it is not."""
+
+    def __init__(self, review: Review, within: float) -> None:
+        super().__init__(review)
+        self._within = within
+        self._silences: Callable[[Epoch, str], list[Rumour]] = cache(self._find_silences)
+        self._not_among: Callable[[frozenset[str]], set[str]] = cache(lambda members: self._listable - members)
+        self._first_refutation: Callable[[Epoch], float] = cache(self._find_first_refutation)
+
+    def subjects(self, observer: str) -> Iterable[str]:
+        # An entry that is still as it was introduced is right, unless its member has had another process since.
+        claims = self.world.claims
+        changed = claims.changed_in(observer) | self._restarted | {self.world.latest[observer].member}
+        return sorted((self._listable & changed) | self._not_among(claims.introduced_to(observer)))
+
+    @cached_property
+    def _restarted(self) -> set[str]:
+        return {member for member, processes in self.world.by_member.items() if len(processes) > 1}
+
+    @cached_property
+    def _listable(self) -> set[str]:
+        """A member of a program without a member list need not be part of the pool, unless another one lists it."""
+        coverage = self.world.coverage
+        with_lists = (each for each in coverage if coverage[each].sends_heartbeats or coverage[each].has_list)
+        return self.world.by_member.keys() & {*self.world.claims.listed, *with_lists}
+
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+        pool = epoch.pool_of(observer.agent)
+        processes = [process for process in epoch.processes_of(member) if process.agent in pool]
+        if not any(process.agent in epoch.awake for process in processes):
+            return None
+        if all(process.agent in epoch.starting for process in processes):
+            return Hindrance(f"the start of {member}")
+        for rumour in self._silences(epoch, member):
+            if self.review.rumours.has_heard(observer.agent, rumour, epoch.began):
+                return Hindrance(rumour.cause.text)
+        if epoch.is_isolated(observer.agent):
+            return Hindrance(self.world.name_of(epoch.cut_of(observer.agent)))
+        if self.review.is_lenient and not any(
+            each.agent in self.review.sides(epoch).of(observer.agent) for each in processes
+        ):
+            return Hindrance("a split that no member can repair")
+        return epoch.disturbance
+
+    def _find_silences(self, epoch: Epoch, member: str) -> list[Rumour]:
+        rumours = self.review.rumours.about(member)
+        return [rumour for rumour in rumours if rumour.doubt is Doubt.SILENCE and rumour.span.covers(epoch.began)]
+
+    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+        if seen.status is not Status.ALIVE:
+            return Claim.of(seen.status)
+        return self.world.misplacement(seen, term.epoch.began)
+
+    def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:
+        yield from super().mistakes(term, subject)
+        for span, seen in self.world.claims.suspicions.get((term.observer.agent, subject), ()):
+            overdue_at = self.world.overdue_at(seen, term.epoch.began)
+            if span.ended <= max(overdue_at, term.span.began):
+                continue
+            # On a lossy network, some suspicion is always open. So do not wait for those that follow a refuted one.
+            if overdue_at < self.world.end or span.began < self._first_refutation(term.epoch):
+                describe = partial(
+                    wrong_view, overdue_at, seen, Truth.RUNNING, f"without a break since {span.began:.1f}s"
+                )
+                yield Mistake(Span(overdue_at, span.ended if span.ended < term.span.ended else inf), describe)
+
+    def _find_first_refutation(self, epoch: Epoch) -> float:
+        """The first end of a suspicion that began after an epoch's deadline."""
+        spans = (span for suspicions in self.world.claims.suspicions.values() for span, _ in suspicions)
+        return min((span.ended for span in spans if span.began > epoch.began + self._within), default=inf)
+
+
+class DownIsGone(MarkedAsGone):
+    """A member without a process is failed, left or unlisted. That includes one that never existed."""
+
+    def subjects(self, observer: str) -> Iterable[str]:
+        return self._ever_down
+
+    @cached_property
+    def _ever_down(self) -> list[str]:
+        listed = self.world.claims.listed - self.world.outsiders
+        return sorted(member for member in listed if any(self.loss(epoch, member) for epoch in self.review.epochs))
+
+    def loss(self, epoch: Epoch, member: str) -> Disturbance | None:
+        return None if epoch.processes_of(member) else epoch.disturbance
+
+
+class DownIsListedAlike(DownIsGone):
+    """Observers that reach each other also give such a member the same status."""
+
+    def __init__(self, review: Review) -> None:
+        super().__init__(review)
+        self._usual: Callable[[Epoch, frozenset[str], str], Status] = cache(self._find_usual)
+
+    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+        return None if seen.status in self._expected(seen, term) else Claim.of(seen.status)
+
+    def describe(self, seen: Seen, term: Term, claim: Claim) -> Evidence:
+        evidence = super().describe(seen, term, claim)
+        if seen.status not in GONE:
+            return evidence
+        usual = self._usual(term.epoch, term.epoch.side_of(seen.observer), seen.subject)
+        others = Claim.of(usual).sentence("others", "it", plural=True)
+        return replace(evidence, text=f"{claim.sentence(seen.observer, seen.subject)}, but {others}")
+
+    def _expected(self, seen: Seen, term: Term) -> Set[Status]:
+        usual = self._usual(term.epoch, term.epoch.side_of(seen.observer), seen.subject)
+        coverage = self.world.coverage[seen.observer]
+        if coverage.is_exact:
+            return {usual}
+        return GONE if usual is Status.NONE else coverage.unlisted | {usual}  # it may forget the member at any time
+
+    def _find_usual(self, epoch: Epoch, side: frozenset[str], member: str) -> Status:
+        """The kind of gone that most lists have at the end of an epoch. It is NONE only if none has another."""
+        observers = side.intersection(self.review.observers)
+        final = Counter(self.world.claims.course(each, member, epoch.span)[-1][1].status for each in observers)
+        listed = [status for status in (Status.FAILED, Status.LEFT) if final[status]]
+        return max(listed, key=final.__getitem__, default=Status.NONE)

@@ -1,0 +1,143 @@
+"""The checker for completeness, which is the first property of a failure detector: every crash is detected."""
+
+from abc import abstractmethod
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache, cached_property, partial
+from itertools import pairwise
+from math import inf
+from statistics import median
+
+from moot.gossip.text import count
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.promises import Hindrance, Mistake, Premise, Reaction, Term, ViewPromise, kept
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Verdict, holds, nothing_to_judge, took
+from moot.lab.history.coverage import Observable
+from moot.lab.history.records import Seen
+from moot.lab.history.symptoms import Claim, Truth
+from moot.lab.language.amounts import Seconds
+from moot.lab.language.views import GONE
+from moot.lab.world.epochs import Disturbance, Epoch
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.world import World
+
+
+class Detection(Checker):
+    """Every observer marks a member that has crashed, or that nobody can hear, as gone in at most `within` seconds.
+
+    Gone means failed, left or unlisted. Nobody can hear a member that is paused, or whose messages to all others are
+    blocked. If a view takes such a member back, its time starts again. The figures are the minimum, median, 99th
+    percentile and maximum latency in seconds. If several members are lost, each figure is the highest of them.
+    """
+
+    within: Seconds = 45.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
+
+    def judge(self, review: Review) -> Verdict:
+        promise = LossIsNoticed(review)
+        tally = kept(review, [promise], self.time_limit(partial(_probing_slowdown, review.world)))
+        figures = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
+        for latencies in _latencies(promise, tally.reactions):
+            figures = {name: max(figures[name], value) for name, value in _statistics(latencies).items()}
+        success = holds(f"detected after {took(figures['first'])}, by all after {took(figures['last'])}", **figures)
+        if not tally.reactions:  # a view that never listed the member is right, but proves nothing
+            success = nothing_to_judge("there was no crash to judge")
+        failure = f"{count(len(tally.late), 'view')} did not show within {took(self.within)} that a member was lost"
+        return tally.verdict(success, failure=failure, subject="crash")
+
+
+def _probing_slowdown(world: World, epoch: Epoch) -> float:
+    """After a mass outage, each survivor has to probe several members, one after the other."""
+
+    def is_unnoticed(member: str) -> bool:
+        return any(world.claims.at(observer, member, epoch.began).status not in GONE for observer in epoch.awake)
+
+    lost = [*epoch.crashed, *(epoch.agents_up - epoch.awake)]
+    return max(1.0, sum(map(is_unnoticed, lost)) / max(1, len(epoch.awake)))
+
+
+class MarkedAsGone(ViewPromise):
+    """The base of the promises that a member is failed, left or unlisted. An observer needs no news for that."""
+
+    def __init__(self, review: Review) -> None:
+        super().__init__(review)
+        self._failover: Callable[[Epoch, str], Disturbance] = cache(self._find_failover)
+
+    @abstractmethod
+    def loss(self, epoch: Epoch, member: str) -> Disturbance | None:
+        """Since when the member has to be marked as gone, if it has to."""
+
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+        loss = self.loss(epoch, member)
+        if loss is None or observer.member == member:
+            return None
+        # a small minority would have to probe many unreachable members before it gets to this one
+        if epoch.is_in_minority(observer.agent):
+            return Hindrance(self.world.name_of(epoch.cut_of(observer.agent)))
+        return max(loss, self._failover(epoch, member))
+
+    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+        return None if seen.status in GONE else Claim.of(seen.status)
+
+    def _find_failover(self, epoch: Epoch, member: str) -> Disturbance:
+        """A new leader has seen no heartbeat yet, so it keeps all clients for a while."""
+        coverage = self.world.coverage.get(member)
+        if coverage is not None and coverage.failover:
+            for after, before in pairwise(reversed(self.review.epochs.during(Span(-inf, epoch.began)))):
+                old, new = before.electorate_of(member).quorum, after.electorate_of(member).quorum
+                if new and (old - new or not old):
+                    return Disturbance(after.began + coverage.failover, "the failover of a possible election")
+        return Disturbance(-inf, "")
+
+
+class LossIsNoticed(MarkedAsGone):
+    """A member that returns to a view must be noticed again. Whether it may return is up to `resurrection`."""
+
+    def __init__(self, review: Review) -> None:
+        super().__init__(review)
+        self._loss: Callable[[Epoch, str], Disturbance | None] = cache(self._find_loss)
+
+    def subjects(self, observer: str) -> Iterable[str]:
+        return self._ever_lost
+
+    @cached_property
+    def _ever_lost(self) -> list[str]:
+        epochs = self.review.epochs
+        return [member for member in self.world.by_member if any(self.loss(each, member) for each in epochs)]
+
+    def loss(self, epoch: Epoch, member: str) -> Disturbance | None:
+        return self._loss(epoch, member)
+
+    def _find_loss(self, epoch: Epoch, member: str) -> Disturbance | None:
+        if last := epoch.last_exit(member):
+            return None if last.has_left else Disturbance(last.ended, "the crash")
+        return epoch.silence_of(member)
+
+    def truth(self, term: Term, member: str) -> Truth:
+        truth = term.epoch.truth(member)
+        return Truth.UNREACHABLE if truth is Truth.RUNNING else truth
+
+    def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:
+        comeback, wrong_until = None, term.span.began
+        for mistake in super().mistakes(term, subject):
+            if mistake.span.began > max(wrong_until, term.disturbance.at):
+                comeback = Disturbance(mistake.span.began, "it came back to that list")
+            wrong_until = mistake.span.ended
+            yield mistake._replace(cause=comeback)
+
+
+def _latencies(promise: LossIsNoticed, reactions: Sequence[Reaction]) -> Iterator[list[float]]:
+    """Yield how many seconds each observer took, in ascending order, for each loss."""
+    by_loss: dict[tuple[object, Disturbance], dict[Process, float]] = {}
+    for at, term, member in reactions:
+        if loss := promise.loss(term.epoch, str(member)):
+            by_loss.setdefault((member, loss), {}).setdefault(term.observer, at - loss.at)
+    for latencies in by_loss.values():
+        yield sorted(latencies.values())
+
+
+def _statistics(ordered: Sequence[float]) -> dict[str, float]:
+    p99 = ordered[int(0.99 * len(ordered))]
+    return {"first": ordered[0], "median": median(ordered), "p99": p99, "last": ordered[-1]}

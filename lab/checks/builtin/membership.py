@@ -1,0 +1,147 @@
+"""Checkers for the order of membership changes: old news never overrides newer news."""
+
+from collections.abc import Iterator
+from itertools import product
+from math import inf
+
+from moot.gossip.text import count
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.returns import Returns, absences
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Evidence, Verdict, excused_by, holds, nothing_to_judge, violated, wrong_view
+from moot.lab.history.coverage import Observable
+from moot.lab.history.records import Life, LifeEvent, Refuted, Sample, Seen
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.amounts import Seconds
+from moot.lab.language.views import GONE, RUNNING, Status
+from moot.lab.world.processes import Span
+
+
+class Resurrection(Checker):
+    """Once a view shows a lost member as gone, it never shows it as running until the member is back.
+
+    A member is lost while it is down, paused, or cut off from all others. A violation means that a stale message
+    overrode newer state. But if there was a rumour about the member in its last `grace` seconds, it had a reason to
+    say that it is alive. That news may still arrive once, up to `grace` seconds after the loss, or after a fault or a
+    pause has ended.
+    """
+
+    grace: Seconds = 30.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
+
+    def judge(self, review: Review) -> Verdict:
+        returns = Returns(review, self.grace)
+        evidence = []
+        for absence, observer in product(absences(review), review.processes):
+            if back := returns.first_wrong(observer, absence.process.member, absence.span, GONE, absence):
+                truth = absence.truth
+                evidence.append(wrong_view(back.at, back, truth, f"again although it {truth.predicate}"))
+        if evidence:
+            summary = f"{count(len(evidence), 'view')} showed a lost member as running"
+            verdict = violated(summary, evidence, views=len(evidence))
+        elif returns.judged:
+            verdict = holds(f"{count(returns.judged, 'view')} kept a lost member gone", views=returns.judged)
+        else:
+            verdict = nothing_to_judge("no view showed a lost member as gone")
+        return verdict.noting(*excused_by(returns.excused, "revival"))
+
+
+class NeverFalls(Checker):
+    """A running member's incarnation and Lamport time never decrease in any view, nor does an agent's Lamport clock.
+
+    Members distinguish new messages from old ones by incarnations and Lamport times. So a member that a view lists as
+    gone returns only with a higher incarnation (SWIM, section 4.2). A view may forget the incarnation of a member
+    that it has listed as gone for the cluster's `gossip_to_the_dead_time`.
+    """
+
+    def needs(self) -> list[Observable]:
+        return [Observable.INCARNATIONS]
+
+    def judge(self, review: Review) -> Verdict:
+        evidence = []
+        judged = 0
+        for before, seen in _comparable_views(review):
+            judged += 1
+            symptom = Symptom(seen.observer, seen.subject, Truth.RUNNING, Claim.OLDER)
+            if (text := _describe_step_back(before, seen)) and self._still_counts(review, before, seen.at):
+                evidence.append(Evidence(seen.at, f"{seen.observer}: {text}", seen, symptom))
+            if _fell(before.ltime, seen.ltime):
+                text = f"Lamport time of {seen.subject} fell from {before.ltime} to {seen.ltime}"
+                evidence.append(Evidence(seen.at, f"{seen.observer}: {text}", seen, symptom))
+        for earlier, sample in _comparable_samples(review):
+            judged += 1
+            if _fell(earlier.ltime, sample.ltime):
+                text = f"the member clock of {sample.agent} fell from {earlier.ltime} to {sample.ltime}"
+                symptom = Symptom(sample.agent, sample.agent, Truth.RUNNING, Claim.OLDER)
+                evidence.append(Evidence(sample.at, text, sample, symptom))
+        if evidence:
+            return violated(
+                f"old news overrode newer news {count(len(evidence), 'time')}", evidence, steps=len(evidence)
+            )
+        if not judged:
+            return nothing_to_judge("no incarnations or Lamport times to compare")
+        return holds(f"no counter decreased in {count(judged, 'comparison')}", judged=judged)
+
+    def _still_counts(self, review: Review, old: Seen, at: float) -> bool:
+        """Whether a view must still know an old incarnation. SWIM forgets a member some time after it is gone."""
+        running_at = review.world.claims.first_time(old.observer, old.subject, RUNNING, Span(at - review.memory, at))
+        is_forgotten = old.status in GONE and running_at == inf
+        return not (is_forgotten or _predates_restart(review, old, at))
+
+
+def _fell(before: int | None, after: int | None) -> bool:
+    return before is not None and after is not None and after < before
+
+
+def _describe_step_back(before: Seen, seen: Seen) -> str | None:
+    """A sentence about the outdated incarnation of a changed entry, or None if the change can be news."""
+    if _fell(before.incarnation, seen.incarnation):
+        return f"incarnation of {seen.subject} fell from {before.incarnation} to {seen.incarnation}"
+    is_back = before.status in GONE and seen.status in RUNNING
+    if is_back and seen.incarnation is not None and seen.incarnation == before.incarnation:
+        return f"{seen.subject} returned with incarnation {seen.incarnation}, with which it was {before.status}"
+    return None
+
+
+def _comparable_views(review: Review) -> Iterator[tuple[Seen, Seen]]:
+    """Yield the consecutive changes of each view that have counters and describe the same process."""
+    for observer in review.observers:
+        for before, seen in review.world.claims.transitions(observer):
+            processes = review.world.by_member.get(seen.subject, [])
+            if Status.NONE in (before.status, seen.status):
+                continue
+            if seen.incarnation is None and seen.ltime is None:
+                continue
+            if any(before.at <= process.began <= seen.at for process in processes):
+                continue  # a restart resets the counters to 1
+            if len(processes) > 1 and before.address != seen.address:
+                continue  # another agent with the same name
+            yield before, seen
+
+
+def _comparable_samples(review: Review) -> Iterator[tuple[Sample, Sample]]:
+    """Yield the consecutive samples of each process's Lamport clock."""
+    latest: dict[str, Sample] = {}
+    observers = set(review.observers)
+    for record in review.history.records:  # a restart can have the same time as a sample, so only the order tells
+        if isinstance(record, Life) and record.what is LifeEvent.STARTED:
+            latest.pop(record.agent, None)
+        elif isinstance(record, Sample) and record.ltime is not None and record.agent in observers:
+            if record.agent in latest:
+                yield latest[record.agent], record
+            latest[record.agent] = record
+
+
+def _predates_restart(review: Review, old: Seen, at: float) -> bool:
+    """Whether `old` predates a restart: the member's current process never reached `old.incarnation`."""
+    processes = review.world.by_member.get(old.subject, [])
+    current = [process for process in processes if process.covers(at)]
+    claims = [
+        refuted.incarnation
+        for refuted in review.history.of(Refuted)
+        for process in current
+        if refuted.agent == process.agent and process.began <= refuted.at <= at
+    ]
+    return len(processes) > 1 and bool(current) and (old.incarnation or 0) > max(claims, default=1)

@@ -1,0 +1,328 @@
+"""Checkers for members that leave, or that an operator forces out or prunes."""
+
+from abc import abstractmethod
+from collections.abc import Callable, Iterable, Iterator, Set
+from functools import cache, cached_property, partial
+from itertools import filterfalse
+from math import inf
+from typing import NamedTuple
+
+from moot.gossip.faults.model import MessageKind
+from moot.gossip.text import count
+from moot.lab.checks.builtin.convergence import REPAIR_TIME, reconnect_slowdown
+from moot.lab.checks.builtin.detection import MarkedAsGone
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.news import News, shown_after
+from moot.lab.checks.promises import Hindrance, Premise, Term, ViewPromise, kept
+from moot.lab.checks.returns import Absence, Returns
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, wrong_view
+from moot.lab.history.coverage import Observable
+from moot.lab.history.records import RESOLUTION, Seen
+from moot.lab.history.symptoms import Claim, Truth
+from moot.lab.language.amounts import Seconds
+from moot.lab.language.operations import Join, names_in
+from moot.lab.language.views import GONE, Status
+from moot.lab.world.epochs import Disturbance, Epoch
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.world import Removal, World
+
+
+class Zombie(Checker):
+    """A pruned dead member disappears from all views in at most `within` seconds, and stays out until it restarts.
+
+    If even one view keeps the member, the stale entry can spread to all the others again.
+    """
+
+    within: Seconds = REPAIR_TIME
+
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
+
+    def judge(self, review: Review) -> Verdict:
+        return self._judge_prunes(review, PrunedIsUnlisted(review), "prune of a dead member")
+
+    def _judge_prunes(self, review: Review, promise: "PrunedIsUnlisted", subject: str) -> Verdict:
+        tally = kept(review, [promise], self.time_limit(partial(reconnect_slowdown, review)))
+        returns = list(promise.returns())
+        returned = {piece.record for piece in returns}
+        tally.late = [*returns, *(piece for piece in tally.late if piece.record not in returned)]
+        success = holds("all views removed a pruned member for good", judged=tally.kept)
+        verdict = tally.verdict(
+            success, failure=f"{count(len(tally.late), 'view')} listed a pruned member", subject=subject
+        )
+        if any(review.world.coverage[observer].missing is not Status.NONE for observer in review.observers):
+            return verdict.noting("the recipe's `missing` hides whether a list still has a member that is gone")
+        return verdict
+
+
+class StaysOut(Zombie):
+    """A pruned member disappears from all other views in at most `within` seconds, even if it keeps running.
+
+    The member must stay out until it is started again, or a `join` names it. This is for programs in which a
+    removal is final. In moot, a running member returns by design.
+    """
+
+    within: Seconds = 60.0
+
+    def judge(self, review: Review) -> Verdict:
+        promise = PrunedStaysOut(review)
+        verdict = self._judge_prunes(review, promise, "prune")
+        if verdict:  # a program may let the member back in only after a while
+            observed = min(min(ban.span.ended, review.world.end) - ban.span.began for ban in promise.bans)
+            return verdict.noting(f"observed for {took(observed)} or more")
+        return verdict
+
+
+class LeftStaysLeft(Checker):
+    """A member that leaves, or is forced to while it is down, is left or unlisted everywhere `within` seconds later.
+
+    The member must stay left or unlisted until it restarts, because the others keep trying to reconnect to a failed
+    one. But `failed` is accepted from a program that has no status `left`, and from an observer that the news
+    cannot reach.
+    """
+
+    within: Seconds = REPAIR_TIME
+
+    def needs(self) -> list[Observable]:
+        return [Observable.MEMBERS]
+
+    def judge(self, review: Review) -> Verdict:
+        world = review.world
+        promises = [LeftIsGone(review), LeaveIsShown(review), ForcedLeaveIsShown(review)]
+        tally = kept(review, promises, self.time_limit(partial(reconnect_slowdown, review)))
+        success = holds("all views showed that a member left", judged=tally.kept)
+        failure = f"{count(len(tally.late), 'view')} did not show that a member left"
+        coverages = [world.as_shown(world.coverage[observer]) for observer in review.observers]
+        without_left = sorted({coverage.program for coverage in coverages if not coverage.has_left})
+        remarks = [f"`failed` counts as `left`, which {program} never showed" for program in without_left]
+        return tally.verdict(success, failure=failure, subject="leave").noting(*remarks)
+
+
+class _Ban(NamedTuple):
+    """A removal is in force during `span`."""
+
+    span: Span
+    removal: Removal
+    news: News
+
+
+class _RemovalIsShown(ViewPromise):
+    """The base of the promises that a force-leave or a prune shows in every list that its news can reach."""
+
+    @abstractmethod
+    def shows(self, observer: Process) -> Set[Status]:
+        """The statuses with which an observer shows the removal."""
+
+    @abstractmethod
+    def in_force(self, removal: Removal) -> Span | None:
+        """When a removal must show, or None if this promise is not about it."""
+
+    @cached_property
+    def bans(self) -> list[_Ban]:
+        removals = filterfalse(self._misses_restart, self.world.removals)
+        spans = ((self.in_force(removal), removal) for removal in removals)
+        return [_Ban(span, removal, self._news_of(removal)) for span, removal in spans if span and span.seconds > 0]
+
+    def _misses_restart(self, removal: Removal) -> bool:
+        """Whether others can know of the member's last start, but the sender cannot. It removes an older process."""
+        started = [each for each in self.world.by_member.get(removal.member, ()) if each.began <= removal.at]
+        if len(started) < 2:
+            return False
+        last = started[-1]
+        witnesses: set[str] = set()
+        for epoch in self.review.epochs.during(Span(last.began, removal.at)):
+            if last.covers(epoch.began):
+                witnesses |= epoch.links.reached_from([last.agent], epoch.gossiping)
+            # a path is not enough, because members need time to find each other after a partition
+            found = [agent for agent in witnesses & epoch.gossiping if self._sender_knows(removal, agent, epoch)]
+            if removal.sender in epoch.links.reached_from(found, epoch.gossiping):
+                return False
+        return not witnesses.isdisjoint(self.review.epochs.at(removal.at).up)
+
+    def _sender_knows(self, removal: Removal, agent: str, epoch: Epoch) -> bool:
+        """Whether an agent is the sender, or the sender lists it as alive during an epoch, before the removal."""
+        before = Span(epoch.began, min(epoch.ended, removal.at))
+        listed_at = self.world.claims.first_time(removal.sender, epoch.up[agent].member, [Status.ALIVE], before)
+        return agent == removal.sender or listed_at < inf
+
+    def _news_of(self, removal: Removal) -> News:
+        return News(
+            self.review,
+            Disturbance(removal.at, "the prune" if removal.is_prune else "the force-leave"),
+            self._sources_of(removal),
+            shown_after(self.world, removal.member, self.shows, removal.at),
+            MessageKind.LEAVE_INTENT if removal.is_prune else None,  # no push/pull carries a prune
+        )
+
+    def _sources_of(self, removal: Removal) -> list[Process]:
+        """A list that has the status `left` keeps the news in the member's entry, so the sender needs one."""
+        sender = self.world.process_at(removal.sender, removal.at)
+        if sender is None:
+            return []
+        coverage = self.world.as_shown(sender.start.coverage)
+        needs_entry = coverage.has_list and coverage.has_left
+        entry = self.world.view(sender.agent, removal.member, removal.at - 2 * RESOLUTION)
+        return [] if needs_entry and entry.status is Status.NONE else [sender]
+
+    def subjects(self, observer: str) -> Iterable[str]:
+        return dict.fromkeys(ban.removal.member for ban in self.bans)
+
+    def exemption(self, ban: _Ban, epoch: Epoch, observer: Process) -> Hindrance | None:
+        """Why an observer need not show a removal, even if the news can reach it."""
+        return _later_start(observer, ban.removal.at)
+
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+        premises = [
+            self.exemption(ban, epoch, observer) or ban.news.premise(epoch, observer.agent)
+            for ban in self.bans
+            if ban.removal.member == member != observer.member and ban.span.covers(epoch.began)
+        ]
+        return next((each for each in premises if isinstance(each, Disturbance)), premises[0] if premises else None)
+
+    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+        return None if seen.status in self.shows(term.observer) else Claim.of(seen.status)
+
+
+class PrunedIsUnlisted(_RemovalIsShown):
+    """A dead member that is pruned is unlisted until it restarts."""
+
+    def shows(self, observer: Process) -> Set[Status]:
+        return observer.start.coverage.unlisted
+
+    def truth(self, term: Term, member: str) -> Truth:
+        return Truth.PRUNED
+
+    def in_force(self, removal: Removal) -> Span | None:
+        return Span(removal.at, self.world.next_start(removal.member, removal.at)) if removal.is_prune else None
+
+    def returns(self) -> Iterator[Evidence]:
+        """Yield evidence for each view that has removed a member and lists it again. No deadline applies to that."""
+        returns = Returns(self.review, self.review.aftermath)
+        found: dict[Seen, Evidence] = {}
+        for span, removal, _ in self.bans:
+            exited = self.review.epochs.at(removal.at).last_exit(removal.member)
+            absence = None if exited is None else Absence.after(self.world, exited)
+            for observer in (process for process in self.review.processes if process.covers(removal.at)):
+                if back := returns.first_wrong(observer, removal.member, span, self.shows(observer), absence):
+                    found[back] = wrong_view(back.at, back, Truth.PRUNED, "again after it was pruned")
+        yield from found.values()
+
+
+class PrunedStaysOut(PrunedIsUnlisted):
+    """Any pruned member is unlisted until it is asked back, also by the observers that start later."""
+
+    def in_force(self, removal: Removal) -> Span | None:
+        if not removal.is_prune:
+            return None
+        joins = (command for command in self.world.commands if isinstance(command.operation, Join))
+        returns = [process.began for process in self.world.by_member.get(removal.member, ())]
+        returns += [join.began for join in joins if removal.member in names_in(join.operation)]
+        return Span(removal.at, min((at for at in returns if at > removal.at), default=inf))
+
+    def exemption(self, ban: _Ban, epoch: Epoch, observer: Process) -> Hindrance | None:
+        """An observer that is pruned itself gets no more news."""
+        pruned = (each.removal.member for each in self.bans if each.span.covers(epoch.began))
+        return Hindrance(f"prune {observer.member}") if observer.member in pruned else None
+
+
+def _later_start(observer: Process, removed_at: float) -> Hindrance | None:
+    """A process that becomes ready after a leave or a removal may never hear of it."""
+    return Hindrance(f"the later start of {observer.agent}") if observer.startup.ended > removed_at else None
+
+
+def _next_prune(world: World, member: str, since: float) -> float:
+    prunes = (each.at for each in world.removals if each.is_prune and each.member == member)
+    return min((at for at in prunes if at >= since), default=inf)
+
+
+def _as_left(world: World, observer: Process) -> Set[Status]:
+    coverage = world.as_shown(observer.start.coverage)
+    return coverage.unlisted | {Status.LEFT} if coverage.has_left else GONE
+
+
+class ForcedLeaveIsShown(_RemovalIsShown):
+    """A dead member that is forced to leave is left or unlisted until it restarts, or a prune takes over."""
+
+    def shows(self, observer: Process) -> Set[Status]:
+        return _as_left(self.world, observer)
+
+    def truth(self, term: Term, member: str) -> Truth:
+        return Truth.LEFT
+
+    def in_force(self, removal: Removal) -> Span | None:
+        if removal.is_prune or self.review.epochs.at(removal.at).last_exit(removal.member) is None:
+            return None
+        pruned_at = _next_prune(self.world, removal.member, removal.at)
+        return Span(removal.at, min(pruned_at, self.world.next_start(removal.member, removal.at)))
+
+
+class LeftIsGone(MarkedAsGone):
+    """A member that has left is gone in the list of every process that was up at that time."""
+
+    def subjects(self, observer: str) -> Iterable[str]:
+        return self._ever_left
+
+    @cached_property
+    def _ever_left(self) -> list[str]:
+        """Clients that send heartbeats only stop sending them."""
+        left = (each for each in self.world.processes if each.has_left and not each.start.coverage.sends_heartbeats)
+        return list(dict.fromkeys(process.member for process in left))
+
+    def loss(self, epoch: Epoch, member: str) -> Disturbance | None:
+        last = epoch.last_exit(member)
+        return _departure(last) if last is not None and last.has_left else None
+
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+        left = epoch.last_exit(member)
+        if left is None or not left.has_left:
+            return None
+        return _later_start(observer, left.ended) or super().condition(epoch, observer, member)
+
+
+class LeaveIsShown(LeftIsGone):
+    """It is not listed as failed by those that the news of its leave can reach, until a prune takes over."""
+
+    def __init__(self, review: Review) -> None:
+        super().__init__(review)
+        self._news: Callable[[Process], News] = cache(self._find_news)
+
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+        left = epoch.last_exit(member)
+        if left is None or _next_prune(self.world, member, left.ended) <= epoch.began:
+            return None
+        premise = super().condition(epoch, observer, member)
+        return self._news(left).premise(epoch, observer.agent) if isinstance(premise, Disturbance) else premise
+
+    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+        return Claim.of(seen.status) if seen.status in GONE - _as_left(self.world, term.observer) else None
+
+    def _find_news(self, left: Process) -> News:
+        shown_at = shown_after(self.world, left.member, lambda _: [Status.LEFT, Status.NONE], left.stopped_at)
+        return News(self.review, _departure(left), self._find_witnesses(left), shown_at)
+
+    def _find_witnesses(self, left: Process) -> set[Process]:
+        """The processes that were in touch with a member throughout its leave, and for a moment afterwards."""
+        span = Span(left.stopped_at, left.ended + self.review.shortest)
+        epochs = self.review.epochs.during(span)
+        is_noisy = self.review.is_lenient and any(epoch.noise for epoch in epochs)
+        if is_noisy or self.review.blames_lab(*span):
+            return set()
+        agents = set(epochs[0].pool_of(left.agent)) - {left.agent}
+        for epoch in epochs:
+            cut_off = epoch.links_for(MessageKind.LEAVE_INTENT).cuts(left.agent).either_way
+            if len(cut_off & agents) > 1:  # gossip picks a few peers at random, and may reach none of the others
+                return set()
+            agents -= cut_off | epoch.starting | (epoch.up.keys() - epoch.gossiping)
+        processes = (epochs[0].up[agent] for agent in agents & epochs[0].up.keys())
+        before = left.stopped_at - 2 * RESOLUTION
+        return {
+            each
+            for each in processes
+            if self.world.is_in_touch(each.agent, left.member, before)
+            and self.world.is_in_touch(left.agent, each.member, before)
+        }
+
+
+def _departure(left: Process) -> Disturbance:
+    return Disturbance(left.ended, "its exit")

@@ -1,0 +1,169 @@
+"""The checker for traffic that never dies down."""
+
+from itertools import pairwise
+from math import inf
+from statistics import mean
+from typing import Annotated, Final, Literal
+
+from msgspec import Meta
+
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import (
+    Evidence,
+    Outcome,
+    Verdict,
+    holds,
+    not_yet_due,
+    nothing_to_judge,
+    too_early,
+    took,
+    violated,
+)
+from moot.lab.history.coverage import Observable
+from moot.lab.history.records import RESOLUTION, Sample
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.amounts import Seconds
+from moot.lab.language.operations import Request
+from moot.lab.world.epochs import STARTED
+from moot.lab.world.processes import Span
+
+IDLE_MIN: Final = 1.0
+"""A lower idle rate counts as this one, so that a single message is not a storm."""
+
+
+class Quiet(Checker):
+    """At most `within` seconds after a disturbance, traffic is back below `factor` times the idle rate.
+
+    A rate is the number of messages that an average member sends per second, measured over `window` seconds. The idle
+    rate is that of the window before the first operation, and grows with the number of peers. Every operation is a
+    disturbance. Traffic is not judged while a running member is paused or affected by a fault. Where the network
+    counts packets, UDP is also judged by itself, because a busy TCP protocol such as Raft would hide a storm.
+    """
+
+    within: Seconds = 25.0
+    factor: Annotated[float, Meta(ge=1.0)] = 3.0
+    window: Seconds = 10.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.TRAFFIC]
+
+    def judge(self, review: Review) -> Verdict:
+        disturbances = _disturbances(review)
+        if not disturbances:
+            return nothing_to_judge("there was no disturbance")
+        if disturbances[0] - self.window >= (review.world.formed_at or 0.0):
+            return self._judge_from(review, disturbances)
+        # A later lull may be a storm that never ended. So it can expose a worse one, but cannot prove the promise.
+        later = self._after_first_lull(review, disturbances)
+        if later and not (verdict := self._judge_from(review, later)):
+            return verdict
+        return self._without_idle_rate()
+
+    def _without_idle_rate(self) -> Verdict:
+        return nothing_to_judge(f"the idle rate is unknown; begin the first step after more than {took(self.window)}")
+
+    def _after_first_lull(self, review: Review, disturbances: list[float]) -> list[float]:
+        lull = Quiet.within * review.pace + self.window  # a stricter `within` must not select a busier time
+        for index, (at, following) in enumerate(pairwise(disturbances), 1):
+            if following - at >= lull and review.epochs.at(at + RESOLUTION).is_calm:
+                return disturbances[index:]
+        return []
+
+    def _judge_from(self, review: Review, disturbances: list[float]) -> Verdict:
+        """The idle rate is that before the first of these disturbances."""
+        samples = review.history.of(Sample)
+        verdicts = [self._judge_traffic(review, _Traffic(review, samples, "messages"), disturbances)]
+        if any(sample.datagrams for sample in samples):
+            verdicts.append(self._judge_traffic(review, _Traffic(review, samples, "datagrams"), disturbances))
+        violations = [verdict for verdict in verdicts if verdict.outcome is Outcome.VIOLATED]
+        undecided = [verdict for verdict in verdicts if verdict.outcome is Outcome.UNKNOWN]
+        return [*violations, *undecided, *verdicts][0]
+
+    def _judge_traffic(self, review: Review, traffic: "_Traffic", disturbances: list[float]) -> Verdict:
+        idle = traffic.rate(disturbances[0] - self.window, disturbances[0])
+        if idle is None:
+            return self._without_idle_rate()
+        idle_peers = max(1, len(review.epochs.at(disturbances[0] - self.window).up) - 1)
+        loud = []
+        rates = []
+        decided_at = None
+        unmeasured: Verdict | None = None
+        for at, following in pairwise([*disturbances, inf]):
+            until = min(following, review.world.end)
+            epoch = review.epochs.at(at + RESOLUTION)
+            if not epoch.is_calm:
+                continue
+            growth = max(1.0, (len(epoch.up) - 1) / idle_peers)  # some programs send to every peer
+            deadline = at + self.within + self.window
+            for end in sorted({min(deadline, until), until}):
+                # an overload makes members suspect each other, often just before the lab notices it
+                is_judged = end - self.window >= at and not review.blames_lab(end - self.window, end)
+                rate = traffic.rate(end - self.window, end) if is_judged else None
+                if rate is not None and rate <= self.factor * growth * max(idle, IDLE_MIN):
+                    rates.append(rate)
+                elif rate is not None and end >= deadline:
+                    rates.append(rate)
+                    since = end - self.window
+                    text = f"{rate:.1f} {traffic.counter}/s per member, {took(since - at)} after a disturbance"
+                    loud.append(Evidence(since, text, symptom=Symptom("", traffic.counter, Truth.IDLE, Claim.BUSY)))
+                elif following == inf and end < deadline:
+                    decided_at = deadline
+            if deadline <= until and traffic.is_missing(until - self.window, until):
+                reason = f"the traffic could not be measured {took(until - at)} after a disturbance"
+                unmeasured = unmeasured or too_early(reason, until + self.window if following == inf else None)
+        highest = max(rates, default=0.0)
+        if loud:
+            summary = f"traffic stayed at {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
+            return violated(summary, loud, idle=idle, rate=highest)
+        if decided_at is not None:
+            return not_yet_due("the run ended too early after the last disturbance; increase `settle`", decided_at)
+        if unmeasured is not None and (not rates or unmeasured.decided_at is not None):
+            return unmeasured
+        if not rates:
+            return nothing_to_judge("faults and disturbances left no time to calm down")
+        summary = f"traffic returned to {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
+        return holds(summary, idle=idle, rate=highest)
+
+
+def _disturbances(review: Review) -> list[float]:
+    """The beginnings of the epochs, and the times at which requests and overloads began and ended."""
+    world = review.world
+    spans = [Span(each.began, each.at) for each in world.commands if isinstance(each.operation, Request)]
+    spans += review.excusing_overloads
+    times = {at for span in spans for at in span}
+    times.update(epoch.began for epoch in review.epochs if epoch.disturbance.text != STARTED)
+    return sorted(times)
+
+
+class _Traffic:
+    """One of the observers' counters over time."""
+
+    def __init__(self, review: Review, samples: list[Sample], counter: Literal["messages", "datagrams"]) -> None:
+        self.counter = counter
+        self._review = review
+        self._readings: dict[str, list[tuple[float, int]]] = {}
+        """Only for the observers that have this counter. In a mixed pool, some may lack it."""
+        observers = set(review.observers)
+        for sample in samples:
+            sent = getattr(sample, counter)
+            if sent is not None and sample.agent in observers:
+                self._readings.setdefault(sample.agent, []).append((sample.at, sent))
+
+    def rate(self, since: float, until: float) -> float | None:
+        """The mean rate per second of the members that ran throughout an interval, or None without samples."""
+        rates = []
+        for agent, readings in self._readings.items():
+            inside = [(at, sent) for at, sent in readings if since <= at <= until]
+            if not inside or not self._review.runs(agent, Span(since, until)):
+                continue
+            first_at, first = inside[0]
+            last_at, last = inside[-1]
+            if first_at < last_at:
+                rates.append((last - first) / (last_at - first_at))
+        return mean(rates) if rates else None
+
+    def is_missing(self, since: float, until: float) -> bool:
+        """Whether members ran throughout an interval, but the lab has too few samples for a rate."""
+        has_run = any(self._review.runs(agent, Span(since, until)) for agent in self._readings)
+        return has_run and self.rate(since, until) is None

@@ -1,0 +1,285 @@
+"""The checkers for the values that a recipe names, such as the leader."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cache, partial
+from itertools import pairwise
+from math import inf
+from operator import attrgetter, itemgetter
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from moot.gossip.text import count
+from moot.lab.checks.checker import Checker, Count
+from moot.lab.checks.gaps import doubted, only_default, reporters, unreadable_value, value_gaps, while_running
+from moot.lab.checks.promises import Hindrance, Mistake, Premise, Promise, Term, TimeLimit, kept
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, not_yet_due, took, unknown, violated
+from moot.lab.history.coverage import Observable
+from moot.lab.history.records import Value
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.amounts import Seconds
+from moot.lab.world.epochs import Electorate, Epoch, System
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.rumours import clones_among
+from moot.lab.world.values import named_by
+from moot.lab.world.world import World
+
+
+class SameValue(Checker):
+    """At most `within` seconds after a disturbance, a connected majority reports the same value, and keeps doing so.
+
+    `name` is a key of the recipe's `[values]`. The value must not be empty, and must be `equals` if that is set. If
+    it has the name, address or id of one member, that member must be running and within reach.
+
+    Servers are compared if they run the same program in the same pool, region and datacenter. While any port is
+    blocked between some of them, one majority whose members all reach each other must agree. Without a majority,
+    nothing is promised. With `calm-only`, nothing is promised while a server is down, or a fault or a pause lasts.
+    """
+
+    within: Seconds = 60.0
+    name: str = "leader"
+    equals: str | None = None
+    calm_only: bool = False
+
+    def needs(self) -> list[Observable]:
+        return [Observable.VALUES]
+
+    def judge(self, review: Review) -> Verdict:
+        if (doubt := only_default(review, self.name)) is not None:
+            return doubt
+        values = [record.value for record in review.history.of(Value) if record.name == self.name and record.value]
+        if not values:
+            known = ", ".join(review.value_names) or "none"
+            return unknown(f"no member reported a value for `{self.name}`; the values are: {known}")
+        tally = kept(review, [MajorityAgrees(review, self)], TimeLimit(self.within))
+        subject = f"values of {self.name}"
+        remark = "" if self.equals or named_by(values[-1], review.world.processes) else ", which names no member"
+        success = holds(f"{subject} agreed at most {took(tally.slowest)} after a disturbance", slowest=tally.slowest)
+        verdict = tally.agreement(
+            success.noting(f"the last one was {values[-1]!r}{remark}"),
+            failure=f"{subject} did not converge within {took(self.within)}",
+        )
+        return doubted(verdict, unreadable_value(review, self.name))
+
+
+class MajorityAgrees(Promise[str]):
+    """The subject is the name of the value."""
+
+    def __init__(self, review: Review, checker: SameValue) -> None:
+        super().__init__(review)
+        self._name = checker.name
+        self._calm_only = checker.calm_only
+        self._servers = {process.member for process in self.world.processes if process.votes}
+        self._reporters = {process.agent for process in reporters(review, checker.name)}
+        self._dissent: Callable[[Epoch, Electorate], dict[str, list[Mistake]]] = cache(
+            lambda epoch, electorate: _Vote(checker, review, epoch, electorate).dissent()
+        )
+
+    def subjects(self, observer: str) -> Iterable[str]:
+        return [self._name] if observer in self._reporters else []
+
+    def premise(self, epoch: Epoch, observer: Process, subject: str) -> Premise:
+        electorate = epoch.electorate_of(observer.agent)
+        if self._calm_only and not (epoch.is_calm and self._servers <= epoch.agents_up):
+            return Hindrance("a fault or a missing server")
+        if observer.agent in electorate.majority:
+            return self.noise_in(epoch) or epoch.disturbance
+        return Hindrance("a missing majority") if observer.votes else None
+
+    def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:
+        agent = term.observer.agent
+        for span, describe, _ in self._dissent(term.epoch, term.epoch.electorate_of(agent)).get(agent, ()):
+            if span.ended > term.span.began:
+                yield Mistake(Span(span.began, span.ended if span.ended < term.span.ended else inf), describe)
+
+    def gaps(self, observer: Process) -> Sequence[Span]:
+        return value_gaps(self.review, observer, self._name)
+
+
+class _Flaw(NamedTuple):
+    reason: str
+    subject: str
+    truth: Truth
+    claim: Claim
+
+
+class _Vote:
+    """The values of one electorate during one epoch."""
+
+    def __init__(self, checker: SameValue, review: Review, epoch: Epoch, electorate: Electorate) -> None:
+        self._checker = checker
+        self._world = review.world
+        self._epoch = epoch
+        self._electorate = electorate
+        self._unreadable = {
+            agent
+            for agent in electorate.voters
+            if any(gap.overlaps(*epoch.span) for gap in value_gaps(review, epoch.up[agent], checker.name))
+        }
+        """These get the benefit of the doubt."""
+        self._flaw = cache(self._find_flaw)
+
+    def dissent(self) -> dict[str, list[Mistake]]:
+        """The times at which each voter kept the majority from agreeing."""
+        found: dict[str, list[Mistake]] = {}
+        for span, values in self._states():
+            for agent, evidence in () if self._has_majority(values) else self._dissenters(span.began, values):
+                found.setdefault(agent, []).append(Mistake(span, partial(replace, evidence)))
+        return found
+
+    def _states(self) -> Iterator[tuple[Span, Mapping[str, Value]]]:
+        """Yield the latest values of the voters after each change. A value outlasts a poll that fails."""
+        processes = (self._epoch.up[agent] for agent in sorted(self._electorate.voters))
+        changes = [value for process in processes for value in process.values.get(self._checker.name, ())]
+        values: dict[str, Value] = {}
+        began = self._epoch.began
+        for value in sorted(changes, key=attrgetter("at")):
+            if value.value is not None and value.at < self._epoch.ended:
+                if value.at > began:
+                    yield Span(began, value.at), values
+                    began = value.at
+                values[value.agent] = value
+        yield Span(began, inf), values
+
+    def _has_majority(self, values: Mapping[str, Value]) -> bool:
+        """Whether a majority has one correct value, and every voter that reaches all of it belongs to it."""
+        links = self._epoch.intact_links
+        for value in {record.value for record in values.values()}:
+            if value and self._flaw(value) is None:
+                holders = {agent for agent, record in values.items() if record.value == value} | self._unreadable
+                clique = links.clique(holders)
+                is_maximal = all(clique & links.cuts(agent).either_way for agent in self._electorate.voters - holders)
+                if is_maximal and self._electorate.is_majority(clique):
+                    return True
+        return False
+
+    def _dissenters(self, at: float, values: Mapping[str, Value]) -> Iterator[tuple[str, Evidence]]:
+        name = self._checker.name
+        agents = sorted(self._electorate.majority - self._unreadable)
+        texts = {agent: values[agent].value if agent in values else None for agent in agents}
+        correct = Counter(text for text in texts.values() if text and self._flaw(text) is None)
+        usual = next((text for text, _ in correct.most_common(1)), None)
+        for agent, text in texts.items():
+            symptom = Symptom(agent, name, Truth.CONNECTED, Claim.DIFFERENT)
+            if not text:
+                problem = f"{agent} has no {name}"
+                symptom = Symptom(agent, name, Truth.CONNECTED, Claim.EMPTY)
+            elif flaw := self._flaw(text):
+                problem = f"{agent} has the {name} {text!r}, {flaw.reason}"
+                symptom = Symptom(agent, flaw.subject, flaw.truth, flaw.claim)
+            elif text != usual:
+                problem = f"{agent} has the {name} {text!r}, but others have {usual!r}"
+            else:
+                continue
+            yield agent, Evidence(at, problem, values.get(agent), symptom)
+
+    def _find_flaw(self, value: str) -> _Flaw | None:
+        """Why a value is wrong even if all members report it."""
+        if self._checker.equals not in (None, value):
+            return _Flaw(f"not {self._checker.equals!r}", self._checker.name, Truth.CONNECTED, Claim.DIFFERENT)
+        named = named_by(value, self._world.processes)
+        if not named:
+            return None
+        member = named[0].member
+        truth = self._epoch.truth(member)
+        current = [process.agent for process in named if process.covers(self._epoch.began)]
+        if truth is Truth.RUNNING and not current:
+            return _Flaw(f"an address that {member} has left", member, truth, Claim.OLD_ADDRESS)
+        if truth is Truth.RUNNING:
+            majority = self._electorate.majority
+            if any(majority - self._epoch.links.cuts(agent).either_way for agent in current):
+                return None
+            truth = Truth.UNREACHABLE
+        return _Flaw(f"although {member} {truth.predicate}", member, truth, Claim.NAMED)
+
+
+class AtMost(Checker):
+    """At most `most` members have the value `equals` at the same time, except for `grace` seconds in a row.
+
+    `name` is a key of the recipe's `[values]`. Paused members do not count, but faults excuse nothing: two leaders on
+    both sides of a partition are a violation. Members are counted together if they run the same program in the same
+    pool, region and datacenter. Nothing is promised while a member has a clone, which can vote a second time.
+    """
+
+    name: str = "role"
+    equals: str = "leader"
+    most: Count = 1
+    grace: Seconds = 1.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.VALUES]
+
+    def judge(self, review: Review) -> Verdict:
+        if (doubt := only_default(review, self.name)) is not None:
+            return doubt
+        held = [(process, span) for process in reporters(review, self.name) for span in self._held(review, process)]
+        if not held and (self.most or self.name not in review.value_names):
+            return unknown(f"no member ever had the {self.name} {self.equals!r}")
+        excesses = self._excesses(review, held)
+        excesses = [(span, processes) for span, processes in excesses if _has_unique_names(review.world, span)]
+        evidence = [
+            self._evidence(review, span, processes)
+            for span, processes in excesses
+            if span.seconds > self.grace and not self._is_due_to_lab(review, span)
+        ]
+        longest = max((span.seconds for span, _ in excesses), default=0.0)
+        limit = f"{count(self.most, 'member')} had the {self.name} {self.equals!r}"
+        if evidence:
+            return violated(f"more than {limit}", evidence, longest=longest)
+        if ongoing := [span.began for span, _ in excesses if span.ended == review.world.end]:
+            return not_yet_due(f"the run ended while more than {limit}", max(ongoing) + self.grace + review.polling)
+        verdict = holds(f"at most {limit}", longest=longest)
+        verdict = verdict.noting(f"more did for up to {took(longest)}, as allowed" if excesses else "")
+        return doubted(verdict, unreadable_value(review, self.name, self.grace))
+
+    def _is_due_to_lab(self, review: Review, span: Span) -> bool:
+        """An overload in the middle of a long excess explains neither its beginning nor its end."""
+        return all(review.blames_lab(at, at + self.grace) for at in (span.began, span.ended - self.grace))
+
+    def _held(self, review: Review, process: Process) -> Iterator[Span]:
+        """Yield the intervals in which a running process had the value. A value outlasts a brief gap."""
+        since = review.world.ready_at  # before that, each member may lead a pool of its own
+        values = process.values.get(self.name, ())
+        changes: list[tuple[float, str | None]] = [(each.at, each.value) for each in values if each.value is not None]
+        changes += [(gap.began, None) for gap in value_gaps(review, process, self.name)]
+        for (began, value), (ended, _) in pairwise([*sorted(changes, key=itemgetter(0)), (inf, None)]):
+            if value == self.equals:
+                yield from while_running(review, process, Span(max(began, since), ended))
+
+    def _excesses(self, review: Review, held: Sequence[tuple[Process, Span]]) -> list[tuple[Span, list[Process]]]:
+        """The unbroken intervals in which too many members had the value, each with the first such members."""
+        found: list[tuple[Span, list[Process]]] = []
+        marks = {at for _, span in held for at in span} | {epoch.began for epoch in review.epochs}
+        for began, ended in pairwise(sorted(marks)):
+            system_of = review.epochs.at(began).system_of
+            holders: dict[System, list[Process]] = {}
+            for process in (process for process, span in held if span.covers(began)):
+                holders.setdefault(system_of(process.agent), []).append(process)
+            crowded = {system: processes for system, processes in holders.items() if len(processes) > self.most}
+            for index, (span, first) in enumerate(found):
+                if span.ended == began and (system := system_of(first[0].agent)) in crowded:
+                    del crowded[system]
+                    found[index] = Span(span.began, ended), first
+            found += [(Span(began, ended), processes) for processes in crowded.values()]
+        return found
+
+    def _evidence(self, review: Review, span: Span, processes: Sequence[Process]) -> Evidence:
+        agents = ", ".join(process.agent for process in processes)
+        # A member that was unreadable at the end may have given up the value earlier.
+        unsure = [
+            process
+            for process in processes
+            if any(gap.overlaps(span.ended, span.ended) for gap in value_gaps(review, process, self.name, -inf))
+        ]
+        symptom = Symptom((unsure or processes)[-1].agent, self.name, Truth.RUNNING, Claim.REPEATED)
+        text = f"{agents} had the {self.name} {self.equals!r}, for {took(span.seconds)}"
+        lasted = span.seconds if span.ended < review.world.end else None
+        return Evidence(span.began, text, symptom=symptom, lasted=lasted)
+
+
+def _has_unique_names(world: World, span: Span) -> bool:
+    """The premise of `at-most`: a part of the interval lies outside the time of each clone, and its aftermath."""
+    clones = (clone.span for processes in world.by_member.values() for clone in clones_among(processes))
+    return not any(clone.began <= span.began and span.ended <= clone.ended + world.aftermath for clone in clones)

@@ -1,0 +1,182 @@
+"""Checkers that users write: plain functions, which a scenario names as `checks.py:one_leader`.
+
+`load_checker` runs the file's code. Call it only for a scenario that the user has named explicitly.
+"""
+
+import inspect
+import sys
+import threading
+import traceback
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache, partial, update_wrapper
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from importlib.util import module_from_spec
+from pathlib import Path
+from types import ModuleType
+from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeAlias, get_args, get_type_hints, overload
+
+import msgspec
+
+from moot.gossip.decoding import convert
+from moot.gossip.errors import ConfigError
+from moot.lab.checks.custom.run import Run
+from moot.lab.checks.verdicts import Evidence, NotApplicable, Outcome, Verdict
+from moot.lab.history.coverage import Observable
+from moot.lab.history.history import History
+from moot.lab.language.amounts import parse_seconds
+from moot.lab.language.errors import InvalidField
+from moot.lab.language.scenario import EXPECT_KEYS
+
+P = ParamSpec("P")
+Function: TypeAlias = Callable[Concatenate[Run, P], Verdict]
+_IMPORTING: Final = threading.Lock()
+
+
+class OwnChecker(Generic[P]):
+    """A function with the decorator `checker`. Call it with a history or a `Run`, and with its parameters."""
+
+    def __init__(self, function: Function[P], needs: Sequence[str] = ()) -> None:
+        update_wrapper(self, function)
+        self.function = function
+        self.needs = [Observable(name) for name in needs]
+
+    def __call__(self, run: Run | History, /, *args: P.args, **kwargs: P.kwargs) -> Verdict:
+        history = run.history if isinstance(run, Run) else run
+        try:
+            observed = Run(history, self.needs)
+            verdict = self.function(observed, *args, **kwargs)
+        except NotApplicable as reason:
+            return reason.verdict
+        _check_verdict(verdict)
+        return observed.qualify(verdict)
+
+    def arguments(self, bounds: Mapping[str, object]) -> dict[str, object]:
+        """Convert the keys of an `[[expect]]` table to the function's keyword arguments. Raises ConfigError."""
+        _, *parameters = inspect.signature(self.function).parameters.values()
+        named = [each for each in parameters if each.kind in (each.KEYWORD_ONLY, each.POSITIONAL_OR_KEYWORD)]
+        by_key = {parameter.name.replace("_", "-"): parameter for parameter in named}
+        if reserved := [key for key in by_key if key in EXPECT_KEYS]:
+            raise ConfigError(f"rename the checker's parameter `{reserved[0]}`; scenarios use this key themselves")
+        try:
+            types = get_type_hints(self.function, include_extras=True)
+        except (NameError, TypeError, AttributeError) as error:
+            raise ConfigError(f"the checker's annotations cannot be read: {error}") from None
+        arguments = {}
+        for key, value in bounds.items():
+            parameter = by_key.get(key.replace("_", "-"))
+            if parameter is None:
+                raise InvalidField(key, f"unknown; the checker's parameters are: {', '.join(by_key) or 'none'}")
+            try:
+                arguments[parameter.name] = _converted(value, types.get(parameter.name, _type_of_default(parameter)))
+            except (ConfigError, msgspec.ValidationError, TypeError) as error:
+                raise InvalidField(key, str(error)) from None
+        for key, parameter in by_key.items():
+            if parameter.default is parameter.empty and parameter.name not in arguments:
+                raise ConfigError(f"needs the key `{key}`")
+        return arguments
+
+
+@overload
+def checker(function: Function[P], /) -> OwnChecker[P]: ...
+@overload
+def checker(*, needs: Sequence[str]) -> Callable[[Function[P]], OwnChecker[P]]: ...
+def checker(function: Function[P] | None = None, /, *, needs: Sequence[str] = ()) -> object:
+    """Make a function a checker. Its parameters after the first become keys of the scenario's `[[expect]]` table.
+
+    ```python
+    @checker
+    def one_leader(run: Run, *, overlap: float = 1.0) -> Verdict:
+        def split_brain(state: State) -> str | None:
+            leaders = [name for name, role in state.values("role").items() if role == "leader"]
+            return f"{' and '.join(leaders)} lead" if len(leaders) > 1 else None
+
+        return run.never(split_brain, longer_than=overlap)
+    ```
+
+    `needs` lists `Observable`s, such as `["events"]`. If no member supplies them all, the checker is not applicable.
+    A checker need not list views and values, because it is also not applicable if it asks for them in vain.
+    """
+    if function is None:
+        return partial(OwnChecker, needs=needs)
+    return OwnChecker(function)
+
+
+def _type_of_default(parameter: inspect.Parameter) -> object:
+    return type(parameter.default) if isinstance(parameter.default, bool | float | str) else Any
+
+
+def _converted(value: object, kind: object) -> object:
+    """A `float` parameter also accepts a duration such as `500ms`."""
+    choices = (kind, *get_args(kind))
+    if isinstance(value, str) and float in choices and str not in choices:
+        return parse_seconds(value)
+    return convert(value, kind)
+
+
+def _check_verdict(verdict: object) -> None:
+    """Raises TypeError if a function's result would break the report."""
+    if not isinstance(verdict, Verdict):
+        raise TypeError(f"a checker must return holds(...), violated(...) or unknown(...), not {verdict!r:.60}")
+    if not isinstance(verdict.summary, str):
+        raise TypeError("a verdict's summary must be a string")
+    if not all(isinstance(figure, int | float) for figure in verdict.figures.values()):
+        raise TypeError("a verdict's figures must be numbers")
+    for piece in verdict.evidence:
+        if not (isinstance(piece, Evidence) and isinstance(piece.at, int | float) and isinstance(piece.text, str)):
+            raise TypeError("evidence must be a list of Evidence(time, text)")
+
+
+def load_checker(reference: str) -> OwnChecker[...]:
+    """Import the checker `FILE.py:NAME`. This runs the file's code. Raises ConfigError."""
+    path, _, name = reference.rpartition(":")
+    try:
+        source = Path(path).read_bytes()
+    except (OSError, ValueError) as error:
+        raise ConfigError(f"{path}: {getattr(error, 'strerror', None) or error}") from None
+    try:
+        with _IMPORTING:
+            module = _imported(path, source)
+    except (Exception, SystemExit) as error:
+        raise ConfigError(_describe(error, path)) from None
+    checkers = {key: value for key, value in vars(module).items() if isinstance(value, OwnChecker)}
+    if name in checkers:
+        return checkers[name]
+    if hasattr(module, name):
+        raise ConfigError(f"{path}: put @checker above `{name}`; import it from moot.lab")
+    raise ConfigError(f"{path} has no checker `{name}`; its checkers are: {', '.join(checkers) or 'none'}")
+
+
+@cache
+def _imported(path: str, source: bytes) -> ModuleType:
+    """Run a file once for each version of its source."""
+    name = f"moot_checkers_{_imported.cache_info().misses}"
+    module = module_from_spec(ModuleSpec(name, SourceFileLoader(name, path)))  # tracebacks ask for the loader
+    module.__file__ = path
+    sys.modules[module.__name__] = module  # dataclasses look there
+    if (folder := str(Path(path).parent)) not in sys.path:
+        sys.path.append(folder)  # so that the file can import its neighbours
+    exec(compile(source, path, "exec"), vars(module))
+    return module
+
+
+def run_checker(reference: str, bounds: Mapping[str, object], history: History) -> Verdict:
+    """Import a checker and apply it. Any exception becomes a verdict with the outcome ERROR."""
+    try:
+        own = load_checker(reference)
+        arguments = own.arguments(bounds)
+    except ConfigError as error:
+        return Verdict(Outcome.ERROR, str(error))
+    try:
+        verdict = own(history, **arguments)
+    except (Exception, SystemExit) as error:
+        code = own.function.__code__
+        verdict = Verdict(Outcome.ERROR, _describe(error, code.co_filename, code.co_firstlineno))
+    return verdict.described_by(own.function)
+
+
+def _describe(error: BaseException, path: str, default_line: int = 1) -> str:
+    """An exception as one line, which begins with the last place in the file that it passed through."""
+    lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == path]
+    if isinstance(error, SyntaxError) and error.filename == path:
+        return f"{path}:{error.lineno}: SyntaxError: {error.msg}"
+    return f"{path}:{lines[-1] if lines else default_line}: {type(error).__name__}: {error}"

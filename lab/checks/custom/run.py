@@ -1,0 +1,214 @@
+"""A run as a sequence of states. This is the interface for checkers that users write."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import groupby
+from operator import attrgetter
+
+from moot.gossip.errors import ConfigError
+from moot.gossip.text import count
+from moot.lab.checks.gaps import (
+    describe_overloads,
+    doubted,
+    explained,
+    only_default,
+    unreadable_list,
+    unreadable_value,
+)
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, too_early, took, unknown, violated
+from moot.lab.history.coverage import Observable
+from moot.lab.history.history import History
+from moot.lab.history.records import FaultBegan, FaultEnded, Introduced, Life, Seen, Value
+from moot.lab.language.syntax import format_operation
+from moot.lab.language.views import Views
+from moot.lab.world.world import World
+
+
+@dataclass
+class _Usage:
+    """The parts of a run's states that a checker has read."""
+
+    views: bool = False
+    values: set[str] = field(default_factory=set)
+
+
+@dataclass(frozen=True)
+class State:
+    """The cluster during an interval in which nothing changed. Times are seconds since the run began."""
+
+    began: float
+    ended: float
+    running: list[str]
+    """The members that are running and not paused."""
+    paused: list[str]
+    _views: Views = field(repr=False)
+    _values: Mapping[str, Mapping[str, str | None]] = field(repr=False)
+    _review: Review = field(repr=False)
+    _usage: _Usage = field(repr=False, compare=False)
+
+    @property
+    def faults(self) -> list[str]:
+        """The active faults, written as operations, such as `cut moot-3`."""
+        return [format_operation(fault) for fault in self._review.world.faults_at(self.began)]
+
+    @property
+    def views(self) -> Views:
+        """The running members' views. `views[observer][member]` is `alive`, `leaving`, `left` or `failed`."""
+        self._usage.views = True
+        return {name: self._views[name] for name in self._reporting(Observable.MEMBERS)}
+
+    def values(self, name: str) -> dict[str, str]:
+        """Each running member's value with this name, such as `leader`. Values that cannot be read are omitted.
+
+        Raises ConfigError if no member ever reports a value with this name.
+        """
+        reporting = self._reporting(Observable.VALUES)
+        if name not in self._review.value_names:
+            known = ", ".join(self._review.value_names) or "none"
+            raise ConfigError(f"no member reported a value `{name}`; the values are: {known}")
+        self._usage.values.add(name)
+        values = {agent: self._values[agent].get(name) for agent in reporting}
+        return {agent: value for agent, value in values.items() if value is not None}
+
+    def connected(self, one: str, other: str) -> bool:
+        """Whether the faults let UDP or TCP through between two members, in both directions."""
+        links = self._review.with_shortest(0.0).epochs.at(self.began).links
+        return other not in links.cuts(one).either_way
+
+    def _reporting(self, needed: Observable) -> list[str]:
+        observers = self._review.supplying([needed])
+        return [name for name in self.running if name in observers]
+
+
+@dataclass(frozen=True)
+class StateSpan:
+    """An interval during which a condition was true. `state` is the state at its beginning."""
+
+    began: float
+    ended: float
+    state: State
+
+    @property
+    def seconds(self) -> float:
+        return self.ended - self.began
+
+
+class Run:
+    """The course of a run in a cluster. Times are seconds since the run began.
+
+    `history` has all records. The states last from `ready`, when the cluster had formed, to `end`. `members` are
+    those that supply what the checker needs. `polling` is the time between polls, so a change can be
+    recorded that much too late.
+    """
+
+    def __init__(self, history: History, needs: Sequence[Observable] = ()) -> None:
+        self._review = Review(history).observed_by(needs)
+        self._usage = _Usage(views=Observable.MEMBERS in needs)
+        self.history = history
+        self.ready = self._review.world.ready_at
+        self.end = self._review.world.end
+        self.members = self._review.observers
+        self.polling = self._review.polling
+
+    def states(self) -> Iterator[State]:
+        """Yield all states in order. A new one begins whenever a process, view, value or fault changes."""
+        world = World(self.history.names, keeps_past=False)
+        kinds = (Life, Introduced, Seen, Value, FaultBegan, FaultEnded)
+        changes = (record for record in self.history.records if isinstance(record, kinds))
+        began = self.ready
+        for at, records in groupby(changes, key=attrgetter("at")):
+            if at > began:
+                yield self._state(world, began, at)
+                began = at
+            for record in records:
+                world.apply(record)
+        yield self._state(world, began, self.end)
+
+    def _state(self, world: World, began: float, ended: float) -> State:
+        up = [world.latest[agent] for agent in world.by_agent if world.latest[agent].exit is None]
+        paused = [process.agent for process in up if process.is_paused(began)]
+        running = [process.agent for process in up if not process.is_paused(began)]
+        views = {agent: world.claims.snapshot(agent) for agent in running}
+        values = {agent: world.reporter(agent).values for agent in running}
+        return State(began, ended, running, paused, views, values, self._review, self._usage)
+
+    def at(self, time: float) -> State:
+        """The state at a time, such as `run.end`. Before `ready`, this is the first state."""
+        states = self.states()
+        found = next(states)
+        for state in states:
+            if state.began > time:
+                break
+            found = state
+        return found
+
+    def spans(self, condition: Callable[[State], object]) -> list[StateSpan]:
+        """The uninterrupted intervals during which `condition(state)` was true."""
+        spans: list[StateSpan] = []
+        was_true = False
+        for state in self.states():
+            is_true = bool(condition(state))
+            if is_true and was_true:
+                spans[-1] = StateSpan(spans[-1].began, state.ended, spans[-1].state)
+            elif is_true:
+                spans.append(StateSpan(state.began, state.ended, state))
+            was_true = is_true
+        return spans
+
+    def never(self, problem: Callable[[State], str | None], *, longer_than: float = 0.0) -> Verdict:
+        """Judge that a problem never lasts longer than `longer_than` seconds.
+
+        `problem(state)` describes what is wrong with a state, or returns None. The verdict is unknown if polling
+        is too coarse to decide, or if the run ends during a problem that has not yet lasted too long. It is also
+        unknown if the problem could have hidden while a running member's value or view was unreadable.
+        """
+        if not self.members:
+            return unknown("no member was started")
+        spans = self.spans(problem)
+        longest = max((span.seconds for span in spans), default=0.0)
+        evidence = [
+            Evidence(span.began, f"{problem(span.state)}, for {took(span.seconds)}")
+            for span in spans
+            if span.seconds - self.polling > longer_than
+        ]
+        if evidence:
+            verdict = violated(evidence[0].text, evidence, longest=longest)
+            if all(span.seconds - self.polling - self._stalled_for(span) <= longer_than for span in spans):
+                return explained(verdict, describe_overloads(self._review.overloads))
+            return self.qualify(verdict)
+        for name in sorted(self._usage.values):
+            if (doubt := unreadable_value(self._review, name, longer_than)) is not None:
+                return doubt
+        if not spans:
+            return self.qualify(holds("the problem never occurred", longest=longest))
+        if spans[-1].ended == self.end and problem(self.at(self.end)):
+            decided_at = spans[-1].began + longer_than + self.polling
+            return too_early(f"the run ended while {problem(spans[-1].state)}", decided_at, longest=longest)
+        if longest + self.polling > longer_than:
+            summary = f"the problem lasted {took(longest)}, give or take the polling interval of {took(self.polling)}"
+            return unknown(summary, longest=longest)
+        summary = f"the problem occurred {count(len(spans), 'time')}, for at most {took(longest)}"
+        return self.qualify(holds(f"{summary}; {took(longer_than)} is allowed", longest=longest))
+
+    def _stalled_for(self, span: StateSpan) -> float:
+        overlaps = (min(span.ended, each.at) - max(span.began, each.began) for each in self._review.overloads)
+        return sum(seconds for seconds in overlaps if seconds > 0)
+
+    def qualify(self, verdict: Verdict) -> Verdict:
+        """Turn a verdict into `unknown` if the lab's own limits make it doubtful.
+
+        It does not hold if the checker has read outdated views, or a value that was never found. It is not violated
+        if all its evidence follows a stall of the lab, or packets that the lab has lost. `never` and the decorator
+        `checker` call this.
+        """
+        if verdict.outcome is Outcome.VIOLATED:
+            times = [(piece.at, piece.at) for piece in verdict.evidence] or [(0.0, self.end)]
+            causes = [self._review.overloads_behind(since, until) for since, until in times]
+            return explained(verdict, describe_overloads(causes[0])) if all(causes) else verdict
+        if not verdict:
+            return verdict
+        doubts = [only_default(self._review, name) for name in sorted(self._usage.values)]
+        if self._usage.views:
+            doubts.append(unreadable_list(self._review))
+        return doubted(verdict, next((doubt for doubt in doubts if doubt is not None), None))

@@ -1,0 +1,136 @@
+"""The result of a run: its verdicts, and the conclusion that follows from them."""
+
+import enum
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from msgspec import Struct, field
+
+from moot.lab.checks.verdicts import Outcome, Verdict
+from moot.lab.history.history import History, Source
+from moot.lab.history.records import Ended
+from moot.lab.language.scenario import Expect, Scenario
+
+_WORST_FIRST: Final = (Outcome.VIOLATED, Outcome.ERROR, Outcome.UNKNOWN, Outcome.HOLDS, Outcome.NOT_APPLICABLE)
+INCONCLUSIVE: Final = frozenset({Outcome.UNKNOWN, Outcome.ERROR})
+
+
+class Trial(NamedTuple):
+    scenario: Scenario
+    seed: int
+
+
+class Crash(Struct, frozen=True):
+    """An exception that the engine raised in a simulation. `where` is such as `KeyError in on_packet`."""
+
+    where: str
+    message: str
+
+    def __str__(self) -> str:
+        return f"{self.where}: {self.message}"
+
+
+class Conclusion(enum.StrEnum):
+    """The overall result of a run."""
+
+    PASSED = "passed"
+    VIOLATED_AS_EXPECTED = "violated as expected"
+    FAILED = "failed"
+    INCONCLUSIVE = "inconclusive"
+    SKIPPED = "skipped"
+
+
+class Result(Struct, frozen=True):
+    """A run and its verdicts, first those of the scenario's expectations."""
+
+    scenario: Scenario
+    history: History
+    verdicts: tuple[tuple[Expect, Verdict], ...] = ()
+    error: str = ""
+    """Why the run did not finish. The first line is a summary."""
+    skip_reason: str = ""
+    """Why the scenario does not apply to its programs or its network."""
+    omitted: tuple[str, ...] = ()
+    """The operations of optional steps that were not supported, each with the reason."""
+    crash: Crash | None = None
+    """Set, along with `error`, if the engine raised an exception. This counts as a violation."""
+    logs: Mapping[str, Path] = field(default_factory=dict)
+    """The log file of each real agent."""
+    open_end: str = ""
+    """A clause about the part of the run's end that was not judged, such as a wrong entry that has an excuse."""
+    undecided: tuple[tuple[str, float], ...] = ()
+    """The checkers that more time would decide, each with the time until which the run would have to continue."""
+
+    def __str__(self) -> str:
+        return f"{self.scenario.name} ({self.conditions})"
+
+    @property
+    def conditions(self) -> str:
+        """The seed and any unusual speed of the run, such as `seed 1` or `seed 1, speed 10`."""
+        seed, speed = self.history.seed, self.history.speed
+        return f"seed {seed}" if speed == 1 else f"seed {seed}, speed {speed:g}"
+
+    @property
+    def is_aborted(self) -> bool:
+        """Whether the run ended early. It then has an `error`, and a history up to that moment."""
+        return any(ended.abort_reason for ended in self.history.of(Ended))
+
+    @property
+    def digest(self) -> str:
+        """The digest of a simulated run. Runs on real agents are not reproducible, so they have none."""
+        return self.history.digest() if self.history.source == "simulator" else ""
+
+    @property
+    def outcome(self) -> Outcome:
+        """The worst outcome of all verdicts. A run that did not finish, or that has no verdicts, never holds.
+
+        If none of the scenario's expectations is applicable, the checkers that `judge` has added cannot pass it.
+        """
+        outcomes = {verdict.outcome for _, verdict in self.verdicts}
+        if self.error:
+            outcomes.add(Outcome.VIOLATED if self.crash else Outcome.UNKNOWN)
+        stated = {verdict.outcome for expect, verdict in self.verdicts if expect in self.scenario.expects}
+        if stated == {Outcome.NOT_APPLICABLE}:
+            outcomes.discard(Outcome.HOLDS)
+        return next((outcome for outcome in _WORST_FIRST if outcome in outcomes), Outcome.NOT_APPLICABLE)
+
+    @property
+    def conclusion(self) -> Conclusion:
+        if self.skip_reason:
+            return Conclusion.SKIPPED
+        if self.crash or any(self.is_failure(*pair) for pair in self.verdicts):
+            return Conclusion.FAILED
+        is_undecided = any(verdict.outcome in INCONCLUSIVE for _, verdict in self.verdicts)
+        if self.error or is_undecided or self.outcome is Outcome.NOT_APPLICABLE:
+            return Conclusion.INCONCLUSIVE
+        return Conclusion.PASSED if self.outcome is Outcome.HOLDS else Conclusion.VIOLATED_AS_EXPECTED
+
+    @property
+    def as_expected(self) -> bool:
+        return self.conclusion in (Conclusion.PASSED, Conclusion.VIOLATED_AS_EXPECTED)
+
+    @property
+    def exit_code(self) -> int:
+        """The exit code of `moot lab run` for this run alone."""
+        return exit_code([self])
+
+    def is_failure(self, expect: Expect, verdict: Verdict) -> bool:
+        """Whether a verdict fails the run. An expected violation may be missing because the run ended early."""
+        if expect.verdict == "violated":
+            return verdict.outcome is Outcome.HOLDS and not self.error
+        return verdict.outcome is Outcome.VIOLATED
+
+
+def exit_code(results: Iterable[Result]) -> int:
+    """1 if a run has failed, 2 if one is inconclusive or all were skipped, and otherwise 0."""
+    conclusions = {result.conclusion for result in results} - {Conclusion.SKIPPED}
+    if Conclusion.FAILED in conclusions:
+        return 1
+    return 2 if Conclusion.INCONCLUSIVE in conclusions or not conclusions else 0
+
+
+def not_started(trial: Trial, source: Source) -> Result:
+    """The result of a trial that has no history, because the user interrupted the command."""
+    history = History(trial.scenario.cluster.names, trial.scenario.name, trial.seed, source)
+    return Result(trial.scenario, history, error="the command was interrupted first")

@@ -1,0 +1,204 @@
+"""A history describes a real or simulated run as typed records in chronological order.
+
+A file has one JSON object per line. The first is the header, and the rest are records, whose type is in `t`:
+
+```json
+{"moot-history": 3, "scenario": "crash", "seed": 1, "source": "processes", "names": ["moot-1", "moot-2"]}
+{"t":"life","at":0.01243,"agent":"moot-1","what":"started","address":"127.77.0.1:4648"}
+{"t":"seen","at":0.571,"observer":"moot-1","subject":"moot-2","status":"alive","incarnation":1}
+{"t":"command","at":2.6,"operation":{"verb":"kill","members":["moot-2"]},"display":{"text":"kill moot-2",…}}
+```
+
+Fields with default values are omitted. `display` is derived from the other fields for the live page, so that the
+page neither parses nor formats operations. It is ignored when a file is read.
+"""
+
+import json
+from collections.abc import Iterable, Iterator
+from hashlib import blake2b
+from typing import Annotated, Final, Literal, TypeAlias, TypeVar
+
+from msgspec import Meta, Struct, ValidationError, to_builtins
+
+from moot.gossip.decoding import convert
+from moot.gossip.errors import ConfigError
+from moot.lab.history.records import Command, FaultBegan, FaultEnded, Record, Seen, Time, Waited
+from moot.lab.language.goals import format_goal
+from moot.lab.language.operations import (
+    Add,
+    Clear,
+    Leave,
+    Operation,
+    ProcessOperation,
+    inverse,
+    names_in,
+    selectors_in,
+)
+from moot.lab.language.selectors import Selector, format_selector
+from moot.lab.language.syntax import format_operation
+
+FORMAT: Final = 3
+_LONG_LIST: Final = 3
+"""The live page abbreviates lists with at least this many names."""
+Source: TypeAlias = Literal["simulator", "processes"]
+R = TypeVar("R", bound=Record)
+
+
+class History(Struct, tag_field="moot-history", tag=FORMAT):
+    """The records of a run. `names` lists the members.
+
+    For a run on real agents, `began` is the Unix start time, which is used to match records to log lines. The
+    members' clocks ran `speed` times as fast as the machine's, and all records are on their time. `versions` has
+    the version of each program that tells it, by the program's short name. `system` is the operating system.
+    """
+
+    names: list[str] = []
+    scenario: str = ""
+    seed: int = 0
+    source: Source = "simulator"
+    began: Time = 0.0
+    records: list[Record] = []
+    speed: Annotated[float, Meta(ge=1.0, le=1e6)] = 1.0
+    versions: dict[str, str] = {}
+    system: str = ""
+
+    def add(self, record: Record) -> None:
+        self.records.append(record)
+
+    def of(self, kind: type[R]) -> list[R]:
+        return [record for record in self.records if isinstance(record, kind)]
+
+    def digest(self) -> str:
+        """A hash of all view changes. For a simulated run it depends only on the scenario and the seed."""
+        lines = (
+            f"{seen.at:.6f} {seen.observer} {seen.subject} {seen.status} {seen.suspected} {seen.incarnation}\n"
+            for seen in self.of(Seen)
+        )
+        return blake2b("".join(lines).encode(errors="surrogatepass"), digest_size=8).hexdigest()
+
+    def header(self) -> dict[str, object]:
+        """The content of the file's first line."""
+        header: dict[str, object] = {
+            "moot-history": FORMAT,
+            "scenario": self.scenario,
+            "seed": self.seed,
+            "source": self.source,
+            "names": self.names,
+        }
+        if self.began:
+            header["began"] = self.began
+        if self.speed != 1:
+            header["speed"] = self.speed
+        if self.versions:
+            header["versions"] = self.versions
+        if self.system:
+            header["system"] = self.system
+        return header
+
+    def dump(self) -> Iterator[str]:
+        """Yield the lines of the history file, without trailing newlines."""
+        yield json.dumps(self.header())
+        yield from map(encode_record, self.records)
+
+
+class Display(Struct, omit_defaults=True):
+    """An operation or goal as the live page shows it.
+
+    `parts` is `text` in pieces, in which each long list of names is a tuple, so that the page can abbreviate it. It
+    is empty if there is no such list. `names` are the agents that an operation mentions, `undo` is the text of its
+    inverse, and `reply` is its result. `changes_processes` says whether it can start, pause, resume or end agents.
+    """
+
+    text: str
+    parts: list[str | Selector] = []
+    names: list[str] = []
+    undo: str = ""
+    reply: str = ""
+    changes_processes: bool = False
+
+
+def _display(record: Record) -> Display | None:
+    if isinstance(record, Waited):
+        return Display(format_goal(record.goal))
+    if not isinstance(record, Command | FaultBegan | FaultEnded):
+        return None
+    operation = record.operation
+    display = Display(format_operation(operation), _parts(operation), names_in(operation))
+    display.changes_processes = isinstance(operation, ProcessOperation | Add | Leave | Clear)
+    if undo := inverse(operation):
+        display.undo = format_operation(undo)
+    if isinstance(record, Command) and record.reply is not None:
+        display.reply = str(record.reply)
+    return display
+
+
+def _parts(operation: Operation) -> list[str | Selector]:
+    parts: list[str | Selector] = []
+    rest = format_operation(operation)
+    for selector in selectors_in(operation):
+        if len(selector) >= _LONG_LIST:
+            before, _, rest = rest.partition(format_selector(selector))
+            parts += [before, selector]
+    return [*parts, rest] if parts else []
+
+
+def encode_record(record: Record) -> str:
+    """Encode a record as one line of ASCII. Times are rounded to microseconds."""
+    # drop default values by hand, because msgspec's omit_defaults compares floats by identity
+    defaults = dict(zip(reversed(record.__struct_fields__), reversed(record.__struct_defaults__), strict=False))
+    fields = {
+        key: round(value, 6) if isinstance(value, float) else value
+        for key, value in to_builtins(record).items()
+        if getattr(record, key, value) != defaults.get(key)
+    }
+    if display := _display(record):
+        fields["display"] = to_builtins(display)
+    return json.dumps(fields, separators=(",", ":"))
+
+
+def decode_record(line: str | bytes) -> Record:
+    """Parse one line into a record. Raises ConfigError."""
+    fields = _object(line)
+    fields.pop("display", None)
+    try:
+        record: Record = convert(fields, Record)
+    except ValidationError as error:
+        raise ConfigError(str(error)) from None
+    return record
+
+
+def load(lines: Iterable[str]) -> History:
+    """Parse the lines of a history file. Raises ConfigError with the number of the invalid line."""
+    remaining = iter(lines)
+    history = _decode_header(next(remaining, ""))
+    for number, line in enumerate(remaining, 2):
+        try:
+            history.add(decode_record(line))
+        except ConfigError as error:
+            raise ConfigError(f"line {number}: {error}") from None
+    return history
+
+
+def _decode_header(line: str) -> History:
+    try:
+        fields = _object(line)
+    except ConfigError:
+        fields = {}
+    if "moot-history" not in fields:
+        raise ConfigError("line 1: not a history header")
+    if fields["moot-history"] != FORMAT:
+        raise ConfigError("line 1: another version of moot wrote this history; run the scenario again")
+    try:
+        return convert(fields, History)
+    except ValidationError as error:
+        raise ConfigError(f"line 1: {error}") from None
+
+
+def _object(line: str | bytes) -> dict[str, object]:
+    try:  # use json, because msgspec rejects the lone surrogates that represent non-UTF-8 bytes in names
+        fields = json.loads(line)
+    except (ValueError, RecursionError):
+        raise ConfigError("not JSON") from None
+    if not isinstance(fields, dict):
+        raise ConfigError("not a JSON object")
+    return fields

@@ -1,0 +1,112 @@
+"""Conditions that a step can wait for, such as `agreed`, `3 failed`, `groups 2` and `state=ok`."""
+
+import re
+from typing import TypeAlias, assert_never
+
+from msgspec import Struct
+
+from moot.gossip.errors import ConfigError
+from moot.lab.language.selectors import ALL, LEADER, Selector, format_selector, parse_selector, value_names
+from moot.lab.language.views import Status
+
+NO_VIEWS = "goals need a member list, which no member reports; add [members] to the recipe"
+_CONDITION = re.compile(r"([\w.-]+)=(.*)")
+
+
+class _Goal(Struct, frozen=True, tag_field="kind", forbid_unknown_fields=True): ...
+
+
+class Agreed(_Goal, frozen=True, tag="agreed"):
+    """Every running agent sees all running agents, and no other agents, as alive.
+
+    A member without a process must be gone, so not even `leaving`. The agents also agree on which external members
+    are alive. Those are members that the cluster did not start. An entry does not count as alive if it has a wrong
+    address, or has been under suspicion for `SUSPICION_MAX`.
+
+    In all goals, a client that sends heartbeats counts only in the views of a connected majority of the servers.
+    """
+
+
+class Groups(_Goal, frozen=True, tag="groups"):
+    """The running agents form this many pools, each of which has agreed."""
+
+    count: int
+
+
+class HasStatus(_Goal, frozen=True, tag="status"):
+    """Every running agent sees these members with this status. In text, `Status.NONE` is written as `gone`.
+
+    The kinds of "gone" that a program has can stand in for each other; see `Coverage.equivalents`.
+    """
+
+    members: Selector
+    status: Status
+
+
+class HasValue(_Goal, frozen=True, tag="value"):
+    """These members report this value. `ALL` means the running members whose program has a value with this name."""
+
+    members: Selector
+    name: str
+    value: str
+
+
+class HasLeader(_Goal, frozen=True, tag="leader"):
+    """A connected majority of the servers reports the same running member as its `leader`, and can reach it.
+
+    Majorities are those of the checker `same-value`: servers that are down count too, and each pool needs its own.
+    """
+
+
+MemberGoal: TypeAlias = HasStatus | HasValue
+ValueGoal: TypeAlias = HasValue | HasLeader
+Goal: TypeAlias = Agreed | Groups | HasStatus | HasValue | HasLeader
+
+
+def value_name_of(goal: ValueGoal) -> str:
+    return goal.name if isinstance(goal, HasValue) else LEADER
+
+
+def parse_goal(text: str) -> Goal:
+    """Raises ConfigError if the text is not a goal."""
+    match text.split():
+        case ["agreed"]:
+            return Agreed()
+        case ["leader"]:
+            return HasLeader()
+        case ["groups", count] if re.fullmatch("[1-9][0-9]{0,4}", count):
+            return Groups(int(count))
+        case [members, "alive" | "failed" | "left" as status]:
+            return HasStatus(_parse_members(members), Status(status))
+        case [members, "gone"]:
+            return HasStatus(_parse_members(members), Status.NONE)
+        case [condition] if found := _CONDITION.fullmatch(condition):
+            return HasValue(ALL, found[1], found[2])
+        case [members, condition] if found := _CONDITION.fullmatch(condition):
+            return HasValue(_parse_members(members), found[1], found[2])
+        case _:
+            forms = "agreed, NAME alive|failed|left|gone, groups N, leader, or [MEMBERS] KEY=VALUE"
+            raise ConfigError(f"{text!r} is not a goal; write {forms}")
+
+
+def _parse_members(text: str) -> Selector:
+    members = parse_selector(text)
+    if value_names([members]):
+        raise ConfigError(f"a goal cannot select `{text}`, because values change during the wait; name the members")
+    return members
+
+
+def format_goal(goal: Goal) -> str:
+    match goal:
+        case Agreed():
+            return "agreed"
+        case Groups(count):
+            return f"groups {count}"
+        case HasStatus(members, status):
+            return f"{format_selector(members)} {'gone' if status is Status.NONE else status}"
+        case HasValue(members, name, value):
+            return f"{name}={value}" if members == ALL else f"{format_selector(members)} {name}={value}"
+        case HasLeader():
+            return LEADER
+        case _:
+            assert_never(goal)

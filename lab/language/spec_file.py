@@ -1,0 +1,117 @@
+"""The `[cluster]` table, which is the same in cluster files, in scenarios and in the arguments of test fixtures.
+
+```toml
+[cluster]
+profile = "lan"
+
+[[cluster.group]]        # members eu-1 to eu-3
+name = "eu"
+size = 3
+region = "eu"
+config = "eu.hcl"
+
+[[cluster.group]]
+name = "ring"
+size = 2
+program = "ring.toml"    # relative to this file
+```
+"""
+
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import TypeAlias
+
+from msgspec.structs import fields, replace
+
+from moot.lab.language.operations import Add, Operation, Restart
+from moot.lab.language.selectors import format_selector, parse_selector
+from moot.lab.language.spec import SETTING_TYPES, ClusterSpec, Group, build_spec, is_recipe_file
+from moot.lab.language.toml import (
+    Mistake,
+    Reader,
+    TomlValue,
+    each,
+    errors_at,
+    parsed,
+    read_file,
+    read_strings,
+    table_of,
+)
+
+Build: TypeAlias = Callable[..., ClusterSpec]
+"""`build_spec`, or a function that calls it."""
+
+
+def load_cluster(text: str, path: str, build: Build) -> ClusterSpec:
+    """Parse the `[cluster]` table of a cluster file, or of a scenario with its defaults. Raises ConfigError."""
+
+    def read(file: TomlValue) -> ClusterSpec:
+        tables = file.table()
+        if "cluster" not in tables:
+            raise Mistake((), "needs a [cluster] table")
+        is_scenario = "name" in tables
+        return read_cluster(tables["cluster"], Path(path).parent, build_spec if is_scenario else build)
+
+    return read_file(text, path, read)
+
+
+def read_cluster(table: TomlValue, folder: Path, build: Build = build_spec) -> ClusterSpec:
+    """Read a `[cluster]` table, whose paths are relative to `folder`. Raises Mistake."""
+    paths = {
+        "program": parsed(lambda program: locate_program(program, folder)),
+        "binary": parsed(partial(_located, folder=folder)),
+        "config": parsed(partial(_located, folder=folder)),
+    }
+    readers: dict[str, Reader] = {
+        **paths,
+        "group": each(lambda group: group.struct(Group, **paths)),
+        "keys": read_strings,
+        "islands": each(parsed(parse_selector)),
+        "labels": read_strings,
+        "settings": lambda settings: settings.typed_table(SETTING_TYPES),
+    }
+    types = {info.encode_name: info.type for info in (*fields(Group), *fields(ClusterSpec))}
+    types["prefix"] = types.pop("name")
+    given = {
+        "groups" if key == "group" else key: readers[key](value) if key in readers else value.convert(types[key])
+        for key, value in table.table(types).items()
+    }
+    with errors_at(table.place):
+        return build(**given)
+
+
+def locate_program(program: str, folder: Path = Path()) -> str:
+    """Make the path of a recipe absolute. The name of a program stays as it is."""
+    return str((folder / program).absolute()) if is_recipe_file(program) else program
+
+
+def locate_paths(operation: Operation, folder: Path = Path()) -> Operation:
+    """Make the paths in `add 1 ring.toml config ring.conf` absolute; the supervisor has another working directory."""
+    if isinstance(operation, Add) and operation.program is not None:
+        operation = replace(operation, program=locate_program(operation.program, folder))
+    if isinstance(operation, Restart) and operation.binary is not None:
+        operation = replace(operation, binary=_located(operation.binary, folder))
+    if isinstance(operation, Add | Restart) and operation.config is not None:
+        operation = replace(operation, config=_located(operation.config, folder))
+    return operation
+
+
+def _located(path: str, folder: Path) -> str:
+    return str((folder / path).absolute())
+
+
+def cluster_table(spec: ClusterSpec) -> dict[str, object]:
+    """The inverse of `read_cluster`. Keys with a scenario's default values are omitted."""
+    table = table_of(spec)
+    if spec.islands:
+        table["islands"] = [format_selector(island) for island in spec.islands]
+    del table["group"]
+    first, *others = spec.groups
+    if others or first.tags:
+        return {**table, "group": [table_of(group) for group in spec.groups]}
+    short = {"size": first.size, "prefix": first.name, **table_of(first)}
+    del short["name"]
+    if first.name == "moot":
+        del short["prefix"]
+    return short | table

@@ -1,0 +1,1 @@
+"""The files that describe finished runs: pages, `summary.md` and JUnit XML."""

@@ -1,0 +1,293 @@
+"""Lab reports: a page for each run, an index, a summary, and JUnit XML for CI."""
+
+import json
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+from html import escape
+from pathlib import Path
+from typing import Final
+from xml.etree import ElementTree as Xml
+
+from moot.gossip.errors import ConfigError
+from moot.gossip.text import printable
+from moot.lab.checks.registry import CHECKERS
+from moot.lab.checks.results import INCONCLUSIVE, Conclusion, Result
+from moot.lab.checks.verdicts import Outcome, Verdict, took
+from moot.lab.history.history import History
+from moot.lab.language.scenario import Expect
+from moot.lab.page.bundle import one_file
+from moot.lab.page.commentary import notes_on
+from moot.lab.page.logs import log_records
+from moot.lab.report.summary import Reported, command_lines, setup_of, summary
+from moot.lab.report.violation import locate
+from moot.lab.runs.headlines import format_tally, headline_of, known_problem
+from moot.lab.runs.library import run_names
+from moot.lab.runs.scenario_file import dump
+
+EVIDENCE_MAX: Final = 5
+TABLE: Final = """<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<meta name="color-scheme" content="light dark">
+<title>Runs · moot</title>
+<style>
+body {{ font-family: system-ui, sans-serif }}
+table {{ border-collapse: collapse }}
+.good {{ background: #2a24 }}
+.bad {{ background: #e226 }}
+.open {{ background: #ea06 }}
+</style>
+<h1>{title}</h1>
+<table border="1" cellpadding="6">
+<tr><th>Run<th>Result<th>Reason
+{rows}
+</table>
+"""
+NOT_XML: Final = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+MARKS: Final = {
+    Conclusion.PASSED: "good",
+    Conclusion.VIOLATED_AS_EXPECTED: "bad",
+    Conclusion.FAILED: "bad",
+    Conclusion.INCONCLUSIVE: "open",
+    Conclusion.SKIPPED: "none",
+}
+"""The CSS class that gives a conclusion its colour."""
+
+
+def write_report(runs: Sequence[Result], directory: Path) -> Path:
+    """Write a report into a folder, creating it if necessary, and return the page to open. Raises ConfigError."""
+    names = run_names((result.scenario.name, result.history.source, result.history.seed) for result in runs)
+    replays = [_replay(result, directory / f"{name}.toml") for result, name in zip(runs, names, strict=True)]
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        (directory / "junit.xml").write_bytes(_junit(runs, replays))
+        reported = [
+            Reported.of(result, _replay(result, Path(f"{name}.toml")))
+            for result, name in zip(runs, names, strict=True)
+        ]
+        _write(directory / "summary.md", summary(reported))
+        for run, name, replay in zip(reported, names, replays, strict=True):
+            result = run.result
+            _write(directory / f"{name}.toml", dump(result.scenario))
+            if _has_page(result):
+                lines = _lines(run)
+                _write(directory / f"{name}.jsonl", "".join(f"{line}\n" for line in lines))
+                shown = [*lines, *notes_on(result.history), *log_records(result.history.began, result.logs)]
+                title = printable(result.scenario.name)
+                _write(directory / f"{name}.html", one_file(shown, title, _verdicts(result, replay)))
+            else:  # an earlier report in this folder may have them
+                (directory / f"{name}.jsonl").unlink(missing_ok=True)
+                (directory / f"{name}.html").unlink(missing_ok=True)
+        if len(runs) == 1 and _has_page(runs[0]):
+            return directory / f"{names[0]}.html"
+        _write(directory / "index.html", _table(runs, names))
+    except OSError as error:
+        raise ConfigError(f"cannot write the report: {error.filename}: {error.strerror}") from None
+    return directory / "index.html"
+
+
+def _lines(run: Reported) -> list[str]:
+    """The lines of a run's history. The header also has the headline and the mentions, for `moot ui` too."""
+    result = run.result
+    _, *records = result.history.dump()
+    headline = headline_of(result)
+    shown = {
+        "mark": MARKS[headline.conclusion],
+        "summary": headline.conclusion.capitalize(),
+        "details": printable(headline.reason),
+        "link": headline.link,
+        "violation": locate(headline.evidence, result.history)._asdict() if headline.evidence else None,
+    }
+    mentions = [line._asdict() | {"text": run.redaction.hide(line.text)} for line in run.mentions]
+    additions = {"headline": shown, "mentions": mentions}
+    return [json.dumps(result.history.header() | additions), *records]
+
+
+def _has_page(result: Result) -> bool:
+    return result.is_aborted or not (result.error or result.skip_reason)
+
+
+def _write(path: Path, text: str) -> None:
+    path.write_text(text, encoding="utf-8", errors="backslashreplace")
+
+
+def _replay(result: Result, scenario: Path) -> str:
+    """The command that repeats a run."""
+    command = ["moot", "lab", "run", str(scenario), "--seed", str(result.history.seed)]
+    if result.history.source == "simulator":
+        command.append("--sim")
+    if result.history.speed != 1:
+        command += ["--speed", f"{result.history.speed:g}"]
+    return shlex.join(command)
+
+
+def _verdicts(result: Result, replay: str) -> str:
+    """The verdicts of a run as HTML. Each piece of evidence links to its moment in the timeline."""
+    judged = sorted(result.verdicts, key=lambda pair: (not result.is_failure(*pair), not _is_marked(result, *pair)))
+    headline = headline_of(result)
+    notes = [f"Omitted: {operation}." for operation in result.omitted]
+    if result.is_aborted:
+        notes.append(f"Not finished: {result.error.splitlines()[0]}")
+    return f"""<section id="verdicts" aria-labelledby="verdicts-title">
+<h1 id="verdicts-title">{_text(str(headline))}</h1>
+<ul>{"".join(_verdict(result, *pair) for pair in judged)}</ul>
+<div><p>{_text(result.scenario.story)}</p>{"".join(f"<p>{_text(note)}</p>" for note in notes)}
+{_setup(result.history, replay)}</div>
+</section>"""
+
+
+def _setup(history: History, replay: str) -> str:
+    facts = "".join(f"<dt>{_text(label)}</dt><dd>{_text(value)}</dd>" for label, value in setup_of(history))
+    setup = f"<dl>{facts}<dt>To repeat</dt><dd><code>{_text(replay)}</code></dd></dl>"
+    if commands := "".join(f"<p><code>{_text(line)}</code></p>" for line in command_lines(history)):
+        setup += f"<details><summary><small>The members' command lines</small></summary>{commands}</details>"
+    return setup
+
+
+def _is_marked(result: Result, expect: Expect, verdict: Verdict) -> bool:
+    return result.is_failure(expect, verdict) or verdict.outcome in (Outcome.VIOLATED, *INCONCLUSIVE)
+
+
+def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
+    words = _text(verdict.in_full)
+    note = " The scenario expects a violation." if expect.verdict == "violated" else ""
+    mark = ' class="wrong"' if _is_marked(result, expect, verdict) else ""
+    evidence = [
+        f'<li><a href="#t={piece.at:.6f}">{_clock(piece.at)}</a> {_with_code(piece.text)}</li>'
+        for piece in verdict.evidence[:EVIDENCE_MAX]
+    ]
+    more = max(verdict.evidence_count, len(verdict.evidence)) - len(evidence)
+    if more > 0:
+        evidence.append(f"<li>and {more} more</li>")
+    # the summary of a user's checker may begin with a name
+    sentence = f"{words}." if expect.is_own else f"{words[:1].upper()}{words[1:]}."
+    conclusion = _conclusion(result, expect, verdict)
+    return (
+        f'<li title="{_text(verdict.description)}"><b{mark}>{_text(expect.name)}: {conclusion}</b> '
+        f"<small>{_text(_bounds(expect))}</small><p>{sentence}{note}</p><ul>{''.join(evidence)}</ul></li>"
+    )
+
+
+def _conclusion(result: Result, expect: Expect, verdict: Verdict) -> str:
+    """A checker's outcome in the words for a whole run."""
+    if result.is_failure(expect, verdict):
+        return Conclusion.FAILED
+    if verdict.outcome in INCONCLUSIVE:
+        return Conclusion.INCONCLUSIVE
+    if verdict.outcome is Outcome.VIOLATED:
+        return Conclusion.VIOLATED_AS_EXPECTED
+    return Conclusion.PASSED if verdict.outcome is Outcome.HOLDS else verdict.outcome
+
+
+def _bounds(expect: Expect) -> str:
+    """Text such as `within 90s`."""
+    durations = CHECKERS[expect.check]().durations() if expect.check in CHECKERS else {}
+    return ", ".join(
+        f"{name} {took(value) if name in durations and isinstance(value, int | float) else value}"
+        for name, value in expect.bounds.items()
+    )
+
+
+def _clock(seconds: float) -> str:
+    """A time such as `2:16.4` or `1:02:03.0`, as `clock` in format.js writes it."""
+    minutes, rest = divmod(round(seconds, 1), 60)
+    hours, minutes = divmod(int(minutes), 60)
+    return f"{hours}:{minutes:02}:{rest:04.1f}" if hours else f"{minutes}:{rest:04.1f}"
+
+
+def _table(runs: Sequence[Result], names: Sequence[str]) -> str:
+    rows = []
+    for result, name in zip(runs, names, strict=True):
+        link = f'<a href="{name}.html">{_text(str(result))}</a>' if _has_page(result) else _text(str(result))
+        headline = headline_of(result)
+        reason = _text(
+            result.error if headline.conclusion is Conclusion.INCONCLUSIVE and result.error else headline.reason
+        )
+        if headline.link:
+            reason += f' <a href="{_text(headline.link)}">Similar symptom</a>'
+        rows.append(f'<tr><td>{link}<td class="{MARKS[headline.conclusion]}">{headline.conclusion}<td>{reason}')
+    return TABLE.format(title=format_tally(runs), rows="\n".join(rows))
+
+
+def _text(text: str) -> str:
+    return escape(printable(" ".join(text.split())))
+
+
+def _with_code(text: str) -> str:
+    """Like `_text`, but words between backticks become code."""
+    return re.sub("`([^`]+)`", r"<code>\1</code>", _text(text))
+
+
+# JUnit XML
+
+
+def _junit(runs: Sequence[Result], replays: Sequence[str]) -> bytes:
+    """JUnit XML with a test suite per run and a test case per checker. An unknown outcome counts as an error."""
+    root = Xml.Element("testsuites", name="moot")
+    for result, replay in zip(runs, replays, strict=True):
+        title = f"{result.scenario.name} ({result.history.source}, {result.conditions})"
+        suite = Xml.SubElement(root, "testsuite", name=_clean(title))
+        for case in _cases(result, replay):
+            case.set("classname", _clean(f"moot.{result.history.source}.{result.scenario.name}".replace(" ", "-")))
+            suite.append(case)
+        _count(suite)
+    _count(root)
+    Xml.indent(root)
+    return f'<?xml version="1.0" encoding="utf-8"?>\n{Xml.tostring(root, encoding="unicode")}\n'.encode()
+
+
+def _cases(result: Result, replay: str) -> Iterator[Xml.Element]:
+    if result.skip_reason:
+        yield _case("run", "skipped", result.skip_reason, [])
+    if result.error:
+        yield _case(
+            "run", "failure" if result.crash else "error", result.error.splitlines()[0], [result.error, replay]
+        )
+    for number, operation in enumerate(result.omitted, 1):
+        yield _case(f"optional operation {number}", "skipped", operation, [])
+    names: list[str] = []
+    for expect, verdict in result.verdicts:
+        name = " ".join([expect.name, *(f"{key}={value}" for key, value in expect.bounds.items())])
+        names.append(name)
+        if names.count(name) > 1:  # a scenario may repeat an expectation
+            name += f" #{names.count(name)}"
+        if verdict.outcome is Outcome.NOT_APPLICABLE:
+            yield _case(name, "skipped", f"not applicable: {verdict.summary}", [])
+        elif verdict.outcome in INCONCLUSIVE or result.is_failure(expect, verdict):
+            lines = [f"expected: {expect.verdict}", *_evidence(verdict), f"replay: {replay}"]
+            if problem := known_problem(result, expect, verdict):
+                lines.append(f"similar symptom: {problem.link}")
+            yield _case(name, "error" if verdict.outcome in INCONCLUSIVE else "failure", verdict.summary, lines)
+        elif verdict.outcome is Outcome.VIOLATED:  # as pytest reports an expected failure
+            yield _case(name, "skipped", f"violated as expected: {verdict.summary}", _evidence(verdict))
+        else:
+            yield _case(name, "system-out", "", [verdict.in_full, *_evidence(verdict)])
+    if result.outcome is Outcome.NOT_APPLICABLE and not result.skip_reason:
+        yield _case("run", "error", headline_of(result).reason, [replay])
+
+
+def _case(name: str, kind: str, message: str, lines: Sequence[str]) -> Xml.Element:
+    case = Xml.Element("testcase", name=_clean(name), time="0")
+    child = Xml.SubElement(case, kind, {"message": _clean(message)} if message else {})
+    child.text = _clean("\n".join(lines))
+    return case
+
+
+def _evidence(verdict: Verdict) -> list[str]:
+    lines = [f"{took(piece.at)}: {piece.text}" for piece in verdict.evidence]
+    more = verdict.evidence_count - len(lines)
+    if more > 0:
+        lines.append(f"and {more} more")
+    return lines
+
+
+def _count(element: Xml.Element) -> None:
+    """Set the element's `tests`, `failures`, `errors` and `skipped` counts."""
+    for name, tag in {"tests": "testcase", "failures": "failure", "errors": "error", "skipped": "skipped"}.items():
+        element.set(name, str(len(list(element.iter(tag)))))
+
+
+def _clean(text: str) -> str:
+    return NOT_XML.sub("\ufffd", text)

@@ -1,0 +1,56 @@
+"""The place of a run's violation in its report: when it happened, and between which members."""
+
+from typing import Final, NamedTuple
+
+from moot.lab.checks.verdicts import Evidence
+from moot.lab.history.history import History
+from moot.lab.history.records import FaultBegan, FaultEnded, Life, Seen
+from moot.lab.history.symptoms import Claim, Symptom
+from moot.lab.language.views import Status
+
+_VIEW_CLAIMS: Final = frozenset({*map(Claim.of, Status), Claim.SUSPECT, Claim.OLD_ADDRESS, Claim.WRONG_ADDRESS})
+
+
+class Violation(NamedTuple):
+    """The checker found the violation at time `at`. `members` are the names in its symptom, with the observer first.
+
+    If a view is wrong, `since` and `until` enclose the period in which neither that view, nor the two members'
+    processes, nor the faults changed. Otherwise both equal `at`.
+    """
+
+    at: float
+    since: float
+    until: float
+    members: tuple[str, ...] = ()
+    is_view: bool = False
+
+
+def locate(evidence: Evidence, history: History) -> Violation:
+    at, symptom = round(evidence.at, 6), evidence.symptom  # times are rounded as in the history's file
+    if symptom is None:
+        return Violation(at, at, at)
+    members = (symptom.observer, symptom.subject)
+    if not symptom.observer or symptom.claim not in _VIEW_CLAIMS:
+        return Violation(at, at, at, members)
+    changes = [round(time, 6) for time in _changes(history, symptom)]
+    since = max((time for time in changes if time <= at), default=0.0)
+    until = min((time for time in changes if time > at), default=max(at, history.records[-1].at))
+    return Violation(at, since, until, members, is_view=True)
+
+
+def _changes(history: History, symptom: Symptom) -> list[float]:
+    members = (symptom.observer, symptom.subject)
+    times = []
+    last_view = None
+    for record in history.records:
+        match record:
+            case Seen() if (record.observer, record.subject) == members:
+                view = (record.status, record.suspected, record.address)
+                if view != last_view:
+                    times.append(record.at)
+                last_view = view
+            case Life() if record.agent in members:
+                times.append(record.at)
+            case FaultBegan() | FaultEnded():
+                times.append(record.at)
+    return times

@@ -1,0 +1,129 @@
+"""Describes a wrong entry in a member list, with a sentence and a table."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final, Self
+
+from moot.gossip.text import natural
+from moot.lab.checks.verdicts import Evidence
+from moot.lab.history.records import Waited
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.views import GONE, Status
+from moot.lab.world.epochs import Epoch, Epochs
+from moot.lab.world.world import World
+
+ROWS_MAX: Final = 12
+_ADDRESS_CLAIMS: Final = (Claim.OLD_ADDRESS, Claim.WRONG_ADDRESS)
+_LIST_CLAIMS: Final = (*map(Claim.of, Status), Claim.SUSPECT, *_ADDRESS_CLAIMS)
+_SUBJECTS: Final[Mapping[Truth, tuple[str, frozenset[Status]]]] = {
+    Truth.RUNNING: ("a running {}", frozenset({Status.ALIVE})),
+    Truth.PAUSED: ("a paused {}", GONE),
+    Truth.UNREACHABLE: ("an unreachable {}", GONE),
+    Truth.DEAD: ("a dead {}", GONE),
+    Truth.LEFT: ("a {} that has left", frozenset({Status.LEFT, Status.NONE})),
+    Truth.PRUNED: ("a pruned {}", frozenset({Status.NONE})),
+    Truth.NONEXISTENT: ("a {} that never existed", frozenset({Status.NONE})),
+}
+"""The words for a member in each state, and the statuses that are right for it."""
+
+
+def role_of(world: World, name: str) -> str:
+    """`server`, `client`, or `member` if the program has no roles."""
+    return (name in world.latest and world.latest[name].start.role) or "member"
+
+
+@dataclass(frozen=True)
+class WrongView:
+    world: World
+    symptom: Symptom
+    at: float
+
+    @classmethod
+    def of(cls, world: World, evidence: Evidence | None) -> Self | None:
+        """None unless the evidence is about an entry in a member list. An entry that misses a goal can be right."""
+        if evidence is None or (symptom := evidence.symptom) is None or isinstance(evidence.record, Waited):
+            return None
+        is_entry = symptom.claim in _LIST_CLAIMS and symptom.truth in _SUBJECTS and symptom.observer in world.by_agent
+        return cls(world, symptom, evidence.at) if is_entry else None
+
+    @property
+    def title(self) -> str:
+        """A sentence such as `a server sees a running client as leaving`."""
+        observer, subject = role_of(self.world, self.symptom.observer), role_of(self.world, self.symptom.subject)
+        return self.symptom.claim.sentence(f"a {observer}", _SUBJECTS[self.symptom.truth][0].format(subject))
+
+    @property
+    def sentence(self) -> str:
+        """A sentence such as `a sees c as leaving, although c is running`."""
+        claim, subject = self.symptom.claim, self.symptom.subject
+        return f"{claim.sentence(self.symptom.observer, subject)}, although {subject} {self.symptom.truth.predicate}"
+
+    @property
+    def outcome(self) -> str:
+        """A sentence that says how long the entry lasted."""
+        observer, subject = self.symptom.observer, self.symptom.subject
+        wrong = self._entry(observer, subject, self.at)
+        for seen in self.world.claims.changes(observer, subject):
+            if seen.at > self.at and (entry := self._entry(observer, subject, seen.at)) != wrong:
+                return f"At {seen.at:.1f} s, this entry changed to: {entry}."
+        return f"The entry was unchanged when the run ended at {self.world.end:.1f} s."
+
+    def table(self) -> list[list[str]]:
+        """A heading, and a row for each member: the wrong list beside a right one, or beside the expected entry."""
+        observer, subject = self.symptom.observer, self.symptom.subject
+        others = sorted(self.world.by_member.keys() - {subject}, key=natural)[: ROWS_MAX - 1]
+        witness = self._witness(others)
+        rows = [
+            ["Member", f"Wrong: the list of {observer}", f"Right: the list of {witness}" if witness else "Expected"]
+        ]
+        for member in sorted([subject, *others], key=natural):
+            listed = self._entry(observer, member, self.at)
+            right = self._entry(witness, member, self.at) if witness else ""
+            if member == subject:
+                listed += " (wrong)"
+                right = right or self._expected()
+            name = f"{member} ({role_of(self.world, member)})".removesuffix(" (member)")
+            rows.append([name, listed, right])
+        return rows
+
+    def _witness(self, others: Sequence[str]) -> str | None:
+        """A member whose list is right about the subject and the `others`. The subject's own is the last choice."""
+        observer, subject = self.symptom.observer, self.symptom.subject
+        wrong = self._entry(observer, subject, self.at)
+        for name in sorted(self.world.by_agent, key=lambda name: name == subject):
+            process = self.world.process_at(name, self.at)
+            if process is None or process.is_paused(self.at) or not self.world.claims.current(name):
+                continue
+            seen = self.world.view(name, subject, self.at)
+            is_misplaced = self.symptom.claim in _ADDRESS_CLAIMS and self.world.misplacement(seen, self.at)
+            is_right = seen.status in _SUBJECTS[self.symptom.truth][1] and not (is_misplaced or seen.suspected)
+            if is_right and self._entry(name, subject, self.at) != wrong and self._is_right_about(name, others):
+                return name
+        return None
+
+    def _is_right_about(self, observer: str, members: Sequence[str]) -> bool:
+        """Whether an observer lists exactly those of the members as alive that it can reach."""
+        epoch = self._epoch
+        reached = epoch.links.connected_to([observer], epoch.awake & epoch.pool_of(observer))
+        return all(self.world.is_in_touch(observer, member, self.at) == (member in reached) for member in members)
+
+    @cached_property
+    def _epoch(self) -> Epoch:
+        return Epochs(self.world).at(self.at)
+
+    def _expected(self) -> str:
+        if self.symptom.claim in _ADDRESS_CLAIMS:
+            return "alive at its current address"
+        statuses = _SUBJECTS[self.symptom.truth][1]
+        return " or ".join(_word(status) for status in Status if status in statuses)
+
+    def _entry(self, observer: str, member: str, at: float) -> str:
+        seen = self.world.view(observer, member, at)
+        address = f" at {seen.address}" if self.symptom.claim in _ADDRESS_CLAIMS and seen.address else ""
+        suspicion = ", suspected" if seen.suspected else ""
+        return f"{_word(seen.status)}{address}{suspicion}"
+
+
+def _word(status: Status) -> str:
+    return "not listed" if status is Status.NONE else status

@@ -1,0 +1,209 @@
+"""Names the operation, fault or exit that can have led to each claim.
+
+Being the latest operation is not enough. An accusation belongs to the cause of a rumour that explains it, and a
+return to the end of such a cause. A missing majority can excuse a claim, but is no trigger.
+"""
+
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator
+from functools import cached_property
+from itertools import dropwhile, islice
+from math import inf
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+from moot.gossip.faults.model import FORGED_NAMES
+from moot.lab.history.records import RESOLUTION, EventDelivered, Refuted, Seen
+from moot.lab.language import operations as op
+from moot.lab.language.selectors import original_of
+from moot.lab.language.views import Status
+from moot.lab.world.epochs import Epochs
+from moot.lab.world.rumours import ALWAYS_EXCUSING, Cause, Doubt, Rumour, Rumours
+from moot.lab.world.world import World
+
+SPREADING: Final = 4.0
+"""For how many seconds news may be on its way."""
+_EXPLAINING: Final = ALWAYS_EXCUSING | {Doubt.AILMENT, Doubt.NOISE}
+_TIME: Final = attrgetter("at")
+
+
+class Trigger(NamedTuple):
+    """At time `at`, a request was sent, a fault began or ended, or the process of an agent changed."""
+
+    at: float
+    about: op.Operation | str
+    """The request, the fault, or the agent."""
+
+
+class Causes:
+    """The triggers of a world's claims. Each method returns None if no trigger explains a claim.
+
+    The facts must not change while this is in use.
+    """
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._rumours = Rumours(world, Epochs(world, shortest=0.0))
+
+    def of_view(self, seen: Seen) -> Trigger | None:
+        """The trigger of a change in a member list. The world must keep the past of its claims."""
+        if seen.observer not in self._world.by_agent:
+            return None
+        if seen.subject in FORGED_NAMES:
+            return self._of_forgery(seen.at)
+        before = self._states_before(seen)
+        if _is_accusation(seen):
+            return _start_of(self._cause_of_doubt([seen, *before]))
+        return self._of_return(seen, before) if before else self._of_discovery(seen)
+
+    def of_refutation(self, refuted: Refuted) -> Trigger | None:
+        member, at = original_of(refuted.agent), refuted.at
+        rumours = self._rumours.during(member, at - self._world.aftermath, at)
+        cause = _likeliest(rumours, at, {member, refuted.accuser})
+        return _end_of(cause, at) or _start_of(cause)
+
+    def of_event(self, event: EventDelivered) -> Trigger | None:
+        sent = (
+            trigger
+            for trigger in self._triggers
+            if isinstance(trigger.about, op.SendEvent)
+            and (trigger.about.name, trigger.about.payload) == (event.name, event.payload)
+        )
+        return _latest(sent, -inf, event.at) or self._of_forgery(event.at)
+
+    def of_value(self, at: float) -> Trigger | None:
+        """The lab knows nothing about a program's values, so this is the latest trigger that can matter."""
+        earlier = bisect_right(self._disturbing, at + RESOLUTION, key=_TIME)
+        return _latest(self._disturbing[max(0, earlier - 1) : earlier], at - 2 * self._world.aftermath, at)
+
+    def _of_forgery(self, at: float) -> Trigger | None:
+        floods = (Trigger(span.began, fault) for span, fault in self._world.faults if isinstance(fault, op.Flood))
+        return _latest(floods, -inf, at)
+
+    # accusations
+
+    def _states_before(self, seen: Seen) -> list[Seen]:
+        """The earlier states of an entry, newest first, back to the last one that accused nobody.
+
+        They end at the start of the observer's process, whose list was empty.
+        """
+        process = self._world.process_at(seen.observer, seen.at)
+        since = -inf if process is None else process.began
+        changes = self._world.claims.changes(seen.observer, seen.subject)
+        newest_first = reversed(changes[: bisect_right(changes, seen.at, key=_TIME)])
+        states = []
+        for state in islice(dropwhile(lambda each: each is not seen, newest_first), 1, None):
+            if state.at < since or (state.at == since and state.status is Status.NONE):
+                break
+            states.append(state)
+            if not _is_accusation(state):
+                break
+        return states
+
+    def _cause_of_doubt(self, states: list[Seen]) -> Cause | None:
+        """The cause of the newest accusation that has one. `states` are those of one entry, newest first."""
+        alive_at = -inf if _is_accusation(states[-1]) else states[-1].at
+        for seen in filter(_is_accusation, states):
+            rumours = list(self._rumours.explaining(seen, _EXPLAINING, self._world.aftermath))
+            is_departure = seen.status in (Status.LEAVING, Status.LEFT, Status.NONE)
+            cause = self._cause_of_departure(seen, rumours, alive_at) if is_departure else None
+            others = (rumour for rumour in rumours if rumour.doubt is not Doubt.REMOVAL or not is_departure)
+            if cause := cause or _likeliest(others, seen.at, {seen.accuser or seen.observer, seen.subject}):
+                return cause
+        return None
+
+    def _cause_of_departure(self, seen: Seen, rumours: list[Rumour], alive_at: float) -> Cause | None:
+        """The latest silence or removal. A removal counts until the observer has seen the member refute it."""
+        silences = (each for each in rumours if each.doubt is Doubt.SILENCE and each.span.ended >= seen.at)
+        since = min(alive_at, seen.at - SPREADING)
+        removals = (
+            each
+            for each in self._rumours.during(seen.subject, since, seen.at)
+            if each.doubt is Doubt.REMOVAL and each.cause.span.ended >= since
+        )
+        causes = [rumour.cause for rumour in (*removals, *silences)]
+        return max(causes, key=lambda cause: cause.span.began, default=None)
+
+    # returns
+
+    def _of_return(self, seen: Seen, before: list[Seen]) -> Trigger | None:
+        """Unless something has repaired the pool, the member has refuted the accusation."""
+        cause = self._cause_of_doubt(before)
+        since = max(before[0].at - SPREADING, cause.span.began + 2 * RESOLUTION if cause else -inf)
+        repairs = list(self._repairs(seen, with_joins=before[0].status is not Status.ALIVE))
+        return _latest(repairs, since, seen.at) or _end_of(cause, seen.at) or _start_of(cause)
+
+    def _of_discovery(self, seen: Seen) -> Trigger | None:
+        triggers = list(self._repairs(seen, with_joins=True))
+        if sender := self._world.process_at(seen.sender, seen.at):  # a new agent can connect two pools
+            triggers.append(Trigger(sender.began, sender.agent))
+        return _latest(triggers, seen.at - 2 * self._world.aftermath, seen.at)
+
+    def _repairs(self, seen: Seen, *, with_joins: bool) -> Iterator[Trigger]:
+        """Yield everything that can have brought an observer and a member together."""
+        world = self._world
+        for process in (*world.by_member.get(seen.subject, ()), *world.by_agent[seen.observer]):
+            yield Trigger(process.began, process.agent)
+        for rumour in self._rumours.about(seen.subject):
+            is_separation = rumour.doubt in (Doubt.SILENCE, Doubt.CONFUSION) and seen.observer in rumour.origin
+            if is_separation and (end := _end_of(rumour.cause, seen.at)):
+                yield end
+        if with_joins:
+            yield from self._joins
+
+    @cached_property
+    def _joins(self) -> list[Trigger]:
+        return [trigger for trigger in self._triggers if isinstance(trigger.about, op.Join)]
+
+    @cached_property
+    def _disturbing(self) -> list[Trigger]:
+        """The triggers that can change a value. An event or a duplicated message cannot."""
+        return [each for each in self._triggers if not isinstance(each.about, op.SendEvent | op.Duplicate)]
+
+    @cached_property
+    def _triggers(self) -> list[Trigger]:
+        """All triggers in order, without the requests that have failed."""
+        world = self._world
+        requests = (command for command in world.commands if isinstance(command.operation, op.Request))
+        found = [Trigger(request.began, request.operation) for request in requests if not request.error]
+        found += [Trigger(at, fault) for span, fault in world.faults for at in span]
+        for process in world.processes:
+            spans = ((process.began, process.ended), *process.pauses, *process.leaves)
+            found += [Trigger(at, process.agent) for span in spans for at in span]
+        return sorted((trigger for trigger in found if trigger.at < inf), key=_TIME)
+
+
+def _is_accusation(seen: Seen) -> bool:
+    return seen.status is not Status.ALIVE or seen.suspected
+
+
+def _likeliest(rumours: Iterable[Rumour], at: float, involved: set[str]) -> Cause | None:
+    """Prefer a cause that is still in effect, then the most direct kind, then a fault on the `involved` agents.
+
+    A cause stays in effect while its news spreads, but not for longer than it has lasted.
+    """
+
+    def distance(rumour: Rumour) -> tuple[float, int, bool, float]:
+        about = rumour.cause.about
+        named = op.names_in(about) if isinstance(about, op.Fault) else []
+        is_elsewhere = rumour.doubt is Doubt.NOISE and bool(named) and involved.isdisjoint(named)
+        over_at = rumour.span.ended + min(SPREADING, rumour.cause.span.seconds)
+        return max(0.0, at - over_at), rumour.doubt.value, is_elsewhere, -rumour.span.ended
+
+    best = min((rumour for rumour in rumours if rumour.cause.about is not None), key=distance, default=None)
+    return None if best is None else best.cause
+
+
+def _start_of(cause: Cause | None) -> Trigger | None:
+    return None if cause is None or cause.about is None else Trigger(cause.span.began, cause.about)
+
+
+def _end_of(cause: Cause | None, now: float) -> Trigger | None:
+    """The end of a fault or of a state of a process, if that is over. The end of a request triggers nothing."""
+    if cause is None or not isinstance(cause.about, op.Fault | str) or cause.span.ended > now + RESOLUTION:
+        return None
+    return Trigger(cause.span.ended, cause.about)
+
+
+def _latest(triggers: Iterable[Trigger], since: float, until: float) -> Trigger | None:
+    return max((each for each in triggers if since <= each.at <= until + 2 * RESOLUTION), key=_TIME, default=None)

@@ -1,0 +1,160 @@
+"""The claims of each observer about each member."""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Collection, Iterator, Set
+from itertools import pairwise
+from math import inf
+from operator import attrgetter
+from typing import Final
+
+from moot.lab.history.records import Introduced, Seen
+from moot.lab.language.views import Status, View
+from moot.lab.world.processes import Span
+
+_TIME: Final = attrgetter("at")
+
+
+class Claims:
+    """The entries of all member lists over time. Without `keeps_past`, only the latest state of each is known.
+
+    A large pool has millions of entries, so one that has not changed since its introduction takes no memory.
+    """
+
+    def __init__(self, *, keeps_past: bool) -> None:
+        self.listed: set[str] = set()
+        """The members that any observer has listed at some time."""
+        self.suspicions: dict[tuple[str, str], list[tuple[Span, Seen]]] = {}
+        """Each unbroken suspicion and its first record, by observer and member."""
+        self.open_suspicions: dict[tuple[str, str], Seen] = {}
+        """The first records of those that have not ended."""
+        self._keeps_past = keeps_past
+        self._changes: dict[str, dict[str, list[Seen]]] = {}
+        self._introductions: dict[str, Introduced] = {}
+        self._introduced_to: dict[str, frozenset[str]] = {}
+        self._current: dict[str, dict[str, Status]] = {}
+        """The views that `current` has been asked for."""
+        self._snapshots: dict[str, View] = {}
+        self._by_status: dict[str, dict[Status, frozenset[str]]] = {}
+
+    def add(self, seen: Seen) -> None:
+        changes = self._changes.setdefault(seen.observer, {})[seen.subject] = self.changes(
+            seen.observer, seen.subject
+        )
+        before = changes[-1] if changes else None
+        if not self._keeps_past:
+            changes.clear()
+        changes.append(seen)
+        if not seen.continues_suspicion(before):
+            if before is not None and before.suspected:
+                self._end_suspicion(seen)
+            if seen.suspected:
+                self.suspicions.setdefault((seen.observer, seen.subject), []).append((Span(seen.at, inf), seen))
+                self.open_suspicions[seen.observer, seen.subject] = seen
+        self._drop_copies(seen.observer)
+        current = self._current.get(seen.observer, {})
+        if seen.status is Status.NONE:
+            current.pop(seen.subject, None)
+        else:
+            current[seen.subject] = seen.status
+            self.listed.add(seen.subject)
+
+    def _end_suspicion(self, seen: Seen) -> None:
+        pair = seen.observer, seen.subject
+        del self.open_suspicions[pair]
+        if self._keeps_past:
+            span, first = self.suspicions[pair].pop()
+            self.suspicions[pair].append((Span(span.began, seen.at), first))
+        else:
+            del self.suspicions[pair]
+
+    def introduce(self, introduced: Introduced) -> None:
+        self.listed.update(introduced.members)
+        self._introduced_to |= dict.fromkeys(introduced.members, frozenset(introduced.members))
+        for observer in introduced.members:
+            self._introductions[observer] = introduced
+            self._current.pop(observer, None)
+            self._drop_copies(observer)
+
+    def _drop_copies(self, observer: str) -> None:
+        self._snapshots.pop(observer, None)
+        self._by_status.pop(observer, None)
+
+    def forget(self, observer: str, at: float) -> None:
+        """Empty an observer's list, because it has a new process."""
+        for member in list(self.current(observer)):
+            self.add(Seen(at, observer, member, Status.NONE))
+
+    # the present
+
+    def current(self, observer: str) -> View:
+        """The latest status of each member that an observer lists. Later records change the result in place."""
+        if observer not in self._current:
+            introduced = self._introductions.get(observer)
+            view = dict.fromkeys(introduced.members if introduced else (), Status.ALIVE)
+            for member, changes in self._changes.get(observer, {}).items():
+                view[member] = changes[-1].status
+                if view[member] is Status.NONE:
+                    del view[member]
+            self._current[observer] = view
+        return self._current[observer]
+
+    def snapshot(self, observer: str) -> View:
+        """A copy of `current`, which callers share until the list changes."""
+        if observer not in self._snapshots:
+            self._snapshots[observer] = dict(self.current(observer))
+        return self._snapshots[observer]
+
+    def with_status(self, observer: str, status: Status) -> frozenset[str]:
+        """The members to which an observer gives a status now."""
+        known = self._by_status.setdefault(observer, {})
+        if status not in known:
+            known[status] = frozenset(member for member, each in self.current(observer).items() if each is status)
+        return known[status]
+
+    def suspects(self, observer: str) -> set[str]:
+        """The members that an observer suspects now."""
+        return {member for member, changes in self._changes.get(observer, {}).items() if changes[-1].suspected}
+
+    # the past
+
+    def introduced_to(self, observer: str) -> frozenset[str]:
+        """The members that an observer's first process listed from its start."""
+        return self._introduced_to.get(observer, frozenset())
+
+    def changed_in(self, observer: str) -> Set[str]:
+        """The members whose entries in an observer's list have changed, other than by the introduction."""
+        return self._changes.get(observer, {}).keys()
+
+    def changes(self, observer: str, member: str) -> list[Seen]:
+        """The states of one entry, including its introduction. The status is NONE when the observer restarts."""
+        if changes := self._changes.get(observer, {}).get(member):
+            return changes
+        introduced = self._introductions.get(observer)
+        return [introduced.seen(observer, member)] if introduced and member in introduced.members else []
+
+    def transitions(self, observer: str) -> Iterator[tuple[Seen, Seen]]:
+        """Yield each change of an entry in an observer's list, as the states before and after it."""
+        for changes in self._changes.get(observer, {}).values():
+            yield from pairwise(changes)
+
+    def at(self, observer: str, member: str, time: float) -> Seen:
+        """The latest state of an entry at a time, even if the observer has exited by then."""
+        changes = self.changes(observer, member)
+        earlier = bisect_right(changes, time, key=_TIME)
+        return changes[earlier - 1] if earlier else Seen(time, observer, member, Status.NONE)
+
+    def course(self, observer: str, member: str, span: Span) -> list[tuple[Span, Seen]]:
+        """The states of one entry during an interval. The last one lasts until `inf`."""
+        changes = self.changes(observer, member)
+        first = bisect_right(changes, span.began, key=_TIME)
+        later = changes[first : bisect_left(changes, span.ended, key=_TIME)]
+        initial = changes[first - 1] if first else Seen(span.began, observer, member, Status.NONE)
+        if not later:  # by far the most common case
+            return [(Span(span.began, inf), initial)]
+        marks = [span.began, *(seen.at for seen in later), inf]
+        return [(Span(*each), seen) for each, seen in zip(pairwise(marks), [initial, *later], strict=True)]
+
+    def first_time(self, observer: str, member: str, statuses: Collection[Status], span: Span) -> float:
+        """The first time in an interval at which an entry has one of these statuses, or `inf`."""
+        course = self.course(observer, member, span)
+        return next((during.began for during, seen in course if seen.status in statuses), inf)

@@ -1,0 +1,509 @@
+"""Divides a run into epochs, in which nothing that the lab controls changes.
+
+Each disturbance begins an epoch: a process starts, becomes ready, pauses, resumes, leaves or exits; a fault begins or
+ends; a member is asked to join, to force another one out, or to carry out a `call` that disturbs.
+
+A pause or a fault that is shorter than `Epochs.shortest` is a blip, and the epochs ignore it. But brief faults that
+follow each other without a break count together, and a series of blips with short breaks is noise.
+"""
+
+from bisect import bisect_right
+from collections.abc import Callable, Iterable, Iterator, Sequence, Set
+from functools import cache, cached_property, lru_cache
+from itertools import pairwise
+from math import inf
+from operator import attrgetter
+from typing import Final, NamedTuple, TypeAlias, assert_never
+
+from msgspec.structs import replace
+
+from moot.gossip.faults.model import MessageKind
+from moot.lab.history.records import RESOLUTION, Command, LifeEvent
+from moot.lab.history.symptoms import Truth
+from moot.lab.language import operations as op
+from moot.lab.language.selectors import original_of
+from moot.lab.world.connectivity import Connectivity, is_block
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.world import World, sent_at
+
+SHORTEST: Final = 1.0
+"""The default of `Epochs.shortest` in seconds, at the pace 1."""
+NOISY_DELAY: Final = 0.25
+"""The shortest delay of messages that counts as noise, in seconds at the pace 1."""
+STARTED: Final = "the cluster had started"
+"""The text of the first disturbance, unless an operation has begun at the same moment."""
+_EXITS: Final = {LifeEvent.LEFT: "left", LifeEvent.KILLED: "was killed", LifeEvent.ENDED: "exited"}
+Trouble: TypeAlias = op.Fault | op.Pause
+
+
+class Disturbance(NamedTuple):
+    """Something to which members must react. `text` can follow the word "after", as in `moot-2 was killed`."""
+
+    at: float
+    text: str
+
+
+class System(NamedTuple):
+    """The members that have one leader: those of one program in one pool, region and datacenter."""
+
+    pool: frozenset[str]
+    program: str
+    location: str
+
+
+class Electorate(NamedTuple):
+    """The servers of a system."""
+
+    size: int
+    """How many members count, whether or not they are running."""
+    voters: frozenset[str]
+    """The agents that count and are awake."""
+    majority: frozenset[str]
+    """More than half of the members, which all reach each other on all ports. Empty if there are not so many."""
+    quorum: frozenset[str]
+    """The part of the majority that is certain to reach the leader, whichever member that is."""
+
+    def is_majority(self, voters: Set[str]) -> bool:
+        return 2 * len(voters) > self.size
+
+
+class Epoch:
+    """The truth between two disturbances."""
+
+    def __init__(self, world: World, epochs: "Epochs", disturbance: Disturbance, ended: float) -> None:
+        self.disturbance = disturbance
+        self.began = disturbance.at
+        self.ended = ended
+        self.span = Span(self.began, ended)
+        self._world = world
+        self._epochs = epochs
+        self._shortest = epochs.shortest
+        self._electorates: dict[System, Electorate] = {}
+        self._sides: dict[tuple[frozenset[str], frozenset[str]], frozenset[str]] = {}
+        self._links_without: dict[MessageKind, Connectivity] = {}
+
+    # processes
+
+    @cached_property
+    def up(self) -> dict[str, Process]:
+        """The processes that are running or paused, by agent."""
+        return {process.agent: process for process in self._world.processes if process.covers(self.began)}
+
+    @cached_property
+    def agents_up(self) -> frozenset[str]:
+        return frozenset(self.up)
+
+    @cached_property
+    def awake(self) -> frozenset[str]:
+        """The agents that are running, and not paused."""
+        return frozenset(agent for agent, process in self.up.items() if self.pause_of(process) is None)
+
+    @cached_property
+    def starting(self) -> frozenset[str]:
+        """The agents that are not ready yet."""
+        return frozenset(each.agent for each in self._epochs.slow_starters if each.startup.covers(self.began))
+
+    @cached_property
+    def gossiping(self) -> frozenset[str]:
+        """The agents that can pass news on. Clients that only send heartbeats cannot."""
+        return frozenset(agent for agent in self.awake if not self._world.coverage[agent].sends_heartbeats)
+
+    def pause_of(self, process: Process) -> Span | None:
+        return next((each for each in process.pauses if each.covers(self.began) and each.lasts(self._shortest)), None)
+
+    def processes_of(self, member: str) -> list[Process]:
+        """A member's processes that are running or paused. With a clone, there are two."""
+        return [process for process in self._world.by_member.get(member, ()) if process.covers(self.began)]
+
+    def last_exit(self, member: str) -> Process | None:
+        """The last process of a member that is down. None if it is up, or has never been started."""
+        started = [process for process in self._world.by_member.get(member, ()) if process.began <= self.began]
+        last = max(started, key=attrgetter("ended"), default=None)
+        return last if last is not None and last.ended <= self.began else None
+
+    @cached_property
+    def crashed(self) -> list[str]:
+        """The members that are down without having left."""
+        exits = map(self.last_exit, self._world.by_member.keys() - self.up.keys())
+        return [last.member for last in exits if last is not None and not last.has_left]
+
+    def truth(self, member: str) -> Truth:
+        """Whether a member is running, paused, has left, is dead, or never existed."""
+        if processes := self.processes_of(member):
+            return Truth.RUNNING if any(process.agent in self.awake for process in processes) else Truth.PAUSED
+        if last := self.last_exit(member):
+            return Truth.LEFT if last.has_left else Truth.DEAD
+        return Truth.DEAD if member in self._world.names else Truth.NONEXISTENT
+
+    def silence_of(self, member: str) -> Disturbance | None:
+        """Since when no peer can hear a member that is up, because it is paused or cut off. None if one can."""
+        silences = [self._silence_of(process) for process in self.processes_of(member)]
+        return max(filter(None, silences)) if silences and all(silences) else None
+
+    def _silence_of(self, process: Process) -> Disturbance | None:
+        if pause := self.pause_of(process):
+            return Disturbance(pause.began, f"{process.agent} was paused")
+        if not self.is_unheard(process.agent):
+            return None
+        fault = self.cut_of(process.agent)
+        return Disturbance(self.faults[fault].began, f"`{self._world.name_of(fault)}` began")
+
+    def is_still_removed(self, observer: str, member: str, since: float) -> bool:
+        """Whether a leave or a removal that was done at `since` still stands for an observer.
+
+        It is over once an earlier epoch has ended with the member on the observer's side, and in all lists there.
+        """
+        for epoch in self._epochs.during(Span(since + self._shortest, self.began))[:-1]:
+            side = epoch.side_of(observer) | {observer}
+            if member in side and self._world.is_back(member, side, epoch.ended - 3 * RESOLUTION):
+                return False
+        return True
+
+    # links
+
+    @cached_property
+    def faults(self) -> dict[op.Fault, Span]:
+        """The active faults, oldest first, and how long each lasts."""
+        return {fault: span for span, fault in self._epochs.faults if span.covers(self.began)}
+
+    @cached_property
+    def links(self) -> Connectivity:
+        """The links that carry gossip."""
+        return Connectivity(list(self.faults), self._world.by_agent, self._world.transports)
+
+    @cached_property
+    def intact_links(self) -> Connectivity:
+        """The links on which no port or protocol is blocked."""
+        return Connectivity(list(self.faults), self._world.by_agent, self._world.transports, any_block=True)
+
+    @cached_property
+    def open_links(self) -> Connectivity:
+        """The links on which any port or protocol is open."""
+        faults = [each for each in self.faults if not isinstance(each, op.LinkOperation) or each.links.port is None]
+        return Connectivity(faults, self._world.by_agent, transports={})
+
+    def drops(self, kind: MessageKind | None) -> list[op.Drop]:
+        return [fault for fault in self.faults if isinstance(fault, op.Drop) and fault.kind is kind]
+
+    def links_for(self, kind: MessageKind | None) -> Connectivity:
+        """The links that carry one kind of gossip message."""
+        if kind is None or not self.drops(kind):
+            return self.links
+        if kind not in self._links_without:
+            cuts = [op.Cut(links=replace(drop.links, protocol=None)) for drop in self.drops(kind)]
+            faults = [*self.faults, *cuts]
+            self._links_without[kind] = Connectivity(faults, self._world.by_agent, self._world.transports)
+        return self._links_without[kind]
+
+    @cached_property
+    def flapping(self) -> dict[Trouble, Span]:
+        """The first blip of each series that is going on, and how long the series lasts."""
+        return {blip: span for span, blip in self._epochs.flapping if span.covers(self.began)}
+
+    @cached_property
+    def noise(self) -> dict[Trouble, Span]:
+        """The troubles that may keep members from hearing each other in time, and how long each lasts."""
+        found = []
+        for fault in self.faults:
+            is_idle = isinstance(fault, op.MemberOperation) and self.up.keys().isdisjoint(fault.members)
+            if not is_idle and _is_noise(fault, NOISY_DELAY * self._world.pace):
+                found.append(fault)
+        for agent in sorted(self.up) if self.intact_links.has_cuts else ():
+            partly_blocked = self.intact_links.cuts(agent).either_way - self.links.cuts(agent).either_way
+            found += self.intact_links.causes(agent, partly_blocked)
+        return self.flapping | {fault: self.faults[fault] for fault in found}
+
+    @property
+    def is_calm(self) -> bool:
+        """Whether no process is starting, paused or affected by a fault. A cut of a dead member affects none."""
+        if self.starting or self.flapping:
+            return False
+        is_cut = any(self.intact_links.cuts(agent).either_way & self.awake for agent in self.up)
+        return self.awake == self.up.keys() and all(map(is_block, self.faults)) and not is_cut
+
+    # pools and majorities
+
+    @cached_property
+    def _pools(self) -> dict[str, frozenset[str]]:
+        pools = self._world.pools_before(self.ended).split(list(self._world.by_agent))
+        return {agent: pool for pool in map(frozenset, pools) for agent in pool}
+
+    def pool_of(self, agent: str) -> frozenset[str]:
+        """The agents that belong together with this one by the end of the epoch, whether or not they are running."""
+        return self._pools[agent]
+
+    def peers_of(self, agent: str) -> frozenset[str]:
+        """The agents of its pool that gossip, including the agent itself."""
+        return self._side(self.pool_of(agent), frozenset())
+
+    def side_of(self, agent: str) -> frozenset[str]:
+        """Those of its peers that an agent reaches directly, in both directions."""
+        return self._side(self.pool_of(agent), self.links.cuts(agent).either_way)
+
+    def _side(self, pool: frozenset[str], cut_off: frozenset[str]) -> frozenset[str]:
+        if (pool, cut_off) not in self._sides:
+            self._sides[pool, cut_off] = (pool & self.gossiping) - cut_off
+        return self._sides[pool, cut_off]
+
+    def is_isolated(self, agent: str) -> bool:
+        """Whether an agent has peers, but is cut off from each of them in at least one direction."""
+        return self.links.has_cuts and len(self.side_of(agent)) == 1 < len(self.peers_of(agent))
+
+    def is_in_minority(self, agent: str) -> bool:
+        """Whether an agent is isolated, or reaches fewer than half of its peers directly."""
+        if not self.links.has_cuts:
+            return False
+        reached, peers = len(self.side_of(agent)), len(self.peers_of(agent))
+        return 2 * reached < peers or reached == 1 < peers
+
+    def is_unheard(self, agent: str) -> bool:
+        """Whether no message of an agent gets to its peers. If they need a majority, only that counts."""
+        if not self.open_links.has_cuts:
+            return False
+        peers = self.peers_of(agent)
+        cut_off = self.open_links.cuts(agent).outgoing
+        if not self._world.needs_majority(agent, agent):
+            others = len(peers) - 1
+            return 0 < others <= len(cut_off) and len(peers & cut_off) == others
+        quorum = self.electorate_of(agent).quorum
+        return bool(quorum) and quorum.isdisjoint(self.open_links.reached_from([agent], peers))
+
+    def cut_of(self, agent: str) -> op.Fault:
+        """The oldest fault that cuts one of an agent's links. There must be one."""
+        return self.links.cause(agent, min(self.links.cuts(agent).either_way))
+
+    def system_of(self, agent: str) -> System:
+        start = self._world.latest[agent].start
+        return System(self.pool_of(agent), start.coverage.program, start.location)
+
+    def electorate_of(self, agent: str) -> Electorate:
+        """The electorate of a server, or that of a client's servers, which may be in another datacenter."""
+        system = self.system_of(agent)
+        if system not in self._electorates:
+            started = (
+                each for each in self._world.processes if each.agent in system.pool and each.began <= self.began
+            )
+            latest = {process.agent: process for process in started}.values()
+            servers = [each for each in latest if each.votes and each.start.coverage.program == system.program]
+            nearby = [each for each in servers if each.start.location == system.location]
+            self._electorates[system] = self._count(nearby or servers)
+        return self._electorates[system]
+
+    def _count(self, servers: Sequence[Process]) -> Electorate:
+        # in this order, each retirement finds the earlier ones already worked out
+        counted = [process for process in sorted(servers, key=attrgetter("ended")) if not self._is_retired(process)]
+        size = len({process.member for process in counted})
+        staying = (each for each in counted if each.covers(self.began) and not each.is_leaving(self.began))
+        admitted = (each for each in staying if not self._world.is_turned_away(each, self.ended))
+        voters = frozenset(process.agent for process in admitted) & (self.awake - self.starting)
+        clique = self.intact_links.clique(voters)
+        deciding = {process.agent for process in counted if self._decides(process)}
+        has_clone = len({*map(original_of, voters)}) < len(voters)  # elections assume that names are unique
+        if has_clone or 2 * len(clique) <= size or 2 * len(deciding & clique) <= len({*map(original_of, deciding)}):
+            return Electorate(size, voters, majority=frozenset(), quorum=frozenset())
+        return Electorate(size, voters, frozenset(clique), frozenset(self.intact_links.quorum(voters, size)))
+
+    def _decides(self, server: Process) -> bool:
+        """Whether the last values that a server has reported are those of its program's `voters`."""
+
+        def last_value(name: str) -> str | None:
+            values = (value for each in self._world.by_agent[server.agent] for value in each.values.get(name, ()))
+            known = [each.value for each in values if each.value is not None and each.at <= self.began]
+            return known[-1] if known else None
+
+        return all(last_value(name) == value for name, value in server.start.coverage.voters)
+
+    def _is_retired(self, process: Process) -> bool:
+        """Whether a server no longer counts, because a majority has recorded its removal, or a reset omits it."""
+        if any(process.ended <= at <= self.began for at in _reset_times(self._world, self.pool_of(process.agent))):
+            return True
+        indexes = (self._epochs.index(at) for at in _removal_times(self._world, process) if at <= self.began)
+        return any(
+            not index or self._epochs.all[index - 1].electorate_of(process.agent).majority for index in indexes
+        )
+
+    def has_quorum(self, agent: str) -> bool:
+        """Whether an agent is certain to reach a leader that has a majority."""
+        quorum = self.electorate_of(agent).quorum
+        if self._world.latest[agent].votes:
+            return agent in quorum
+        return bool(quorum) and quorum.isdisjoint(self.intact_links.cuts(agent).either_way)
+
+
+def _is_noise(fault: op.Fault, delay_min: float) -> bool:
+    match fault:
+        case op.Loss(share):
+            return share < 1.0  # otherwise it is a cut
+        case op.Delay() | op.Reorder() | op.Slow():
+            return fault.delay >= delay_min
+        case op.Mtu() | op.Flood() | op.SetClock():
+            return True
+        case op.Cut() | op.Reject() | op.Partition() | op.Drop() | op.Duplicate():
+            return False
+        case _:
+            assert_never(fault)
+
+
+class Epochs:
+    """The epochs of a world, from the time at which its cluster had formed. The last one ends at `inf`.
+
+    `shortest` is how many seconds a pause or a fault must last to have any effect.
+    """
+
+    def __init__(self, world: World, shortest: float | None = None) -> None:
+        self.shortest = SHORTEST * world.pace if shortest is None else shortest
+        self.faults = _lasting(world.faults, self.shortest)
+        """The faults that have an effect, in the order in which they began."""
+        self.flapping = list(_flapping(world, self.shortest))
+        """Each series of blips that counts as noise, and its first blip."""
+        startups = (process for process in world.processes if process.startup.seconds > RESOLUTION)
+        self.slow_starters = [process for process in startups if process.startup.lasts(self.shortest)]
+        disturbances = [*_disturbances(world, self), Disturbance(inf, "")]
+        self.all = [Epoch(world, self, disturbance, next_one.at) for disturbance, next_one in pairwise(disturbances)]
+
+    def __iter__(self) -> Iterator[Epoch]:
+        return iter(self.all)
+
+    @property
+    def last(self) -> Epoch:
+        return self.all[-1]
+
+    def index(self, at: float) -> int:
+        """The position of the epoch at a time. Earlier times belong to the first epoch."""
+        return max(0, bisect_right(self.all, at, key=attrgetter("began")) - 1)
+
+    def at(self, time: float) -> Epoch:
+        return self.all[self.index(time)]
+
+    def during(self, span: Span) -> list[Epoch]:
+        """The epochs that an interval touches, including one that begins at its end."""
+        return self.all[self.index(span.began) : self.index(span.ended) + 1]
+
+
+def following(world: World, shortest: float | None = None) -> Callable[[], Epochs]:
+    """Return a function that gives the epochs of a growing world. It divides the run again only if facts change."""
+    at_revision = lru_cache(maxsize=1)(lambda revision: Epochs(world, shortest))
+    return lambda: at_revision(world.revision)
+
+
+def is_disturbing(world: World, command: Command) -> bool:
+    """Whether a request is meant to change the membership or the leader."""
+    match command.operation:
+        case op.Custom(name=name, by=by):
+            return any(name in world.coverage[agent].disturbing for agent in by if agent in world.coverage)
+        case operation:
+            return isinstance(operation, op.Join | op.ForceLeave | op.Prune)
+
+
+def _lasting(faults: Sequence[tuple[Span, op.Fault]], shortest: float) -> list[tuple[Span, op.Fault]]:
+    """Leave out the brief faults, unless several of them last long enough without a break."""
+    brief = (span for span, _ in faults if not span.lasts(shortest))
+    together = {span for spans in _series(brief, _has_no_break) if _extent(spans).lasts(shortest) for span in spans}
+    return [(span, fault) for span, fault in faults if span.lasts(shortest) or span in together]
+
+
+def _flapping(world: World, shortest: float) -> Iterator[tuple[Span, Trouble]]:
+    """Yield each lasting series of blips on the same members whose breaks are shorter than they are."""
+    troubles: list[tuple[Span, Trouble]] = [
+        (span, fault) for span, fault in world.faults if is_block(fault) or _is_noise(fault, NOISY_DELAY * world.pace)
+    ]
+    troubles += [(pause, op.Pause((process.agent,))) for process in world.processes for pause in process.pauses]
+    blips: dict[frozenset[str], dict[Span, Trouble]] = {}
+    for span, trouble in troubles:
+        named = frozenset(op.names_in(trouble))
+        is_idle = bool(named) and not any(world.process_at(agent, span.began) for agent in named)
+        if not (span.lasts(shortest) or is_idle):
+            blips.setdefault(named, {})[span] = trouble
+    for related in blips.values():
+        for spans in _series(related, _has_short_break):
+            if _extent(spans).lasts(shortest):
+                yield _extent(spans), related[spans[0]]
+
+
+def _series(spans: Iterable[Span], continues: Callable[[Span, Span], bool]) -> list[list[Span]]:
+    series: list[list[Span]] = []
+    last: Span | None = None
+    for span in sorted(spans):
+        if last is None or not continues(last, span):
+            series.append([])
+        series[-1].append(span)
+        if last is None or span.ended > last.ended:
+            last = span
+    return series
+
+
+def _has_no_break(earlier: Span, later: Span) -> bool:
+    return later.began <= earlier.ended + RESOLUTION
+
+
+def _has_short_break(earlier: Span, later: Span) -> bool:
+    return later.began - earlier.ended + RESOLUTION < (earlier.seconds + later.seconds) / 2
+
+
+def _extent(spans: Sequence[Span]) -> Span:
+    return Span(spans[0].began, max(span.ended for span in spans))
+
+
+def _disturbances(world: World, epochs: Epochs) -> list[Disturbance]:
+    """The disturbances in order, with one for each moment. The first stands for all starts of the initial members."""
+    found = list(_operations(world, epochs))
+    first_operation = min([*(each.at for each in found), *(each.began for each in world.commands)], default=inf)
+    initial_starts = (process.began for process in world.processes if process.began <= first_operation)
+    began = min(max(initial_starts, default=0.0) if world.formed_at is None else world.formed_at, first_operation)
+    found += [Disturbance(each.began, f"{each.agent} started") for each in world.processes if each.began > began]
+    by_time = {each.at: each for each in [Disturbance(began, STARTED), *sorted(found)]}
+    return list(by_time.values())
+
+
+def _operations(world: World, epochs: Epochs) -> Iterator[Disturbance]:
+    """Yield all disturbances but the starts."""
+    name_of = cache(world.name_of)
+    for span, fault in epochs.faults:
+        yield Disturbance(span.began, f"`{name_of(fault)}` began")
+        if span.ended < inf:
+            yield Disturbance(span.ended, f"`{name_of(fault)}` ended")
+    for span, blip in epochs.flapping:
+        yield Disturbance(span.began, f"`{name_of(blip)}` began")
+        yield Disturbance(span.ended, f"the last repeat of `{name_of(blip)}`")
+    for process in epochs.slow_starters:
+        if process.startup.ended < process.ended:
+            yield Disturbance(process.startup.ended, f"the start of {process.agent}")
+    for command in world.commands:
+        if is_disturbing(world, command):
+            yield Disturbance(sent_at(command), f"`{name_of(command.operation)}`")
+    for process in world.processes:
+        agent = process.agent
+        for pause in process.pauses:
+            if pause.lasts(epochs.shortest):
+                yield Disturbance(pause.began, f"{agent} was paused")
+                if pause.ended < process.ended:
+                    yield Disturbance(pause.ended, f"the pause of {agent}")
+        for leave in process.leaves:
+            yield Disturbance(leave.began, f"{agent} began to leave")
+            if leave.ended < process.ended:
+                yield Disturbance(leave.ended, f"{agent} failed to leave")
+        if process.exit is not None:
+            yield Disturbance(process.ended, f"{agent} {_EXITS[process.exit.what]}")
+
+
+def _removal_times(world: World, process: Process) -> Iterator[float]:
+    """Yield when a process began to leave for good, was removed while it was down, or exited after its removal."""
+    if process.has_left or (process.exit is None and process.stopped_at < inf):
+        yield process.stopped_at
+    if process.exit is None:
+        return
+    # A member that keeps running may refute its removal, so a much later crash has nothing to do with that.
+    since = process.began if process.exit.what is LifeEvent.ENDED else process.ended - world.aftermath
+    back_at = world.next_start(process.member, process.ended)
+    for removal in world.removals:
+        if removal.member == process.member and max(since, process.began) <= removal.at < back_at:
+            yield max(removal.at, process.ended)
+
+
+def _reset_times(world: World, pool: Set[str]) -> Iterator[float]:
+    """Yield when a `call` has given a pool a new list of voters, as in the recovery of a lost quorum."""
+    for command in world.commands:
+        match command.operation:
+            case op.Custom(name=name, by=[agent]) if agent in pool and not command.error:
+                if name in world.coverage[agent].resetting_voters:
+                    yield sent_at(command)

@@ -1,0 +1,224 @@
+"""Whether a cluster has reached a goal, and if it has not, what stands in the way."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final, assert_never
+
+from msgspec.structs import replace
+
+from moot.gossip.errors import ConfigError
+from moot.gossip.faults.model import FORGED_NAMES
+from moot.gossip.text import count, natural, printable
+from moot.lab.history.coverage import Observable
+from moot.lab.history.symptoms import Claim, Obstacle, Symptom, Truth
+from moot.lab.language.errors import Unsupported
+from moot.lab.language.goals import (
+    NO_VIEWS,
+    Agreed,
+    Goal,
+    Groups,
+    HasLeader,
+    HasStatus,
+    HasValue,
+    ValueGoal,
+    value_name_of,
+)
+from moot.lab.language.selectors import ALL, LEADER, format_selector, select, select_with_external, with_agent_names
+from moot.lab.language.views import Status, Views
+from moot.lab.world.present import Present
+from moot.lab.world.values import no_values
+
+LINES_MAX: Final = 8
+NAMES_MAX: Final = 4
+"""How many agents a sentence names. It counts the others."""
+
+
+@dataclass(frozen=True)
+class GoalCheck:
+    """Compares goals with the present. `members` are those that selectors refer to, in order.
+
+    The methods raise ConfigError for a number or pattern that selects no member, and Unsupported if no member has the
+    view or the values that a goal needs.
+    """
+
+    present: Present
+    members: Sequence[str]
+    starting: Sequence[str] = ()
+    """The agents that are not ready yet."""
+    agent_names: Mapping[str, str] = field(default_factory=dict)
+    """The agent for each name in the pool, such as `moot-3.global`."""
+
+    def is_reached(self, goal: Goal) -> bool:
+        """Whether all agents have started, all lists can be read, and the goal holds in them."""
+        return next(self._obstacles(goal), None) is None
+
+    def obstacles(self, goal: Goal) -> list[Obstacle]:
+        """The first reasons why a goal is not reached. The list is empty if it is reached."""
+        found = [replace(obstacle, text=printable(obstacle.text)) for obstacle in self._obstacles(goal)]
+        if len(found) > LINES_MAX:
+            found[LINES_MAX - 1 :] = [replace(found[LINES_MAX - 1], text=f"and {len(found) - LINES_MAX + 1} more")]
+        return found
+
+    def _obstacles(self, goal: Goal) -> Iterator[Obstacle]:
+        present = self.present
+        if self.starting:
+            symptom = Symptom("", self.starting[0], Truth.RUNNING, Claim.LATE)
+            yield Obstacle(f"still starting: {_some(self.starting)}", symptom)
+            return
+        self._check_is_observable(goal)
+        if not isinstance(goal, ValueGoal):
+            if unreadable := present.unreadable:
+                text = f"the member list of {_some(unreadable)} cannot be read"
+                yield Obstacle(text, Symptom("", unreadable[0], Truth.RUNNING, Claim.UNREADABLE))
+            if not present.views:
+                yield Obstacle("no member with a view is running", Symptom("", "", Truth.DEAD, Claim.MISSING))
+                return
+        match goal:
+            case Agreed():
+                for member, wrong in present.dissent():
+                    yield self._disagreement(member, wrong, list(present.views))
+            case Groups(wanted):
+                yield from self._wrong_groups(wanted)
+            case HasStatus(members, status):
+                for name in select_with_external(with_agent_names(members, self.agent_names), self.members):
+                    yield from self._wrong_statuses(name, status)
+            case HasValue():
+                yield from self._wrong_values(goal)
+            case HasLeader():
+                yield from self._missing_leader()
+            case _:
+                assert_never(goal)
+
+    def _check_is_observable(self, goal: Goal) -> None:
+        needed = Observable.VALUES if isinstance(goal, ValueGoal) else Observable.MEMBERS
+        if not any(needed in coverage.observables for coverage in self.present.world.coverage.values()):
+            raise no_values(value_name_of(goal)) if isinstance(goal, ValueGoal) else Unsupported(NO_VIEWS)
+
+    def _wrong_values(self, goal: HasValue) -> Iterator[Obstacle]:
+        values = self.present.values.of(goal.name)
+        if not values:
+            yield _unreported(goal.name)
+            return
+        selector = with_agent_names(goal.members, self.agent_names)
+        agents = list(values) if selector == ALL else select(selector, self.members)
+        if not agents:
+            raise ConfigError(f"{format_selector(goal.members)} selects no member")
+        for agent in agents:
+            if agent not in values:
+                text = f"{self._describe(agent)}, and reports no {goal.name}"
+                yield Obstacle(text, Symptom(agent, goal.name, Truth.CONNECTED, Claim.EMPTY))
+            elif values[agent] is None:
+                text = f"the {goal.name} of {agent} cannot be read"
+                yield Obstacle(text, Symptom(agent, goal.name, Truth.CONNECTED, Claim.UNREADABLE))
+            elif values[agent] != goal.value:
+                text = f"{agent} has the {goal.name} {values[agent]!r}"
+                yield Obstacle(text, Symptom(agent, goal.name, Truth.CONNECTED, Claim.DIFFERENT))
+
+    def _missing_leader(self) -> Iterator[Obstacle]:
+        values = self.present.values
+        votes = values.of(LEADER)
+        if not votes:
+            yield _unreported(LEADER)
+        elif not all(self.present.leaders):
+            text = f"no majority has a leader that is running and within reach: {values.describe(LEADER)}"
+            is_hidden = 2 * sum(value is None for value in votes.values()) >= len(votes)
+            claim = Claim.UNREADABLE if is_hidden else Claim.DIFFERENT
+            yield Obstacle(text, Symptom("", LEADER, Truth.CONNECTED, claim))
+
+    def _wrong_groups(self, wanted: int) -> Iterator[Obstacle]:
+        present = self.present
+        groups = present.groups
+        if len(groups) != wanted:
+            listed = "; ".join(_some(group) for group in groups[:NAMES_MAX])
+            text = f"the members form {count(len(groups), 'group')}, not {wanted}: {listed}"
+            if len(groups) > wanted:
+                yield Obstacle(text, self._symptom(groups[0][0], groups[-1][0]))
+            else:
+                yield Obstacle(text, Symptom(groups[0][0], groups[0][-1], Truth.UNREACHABLE, Claim.ALIVE))
+            return
+        for group in groups:
+            for member, wrong in present.dissent_in(group):
+                yield self._disagreement(member, wrong, group)
+            first, *others = group
+            reached = present.epoch.links.reached_from([first], present.views.keys())
+            if cut_off := [name for name in others if name not in reached]:
+                text = f"{first} cannot reach {_some(cut_off)}, but {self._opinions(first, cut_off)}"
+                yield Obstacle(text, Symptom(cut_off[0], first, Truth.UNREACHABLE, Claim.ALIVE))
+
+    def _wrong_statuses(self, name: str, status: Status) -> Iterator[Obstacle]:
+        present = self.present
+        if name not in self.members and name not in present.world.claims.listed:  # a typo must not count as `gone`
+            text = f"{name} is not a member of this cluster, and no view has ever listed it"
+            yield Obstacle(text, Symptom("", name, Truth.NONEXISTENT, Claim.UNLISTED))
+            return
+        observers = present.able_to_change(name)
+        if wrong := [
+            observer for observer in observers or present.views if not present.shows(observer, name, status)
+        ]:
+            yield self._obstacle(name, "and" if observers else "there is no connected majority, and", wrong)
+
+    # wording
+
+    def _disagreement(self, member: str, wrong: Sequence[str], group: Sequence[str]) -> Obstacle:
+        if member in self.present.world.outsiders:
+            return self._obstacle(member, "and the members disagree:", group)
+        if member in self.present.views and member not in group:
+            text = f"{member} is in another group, but {self._opinions(member, wrong)}"
+            return Obstacle(text, self._symptom(wrong[0], member))
+        return self._obstacle(member, "but", wrong)
+
+    def _obstacle(self, name: str, conjunction: str, observers: Sequence[str]) -> Obstacle:
+        text = f"{self._describe(name)}, {conjunction} {self._opinions(name, observers)}"
+        return Obstacle(text, self._symptom(observers[0], name))
+
+    def _describe(self, name: str) -> str:
+        epoch = self.present.epoch
+        if name in epoch.awake:
+            return f"{name} is running"
+        if epoch.truth(name) is Truth.RUNNING:
+            return f"a clone of {name} is running"
+        if name in self.members:
+            return f"{name} is paused" if name in epoch.up else f"{name} has exited"
+        if name in self.present.world.outsiders:
+            return f"{name} was not started by this cluster"
+        return f"{name} is a forged member" if name in FORGED_NAMES else f"{name} never existed"
+
+    def _symptom(self, observer: str, name: str) -> Symptom:
+        present = self.present
+        is_running = name in present.world.outsiders or name in present.epoch.awake
+        truth = Truth.RUNNING if is_running else present.epoch.truth(name)
+        return Symptom(observer, name, truth, present.claim(observer, name))
+
+    def _opinions(self, name: str, observers: Sequence[str]) -> str:
+        by_claim: dict[Claim, list[str]] = {}
+        for observer in observers:
+            by_claim.setdefault(self.present.claim(observer, name), []).append(observer)
+        return "; ".join(
+            claim.sentence(_some(agents), "it", plural=len(agents) > 1) for claim, agents in by_claim.items()
+        )
+
+
+def _unreported(name: str) -> Obstacle:
+    return Obstacle(f"no running member reports a value `{name}`", Symptom("", name, Truth.CONNECTED, Claim.EMPTY))
+
+
+def describe_views(views: Views) -> list[str]:
+    """A line for each distinct view, such as `view of a, b: a, b alive; c failed`."""
+    observers: dict[frozenset[tuple[str, Status]], list[str]] = {}
+    for observer, view in views.items():
+        observers.setdefault(frozenset(view.items()), []).append(observer)
+    lines = []
+    for names in observers.values():
+        view = views[names[0]]
+        members = {status: sorted((name for name in view if view[name] is status), key=natural) for status in Status}
+        statuses = "; ".join(f"{_some(listed)} {status}" for status, listed in members.items() if listed)
+        lines.append(f"view of {_some(names)}: {statuses or 'empty'}")
+    if len(lines) > LINES_MAX:
+        lines[LINES_MAX - 1 :] = [f"and {len(lines) - LINES_MAX + 1} more"]
+    return [printable(line) for line in lines]
+
+
+def _some(names: Sequence[str]) -> str:
+    if len(names) <= NAMES_MAX + 1:
+        return ", ".join(names)
+    return f"{', '.join(names[:NAMES_MAX])} and {len(names) - NAMES_MAX} others"

@@ -1,0 +1,201 @@
+"""The last epoch of a world, and what the members claim in it.
+
+Goals, `moot cluster views` and the page all ask this module whether the members agree, and which of them leads. An
+entry is right or wrong here for the same reasons as in the checker `convergence`, but there is no deadline.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Set
+from functools import cached_property
+
+from moot.gossip.faults.model import MessageKind
+from moot.gossip.text import natural
+from moot.lab.history.coverage import Observable
+from moot.lab.history.symptoms import Claim
+from moot.lab.language import operations as op
+from moot.lab.language.selectors import LEADER, original_of
+from moot.lab.language.views import Status, Views, group_by_alive
+from moot.lab.world.connectivity import Connectivity, is_block
+from moot.lab.world.epochs import Electorate, Epoch
+from moot.lab.world.values import CurrentValues
+from moot.lab.world.world import World
+
+Dissent = tuple[str, list[str]]
+"""A member, and the observers that are wrong about it."""
+
+
+class Present:
+    """A world at the time `now`. `epoch` is its last epoch. Make a new Present after each record."""
+
+    def __init__(self, world: World, epoch: Epoch, now: float) -> None:
+        self.world = world
+        self.epoch = epoch
+        self.now = now
+
+    def _awake_with(self, observable: Observable) -> list[str]:
+        world = self.world
+        awake = (agent for agent in dict.fromkeys([*world.names, *world.by_agent]) if agent in self.epoch.awake)
+        return [agent for agent in awake if observable in world.coverage[agent].observables]
+
+    # member lists
+
+    @cached_property
+    def views(self) -> Views:
+        """The views of the members that are running and not paused, if their programs reveal them."""
+        return {agent: self.world.claims.current(agent) for agent in self._awake_with(Observable.MEMBERS)}
+
+    @cached_property
+    def unreadable(self) -> list[str]:
+        """The observers whose lists cannot be read at the moment."""
+        return [agent for agent in self.views if not self.world.latest[agent].is_readable]
+
+    def claim(self, observer: str, member: str) -> Claim:
+        """What an observer's entry says. It is not ALIVE if it has a wrong address, or an overdue suspicion."""
+        return self._outdated.get(observer, {}).get(member) or Claim.of(self._status(observer, member))
+
+    def shows(self, observer: str, member: str, status: Status) -> bool:
+        """Whether an observer gives a member this status, or one that means the same in its program."""
+        equivalents = self.world.as_shown(self.world.coverage[observer]).equivalents(status)
+        return self._status(observer, member) in equivalents and member not in self._outdated.get(observer, ())
+
+    def able_to_change(self, member: str) -> list[str]:
+        """The observers whose entries for a member can change now. Some entries need a majority for that."""
+        world = self.world
+        observers = list(self.views)
+        if member in world.coverage and world.coverage[member].sends_heartbeats:
+            observers = [each for each in observers if world.coverage[each].program == world.coverage[member].program]
+        return [each for each in observers if not world.needs_majority(each, member) or self.epoch.has_quorum(each)]
+
+    def _status(self, observer: str, member: str) -> Status:
+        return self.views[observer].get(member, Status.NONE)
+
+    @cached_property
+    def _outdated(self) -> dict[str, dict[str, Claim]]:
+        found: dict[str, dict[str, Claim]] = {}
+        for (observer, member), claim in self.world.outdated(self.now).items():
+            if any(process.agent in self.epoch.awake for process in self.epoch.processes_of(member)):
+                found.setdefault(observer, {})[member] = claim
+        return found
+
+    @cached_property
+    def _viewless(self) -> frozenset[str]:
+        """These members need not be part of the pool, so no list has to have them."""
+        coverages = self.world.coverage.items()
+        return frozenset(agent for agent, each in coverages if not each.has_list)
+
+    def _alive_for(self, observer: str) -> frozenset[str]:
+        """The members that count as alive in a view."""
+        alive = self.world.claims.with_status(observer, Status.ALIVE)
+        ignored = self._viewless.union(self._outdated.get(observer, ()))
+        return alive - ignored if ignored else alive
+
+    def _alive_or_reached(self, observer: str) -> frozenset[str]:
+        """A list that needs a majority is out of date without one, so take the members that the observer reaches."""
+        epoch = self.epoch
+        if self.world.coverage[observer].needs_majority and not epoch.has_quorum(observer):
+            reached = epoch.links.connected_to([observer], self.views.keys() & epoch.pool_of(observer))
+            return frozenset(map(original_of, reached))
+        return self._alive_for(observer)
+
+    # agreement
+
+    @cached_property
+    def groups(self) -> list[list[str]]:
+        """The observers, grouped by the members that count as alive for them, with the largest group first."""
+        return group_by_alive({observer: self._alive_or_reached(observer) for observer in self.views})
+
+    def dissent(self) -> Iterator[Dissent]:
+        """Yield what keeps all observers from seeing exactly the running members as alive."""
+        needs_majority = any(self.world.coverage[observer].needs_majority for observer in self.views)
+        has_majority = needs_majority and any(map(self.epoch.has_quorum, self.views))
+        alive_for = self._alive_or_reached if has_majority else self._alive_for
+        yield from self._dissent({observer: alive_for(observer) for observer in self.views})
+        yield from self._dissent_about_clients()
+
+    def dissent_in(self, group: Collection[str]) -> Iterator[Dissent]:
+        """Yield what keeps the observers of a group from seeing exactly each other as alive."""
+        return self._dissent({observer: self._alive_or_reached(observer) for observer in group})
+
+    def _dissent(self, alive: Mapping[str, Set[str]]) -> Iterator[Dissent]:
+        """The lab cannot tell whether an outsider is running, so it is enough if the observers agree about that."""
+        running = frozenset(map(original_of, alive))
+
+        def is_wrong(observer: str, member: str) -> bool:
+            return (member in alive[observer]) != (member in running) or member in self._lingering(observer)
+
+        named: set[str] = set()
+        for observer, listed in alive.items():  # one at a time, because most callers need only the first result
+            doubtful = (
+                self._lingering(observer) if listed == running else self._lingering(observer) | (listed ^ running)
+            )
+            for member in sorted(doubtful - named, key=natural):
+                named.add(member)
+                wrong = [each for each in alive if is_wrong(each, member)]
+                if member not in self.world.outsiders or len(wrong) < len(alive):
+                    yield member, wrong
+
+    def _lingering(self, observer: str) -> set[str]:
+        """The members without a process that an observer lists as leaving, and so not yet as gone."""
+        if self.world.coverage[observer].needs_majority and not self.epoch.has_quorum(observer):
+            return set()
+        leaving = self.world.claims.with_status(observer, Status.LEAVING) - self.world.outsiders - self._viewless
+        return {member for member in leaving if not self.epoch.processes_of(member)}
+
+    def _dissent_about_clients(self) -> Iterator[Dissent]:
+        clients = [agent for agent, coverage in self.world.coverage.items() if coverage.sends_heartbeats]
+        running = {original_of(agent) for agent in clients if agent in self.epoch.awake}
+        for member in dict.fromkeys(map(original_of, clients)):
+            servers = self.able_to_change(member)
+            if wrong := [each for each in servers if self.shows(each, member, Status.ALIVE) != (member in running)]:
+                yield member, wrong
+
+    @property
+    def is_agreed(self) -> bool:
+        """Whether the lists can be read, and have exactly the running members as alive. There must be a list."""
+        return bool(self.views) and not self.unreadable and next(self.dissent(), None) is None
+
+    # faults
+
+    def faults_against(self, members: Collection[str], observer: str) -> list[op.Fault]:
+        """The active faults that can make an observer doubt any of these members, oldest first.
+
+        Such a fault affects the messages between a member and the observer, or anyone who can tell the observer.
+        """
+        epoch = self.epoch
+        agents = {process.agent for member in members for process in epoch.processes_of(member)}
+        witnesses = epoch.links.connected_to([observer], epoch.awake)
+        drops = [*epoch.drops(MessageKind.SUSPECT), *epoch.drops(MessageKind.ALIVE)]
+
+        def is_between(fault: op.Fault) -> bool:
+            if isinstance(fault, op.MemberOperation):
+                return not {observer, *agents}.isdisjoint(fault.members)
+            as_cut = op.Cut(links=fault.links) if isinstance(fault, op.LinkOperation) else fault
+            links = Connectivity([as_cut], self.world.by_agent, self.world.transports, any_block=True)
+            return any(links.cuts(agent).either_way & witnesses for agent in agents)
+
+        harmful = (fault for fault in epoch.faults if is_block(fault) or fault in epoch.noise or fault in drops)
+        return list(filter(is_between, harmful))
+
+    # values
+
+    @cached_property
+    def values(self) -> CurrentValues:
+        """The values of the members that are running and not paused."""
+        return CurrentValues([self.world.reporter(agent) for agent in self._awake_with(Observable.VALUES)])
+
+    @cached_property
+    def leaders(self) -> list[str | None]:
+        """For each electorate whose running members report a leader: the one that its majority follows, or None."""
+        electorates = dict.fromkeys(map(self.epoch.electorate_of, self.values.of(LEADER)))
+        return [self._leader_of(electorate) for electorate in electorates]
+
+    @property
+    def leader(self) -> str | None:
+        """The leader of the first electorate that has one."""
+        return next(filter(None, self.leaders), None)
+
+    def _leader_of(self, electorate: Electorate) -> str | None:
+        for leader, followers in self.values.followers().items() if electorate.majority else ():
+            connected = self.epoch.intact_links.clique(electorate.voters.intersection(followers))
+            if electorate.is_majority(connected) and connected - self.epoch.links.cuts(leader).either_way:
+                return leader
+        return None

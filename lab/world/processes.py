@@ -1,0 +1,121 @@
+"""Intervals of time, and the processes of a cluster."""
+
+from dataclasses import dataclass, field
+from math import inf
+from typing import NamedTuple
+
+from moot.lab.history.records import EXITS, RESOLUTION, Life, LifeEvent, Listing, Value
+from moot.lab.world.values import ID
+
+
+class Span(NamedTuple):
+    """An interval in seconds since the run began. `ended` is `inf` if it lasts until the end of the run."""
+
+    began: float
+    ended: float
+
+    def covers(self, at: float) -> bool:
+        return self.began <= at < self.ended
+
+    def overlaps(self, since: float, until: float) -> bool:
+        return self.began <= until and since <= self.ended
+
+    def lasts(self, seconds: float) -> bool:
+        """Whether it is at least that long, apart from the rounding of times in a history file."""
+        return self.seconds + RESOLUTION >= seconds
+
+    @property
+    def seconds(self) -> float:
+        return self.ended - self.began
+
+
+@dataclass(eq=False)
+class Process:
+    """One run of an agent's program, from the record `start` to the record `exit`."""
+
+    start: Life
+    exit: Life | None = None
+    pauses: list[Span] = field(default_factory=list)
+    leaves: list[Span] = field(default_factory=list)
+    """The times from a request to leave until the process exited, or until the request failed."""
+    values: dict[str, list[Value]] = field(default_factory=dict)
+    """The changes of each value that it has reported, by name."""
+    listings: list[Listing] = field(default_factory=list)
+    """The times at which its member list became unreadable, or readable again."""
+
+    def __post_init__(self) -> None:
+        self.agent = self.start.agent
+        self.member = self.start.member or self.agent
+        """Its member, which two agents share if one is a clone."""
+        self.address = self.start.address
+        self.pool_name = self.start.pool_name
+        self.began = self.start.at
+        self.ended = inf
+        self.startup = Span(self.began, self.began)
+        """The time for which an operation has waited until it was ready. The initial processes have none."""
+
+    def apply(self, record: Life) -> None:
+        """Apply a change of state other than the start."""
+        if record.what is LifeEvent.PAUSED:
+            _begin(self.pauses, record.at)
+        elif record.what is LifeEvent.LEAVING:
+            _begin(self.leaves, record.at)
+        if record.what in (LifeEvent.RESUMED, *EXITS):
+            _end(self.pauses, record.at)
+        if record.what in (LifeEvent.STAYED, *EXITS):
+            _end(self.leaves, record.at)
+        if record.what in EXITS:
+            self.exit = record
+            self.ended = record.at
+
+    def covers(self, at: float) -> bool:
+        """Whether it was running or paused at that time."""
+        return self.began <= at < self.ended
+
+    def is_paused(self, at: float) -> bool:
+        return any(pause.covers(at) for pause in self.pauses)
+
+    def is_leaving(self, at: float) -> bool:
+        return any(leave.covers(at) for leave in self.leaves)
+
+    @property
+    def is_readable(self) -> bool:
+        """Whether the lab can read its member list at the moment."""
+        return not self.listings or self.listings[-1].is_readable
+
+    @property
+    def cause_of_exit(self) -> LifeEvent | None:
+        """How it has exited, if it has. A signal that no operation has sent counts as ENDED."""
+        if self.exit is None:
+            return None
+        return LifeEvent.ENDED if self.exit.is_unasked else self.exit.what
+
+    @property
+    def has_left(self) -> bool:
+        """Whether it has exited after a graceful leave."""
+        return self.exit is not None and self.exit.what is LifeEvent.LEFT
+
+    @property
+    def stopped_at(self) -> float:
+        """When it began its last leave, unless that has failed, or else when it exited. `inf` if it did neither."""
+        return self.leaves[-1].began if self.leaves and self.leaves[-1].ended == self.ended else self.ended
+
+    @property
+    def votes(self) -> bool:
+        """Whether it takes part in elections, if its program has any. Clients do not."""
+        return self.start.role != "client" and not self.start.coverage.sends_heartbeats
+
+    @property
+    def id(self) -> str:
+        """The program's own identifier of the member, if the recipe has the value `id`."""
+        return next((each.value for each in reversed(self.values.get(ID, ())) if each.value), "")
+
+
+def _begin(spans: list[Span], at: float) -> None:
+    if not spans or spans[-1].ended < inf:
+        spans.append(Span(at, inf))
+
+
+def _end(spans: list[Span], at: float) -> None:
+    if spans and spans[-1].ended == inf:
+        spans[-1] = Span(spans[-1].began, at)

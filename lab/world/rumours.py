@@ -1,0 +1,370 @@
+"""Rumours are reasons to doubt a member. They excuse the accusation of a member that is running.
+
+A cause, such as a cut, gives some agents a reason to think that a member is gone. They are the origin of a rumour. It
+spreads from them along the links that work, and a process that has only heard it forgets it when it exits.
+`Rumours._causes` and `_causes_about_all` create all rumours, so they are the place to correct a false alarm.
+"""
+
+import enum
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass, field, replace
+from functools import cache, partial
+from itertools import combinations, groupby, pairwise
+from math import inf
+from typing import Final, NamedTuple, TypeAlias
+
+from moot.gossip.faults.model import MessageKind
+from moot.lab.history.coverage import Observable
+from moot.lab.history.records import RESOLUTION, Command, Seen
+from moot.lab.language import operations as op
+from moot.lab.language.views import Status
+from moot.lab.world.epochs import Epoch, Epochs, Trouble, is_disturbing
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.world import World
+
+
+class Doubt(enum.Enum):
+    """The kinds of rumours, with the most direct first."""
+
+    SILENCE = enum.auto()
+    """The member cannot be heard: it is down, leaving, paused or cut off. No view can be corrected meanwhile."""
+    CONFUSION = enum.auto()
+    """The origin may have missed the member's messages, for example because it was paused itself."""
+    HANDICAP = enum.auto()
+    """Like CONFUSION, but the origin cannot convince others, because it shares its name or lacks a majority."""
+    REMOVAL = enum.auto()
+    """The member was forced out or cloned. That explains its removal from a list, but not a failure."""
+    LOST_REFUTATION = enum.auto()
+    """A drop kept the member from refuting. That explains a failure, but not the suspicion before it."""
+    AILMENT = enum.auto()
+    """The member is slow, or has a wrong clock."""
+    NOISE = enum.auto()
+    """The network is unreliable; see `Epoch.noise`."""
+
+
+ALWAYS_EXCUSING: Final = frozenset({Doubt.SILENCE, Doubt.CONFUSION, Doubt.HANDICAP})
+"""The doubts that excuse every accusation. Whether the others do depends on the accusation and on the checker."""
+
+
+class Cause(NamedTuple):
+    """Something that lasted for `span`. A verdict calls it `text`, as in `pause moot-3`."""
+
+    text: str
+    span: Span
+    about: op.Operation | str | None = None
+    """The fault or the request, or the agent whose process has changed."""
+
+
+_MISSING_MAJORITY: Final = Cause("a missing majority", Span(-inf, inf))
+"""This is one cause in all epochs, so that its rumour goes on when something else changes."""
+
+
+@dataclass(eq=False)
+class Rumour:
+    """During `span`, a cause gave the agents in `origin` a reason to doubt a member."""
+
+    doubt: Doubt
+    cause: Cause
+    span: Span
+    origin: Set[str]
+    holders: list[Set[str]] = field(default_factory=list)
+    """The agents that can have heard it, for each epoch from its first on. `Rumours.has_heard` extends this."""
+
+
+class _Dispute(NamedTuple):
+    """The kinds of messages in which a member hears of an accusation, and in which it refutes it."""
+
+    accusation: MessageKind
+    refutation: MessageKind
+
+
+_SUSPICION: Final = _Dispute(MessageKind.SUSPECT, MessageKind.ALIVE)
+_REMOVAL: Final = _Dispute(MessageKind.LEAVE_INTENT, MessageKind.JOIN_INTENT)
+
+_Reasons: TypeAlias = Mapping[Cause, frozenset[str]]
+"""The causes of doubts during one epoch, each with the agents that it affects."""
+
+
+class Rumours:
+    """The rumours of a world."""
+
+    def __init__(self, world: World, epochs: Epochs) -> None:
+        self._world = world
+        self._epochs = epochs
+        self._everyone = frozenset(world.by_agent)
+        self._has_drops = any(isinstance(fault, op.Drop) for _, fault in world.faults)
+        self._name_of = cache(world.name_of)
+        self._about_all = cache(lambda: list(self._causes_about_all()))
+        self.about: Callable[[str], list[Rumour]] = cache(lambda member: [*self._causes(member), *self._about_all()])
+        """The rumours about a member, with the most direct causes first."""
+
+    def during(self, member: str, since: float, until: float) -> Iterator[Rumour]:
+        """Yield the rumours about a member whose causes were in effect at some time of an interval."""
+        return (rumour for rumour in self.about(member) if rumour.span.overlaps(since, until + RESOLUTION))
+
+    def explaining(self, accusation: Seen, excusing: Set[Doubt], grace: float) -> Iterator[Rumour]:
+        """Yield the rumours that explain an accusation, first those that the observer has at first hand.
+
+        A rumour counts until `grace` seconds after its cause has ended, unless it is a removal that the observer has
+        seen refuted. `excusing` are the kinds that explain any accusation.
+        """
+        observer, since = accusation.observer, accusation.at - grace
+        doubts = {*excusing, *self._doubts_for(accusation)}
+        rumours = [each for each in self.during(accusation.subject, since, accusation.at) if each.doubt in doubts]
+        requests = [each for each in rumours if isinstance(each.cause.about, op.ForceLeave | op.Prune)]
+        if requests and self._are_refuted(requests, accusation):
+            rumours = [each for each in rumours if each not in requests]
+        yield from (rumour for rumour in rumours if observer in rumour.origin)
+        for rumour in rumours:
+            if observer not in rumour.origin and self.has_heard(observer, rumour, accusation.at):
+                believed = Span(min(since, rumour.span.began), accusation.at)
+                if any(self._may_have_accused(agent, accusation.subject, believed) for agent in rumour.origin):
+                    yield rumour
+
+    def _doubts_for(self, accusation: Seen) -> Iterator[Doubt]:
+        """Yield the kinds of rumours that explain only some accusations, if they explain this one."""
+        coverage = self._world.coverage[accusation.observer]
+        status = accusation.status
+        if status in (Status.FAILED, coverage.missing):
+            yield Doubt.LOST_REFUTATION
+        shows_removal_as_failure = coverage.missing is Status.FAILED or not coverage.has_left
+        if status is not Status.ALIVE and (status is not Status.FAILED or shows_removal_as_failure):
+            yield Doubt.REMOVAL
+
+    def _are_refuted(self, requests: Sequence[Rumour], accusation: Seen) -> bool:
+        """Whether the observer has shown each removal already, and listed the member as alive after they had spread.
+
+        Many members can accuse a silent one, each at its own time. But a request is a single piece of news, so any
+        later copy of it is older than the refutation.
+        """
+        observer = self._world.process_at(accusation.observer, accusation.at)
+        if observer is None:
+            return False
+        since = max(min(each.span.began for each in requests), observer.began + RESOLUTION)
+        course = self._world.claims.changes(observer.agent, accusation.subject)
+        changes = [
+            seen
+            for before, seen in pairwise(course)
+            if seen.status is not before.status and since <= seen.at < accusation.at
+        ]
+        shown = sum(seen.status is accusation.status for seen in changes)
+        spread_until = max(each.span.ended for each in requests)
+        is_back = any(seen.status is Status.ALIVE and seen.at >= spread_until for seen in changes)
+        return shown >= len(requests) and is_back
+
+    def _may_have_accused(self, agent: str, member: str, span: Span) -> bool:
+        """Whether an agent suspected or accused a member during an interval, or does not reveal its suspicions."""
+        if Observable.SUSPICIONS not in self._world.coverage[agent].observables:
+            return True
+        course = self._world.claims.course(agent, member, Span(span.began, span.ended + RESOLUTION))
+        return any(seen.suspected or seen.status is not Status.ALIVE for _, seen in course)
+
+    def has_heard(self, observer: str, rumour: Rumour, at: float) -> bool:
+        """Whether an agent is among the origin of a rumour, or can have heard it by a time."""
+        if observer in rumour.origin:
+            return True
+        if rumour.doubt is Doubt.HANDICAP:
+            return False
+        first = self._epochs.index(rumour.span.began)
+        age = self._epochs.index(at) - first
+        while len(rumour.holders) <= age:
+            rumour.holders.append(self._spread(rumour, first + len(rumour.holders)))
+        return age >= 0 and observer in rumour.holders[age]
+
+    def _spread(self, rumour: Rumour, index: int) -> Set[str]:
+        """The holders of a rumour in the epoch that follows those that are known."""
+        epoch = self._epochs.all[index]
+        holders = epoch.up.keys() & rumour.origin if epoch.began <= rumour.span.ended else set()
+        if rumour.holders:
+            before = self._epochs.all[index - 1]
+            holders.update(agent for agent in rumour.holders[-1] if epoch.up.get(agent) is before.up[agent])
+        for peers in {epoch.peers_of(agent) for agent in holders & epoch.gossiping}:
+            holders |= epoch.links.reached_from(holders & peers, peers)
+        return holders
+
+    # the causes
+
+    def _causes(self, member: str) -> Iterator[Rumour]:
+        """Yield the rumours that concern one member."""
+        world, shortest = self._world, self._epochs.shortest
+        processes = world.by_member.get(member, [])
+        for process in processes:
+            agent = process.agent
+            for pause in self._pauses(process):
+                yield self._throughout(Doubt.SILENCE, pause)
+            for leave in process.leaves:
+                if leave.lasts(shortest) or leave.ended == process.ended:
+                    yield self._throughout(Doubt.SILENCE, Cause(f"leave {agent}", leave, agent))
+            if process.exit is not None:
+                down = Span(process.ended, world.next_start(member, process.ended))
+                is_restart = agent == member and down.ended < inf
+                text = f"the {'restart' if is_restart else 'exit'} of {agent}"
+                yield self._throughout(Doubt.SILENCE, Cause(text, down, agent))
+            yield from self._while(Doubt.SILENCE, partial(self._cut_off, process))
+            if self._has_drops:
+                yield from self._while(Doubt.LOST_REFUTATION, partial(self._unable_to_refute, _SUSPICION, process))
+                yield from self._while(Doubt.SILENCE, partial(self._unable_to_refute_removal, process))
+            if process.start.coverage.sends_heartbeats:
+                yield from self._lost_heartbeats(process)
+        for clone in clones_among(processes):
+            yield self._throughout(Doubt.REMOVAL, clone)
+        for command in world.commands:
+            span = Span(command.began, command.at)
+            match command.operation:
+                case op.ForceLeave(removed) | op.Prune(removed) if member in removed:
+                    if not command.error or span.lasts(shortest):  # a request that timed out can have had an effect
+                        yield self._removal(member, command.operation, span)
+                case op.StartOperation() | op.Add() if any(span.covers(process.began) for process in processes):
+                    yield self._throughout(Doubt.CONFUSION, _request(f"the start of {member}", command))
+        for span, fault in world.faults:
+            if isinstance(fault, op.Slow | op.SetClock) and member in fault.members and span.lasts(shortest):
+                yield self._throughout(Doubt.AILMENT, Cause(self._name_of(fault), span, fault))
+
+    def _causes_about_all(self) -> Iterator[Rumour]:
+        """Yield the rumours that concern every member."""
+        world = self._world
+        for process in world.processes:
+            for pause in self._pauses(process):
+                yield self._throughout(Doubt.CONFUSION, pause, {process.agent})
+        for processes in world.by_member.values():
+            for clone in clones_among(processes):  # either process may get the messages that were meant for the other
+                yield self._throughout(Doubt.HANDICAP, clone, {each.agent for each in processes})
+        for command in world.commands:
+            if isinstance(command.operation, op.Custom) and is_disturbing(world, command):
+                yield self._throughout(Doubt.CONFUSION, _request(self._name_of(command.operation), command))
+        yield from self._while(Doubt.HANDICAP, self._without_majority)
+        for rumour in self._while(Doubt.NOISE, self._noise):
+            yield self._until_delivered(rumour)
+
+    def _throughout(self, doubt: Doubt, cause: Cause, origin: Set[str] | None = None) -> Rumour:
+        """A rumour that lasts as long as its cause. By default, all agents are its origin."""
+        return Rumour(doubt, cause, cause.span, self._everyone if origin is None else origin)
+
+    def _while(self, doubt: Doubt, reasons_in: Callable[[Epoch], _Reasons]) -> Iterator[Rumour]:
+        """Yield a rumour for each series of epochs with the same reason, unless the whole trouble is too brief."""
+        reasons = {epoch: reasons_in(epoch) for epoch in self._epochs}
+        for is_troubled, group in groupby(reasons, key=lambda epoch: bool(reasons[epoch])):
+            epochs = list(group)
+            if not (is_troubled and Span(epochs[0].began, epochs[-1].ended).lasts(self._epochs.shortest)):
+                continue
+            rumours: list[Rumour] = []
+            latest: dict[Cause, Rumour] = {}
+            for epoch in epochs:
+                for cause, origin in reasons[epoch].items():
+                    rumour = latest.get(cause)
+                    if rumour is not None and rumour.span.ended == epoch.began and rumour.origin == origin:
+                        rumour.span = Span(rumour.span.began, epoch.ended)
+                    else:
+                        latest[cause] = Rumour(doubt, cause, epoch.span, origin)
+                        rumours.append(latest[cause])
+            yield from rumours
+
+    def _pauses(self, process: Process) -> list[Cause]:
+        lasting = (pause for pause in process.pauses if pause.lasts(self._epochs.shortest))
+        return [Cause(f"pause {process.agent}", pause, process.agent) for pause in lasting]
+
+    def _fault(self, fault: op.Fault, epoch: Epoch) -> Cause:
+        return Cause(self._name_of(fault), epoch.faults[fault], fault)
+
+    def _cut_off(self, process: Process, epoch: Epoch) -> _Reasons:
+        if not (process.covers(epoch.began) and epoch.links.has_cuts):
+            return {}
+        agent = process.agent
+        others = epoch.links.cuts(agent).either_way & epoch.pool_of(agent) & epoch.agents_up
+        return {self._fault(fault, epoch): agents for fault, agents in epoch.links.causes(agent, others).items()}
+
+    def _removal(self, member: str, request: op.ForceLeave | op.Prune, span: Span) -> Rumour:
+        """The sender of a removal can pass it on for as long as its own list shows it."""
+        claims, until = self._world.claims, span.ended
+        if sender := self._world.process_at(request.by[0], span.began):
+            shown_by = Span(span.began, span.ended + self._epochs.shortest)
+            shown_at = claims.first_time(sender.agent, member, set(Status) - {Status.ALIVE}, shown_by)
+            if shown_at < inf:
+                refuted_at = claims.first_time(sender.agent, member, [Status.ALIVE], Span(shown_at, sender.ended))
+                until = max(until, min(refuted_at, sender.ended))
+        cause = Cause(f"{request.verb} {member}", span, request)
+        return Rumour(Doubt.REMOVAL, cause, Span(span.began, until), self._everyone)
+
+    def _unable_to_refute(self, dispute: _Dispute, process: Process, epoch: Epoch) -> _Reasons:
+        """A drop leaves an accusation no path to the member, or its refutation no path back."""
+        drops = [*epoch.drops(dispute.accusation), *epoch.drops(dispute.refutation)]
+        if not (drops and process.covers(epoch.began)):
+            return {}
+        agent, peers = process.agent, epoch.peers_of(process.agent)
+        refuted = epoch.links_for(dispute.refutation).reached_from([agent], peers)
+        accusations = epoch.links_for(dispute.accusation)
+        others = frozenset(
+            each for each in peers if each not in refuted or agent not in accusations.reached_from([each], peers)
+        )
+        return {self._fault(drops[0], epoch): others} if others else {}
+
+    def _unable_to_refute_removal(self, process: Process, epoch: Epoch) -> _Reasons:
+        """Unlike a suspicion, a removal is not refuted in a push/pull. So no view can be corrected: a SILENCE."""
+        removals = (each for each in self._world.removals if each.member == process.member and each.at <= epoch.began)
+        is_removed = any(epoch.is_still_removed(each.sender, each.member, each.done_at) for each in removals)
+        return self._unable_to_refute(_REMOVAL, process, epoch) if is_removed else {}
+
+    def _lost_heartbeats(self, client: Process) -> Iterator[Rumour]:
+        """A client sends its heartbeats to any server, which passes them on to the leader."""
+        world = self._world
+        program = client.start.coverage.program
+        servers = {
+            agent for agent, each in world.coverage.items() if each.program == program and not each.sends_heartbeats
+        }
+
+        def blocked_between(ones: Set[str], others: Set[str], epoch: Epoch) -> _Reasons:
+            links = epoch.intact_links
+            faults = (
+                fault for one in sorted(ones) for fault in links.causes(one, links.cuts(one).either_way & others)
+            )
+            return {self._fault(fault, epoch): self._everyone for fault in faults}
+
+        def blocked_from_quorum(epoch: Epoch) -> _Reasons:
+            return blocked_between({client.agent}, epoch.electorate_of(client.agent).quorum, epoch)
+
+        yield from self._while(Doubt.SILENCE, blocked_from_quorum)
+        yield from self._while(Doubt.CONFUSION, partial(blocked_between, servers | {client.agent}, servers))
+        for server in (process for process in world.processes if process.agent in servers):
+            for pause in self._pauses(server):
+                yield self._throughout(Doubt.CONFUSION, pause)
+            if server is not world.by_agent[server.agent][0]:  # it replays the client's earlier statuses
+                start = Cause(f"the restart of {server.agent}", Span(server.began, server.began), server.agent)
+                yield self._throughout(Doubt.HANDICAP, start, {server.agent})
+
+    def _without_majority(self, epoch: Epoch) -> _Reasons:
+        dependent = (agent for agent in epoch.awake if self._world.coverage[agent].needs_majority)
+        agents = frozenset(agent for agent in dependent if not epoch.has_quorum(agent))
+        return {_MISSING_MAJORITY: agents} if agents else {}
+
+    def _noise(self, epoch: Epoch) -> _Reasons:
+        return {Cause(self._name_of(each), span, each): self._everyone for each, span in epoch.noise.items()}
+
+    def _until_delivered(self, noise: Rumour) -> Rumour:
+        """Messages that were held up still arrive after the fault has ended. The delays of several faults add up."""
+        began, ended = noise.span
+        arrivals = (
+            min(epoch.ended, ended) + sum(map(_longest_delay, epoch.noise))
+            for epoch in self._epochs.during(noise.span)
+            if epoch.began < ended
+        )
+        return replace(noise, span=Span(began, max(arrivals, default=ended)))
+
+
+def _longest_delay(fault: Trouble) -> float:
+    """For how many seconds a fault can hold up a message."""
+    if not isinstance(fault, op.LinkOperation):
+        return 0.0
+    return fault.effect.delay + fault.effect.jitter + fault.effect.reorder_delay
+
+
+def _request(text: str, command: Command) -> Cause:
+    return Cause(text, Span(command.began, command.at), command.operation)
+
+
+def clones_among(processes: list[Process]) -> Iterator[Cause]:
+    """Yield the times in which two of a member's processes were up. `processes` are in the order of their starts."""
+    if any(process.agent != process.member for process in processes):
+        for earlier, later in combinations(processes, 2):
+            both = Span(later.began, min(earlier.ended, later.ended))
+            if both.seconds > 0:
+                yield Cause(f"the clone of {later.member}", both, later.agent)

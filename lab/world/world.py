@@ -1,0 +1,393 @@
+"""The one truth about a run: what the lab did and saw itself, and what the members claimed.
+
+`World.apply` is the only place that says what a record changes. The interpreter applies each record when it happens,
+and the checkers apply those of a history, so both arrive at the same world. It holds two kinds of knowledge:
+
+- **Facts**: which processes ran, paused, left and exited, at which addresses and in which pools, which faults were
+  active, and which requests were sent. A fact is something that happened, never something that was only intended.
+- **Claims**: what each process reported, in its member list and in its values. A claim can be wrong.
+
+Two more modules use only the facts:
+
+- `epochs` divides the run at each disturbance. Nothing that the lab controls changes during an epoch, so each epoch
+  has its awake members, its working links, and its majorities.
+- `rumours` finds the agents that have a reason to doubt a member. That excuses an accusation.
+
+Three modules compare the claims with the facts:
+
+- `present` says whether the members agree now.
+- `causes` names the trigger of each change in a view.
+- `moot.lab.checks.promises` says whether the claims were right in time.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise, product
+from math import inf
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from moot.gossip.address import Transport
+from moot.gossip.faults.model import FORGED_NAMES
+from moot.lab.history.coverage import Coverage
+from moot.lab.history.history import History
+from moot.lab.history.records import (
+    RESOLUTION,
+    Command,
+    FaultBegan,
+    FaultEnded,
+    Introduced,
+    Life,
+    LifeEvent,
+    Listing,
+    Overload,
+    Record,
+    Sample,
+    Seen,
+    Sockets,
+    Value,
+    Waited,
+)
+from moot.lab.history.symptoms import Claim
+from moot.lab.language import operations as op
+from moot.lab.language.pools import Pools
+from moot.lab.language.selectors import Selector, numbered
+from moot.lab.language.syntax import format_operation
+from moot.lab.language.views import IP_ADDRESS, SUSPICION_MAX, Status, host_of
+from moot.lab.world.claims import Claims
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.values import Reporter
+
+AFTERMATH: Final = 30.0
+"""For how many seconds something that is over can still have effects, at the pace 1."""
+
+
+class Removal(NamedTuple):
+    """A force-leave or a prune that `sender` has carried out. It was asked to at `at`, and answered at `done_at`."""
+
+    at: float
+    done_at: float
+    member: str
+    sender: str
+    is_prune: bool
+
+
+class World:
+    """The facts and claims of a run so far. `names` are the members with which the cluster began.
+
+    A cluster can run for weeks, so its own world does not keep the past of the claims; see `keeps_past`.
+    """
+
+    def __init__(self, names: Sequence[str] = (), *, keeps_past: bool = True) -> None:
+        self.names = names
+        self.end = 0.0
+        """The time of the latest record."""
+        self.revision = 0
+        """This changes whenever the facts do, so that a live cluster knows when its epochs are out of date."""
+        self.formed_at: float | None = None
+        """When the wait for the initial pools ended. A cluster that is operated by hand records no such wait."""
+        self.processes: list[Process] = []
+        """The processes of all members, in the order of their starts. Client-only moot agents are not members."""
+        self.by_agent: dict[str, list[Process]] = {}
+        self.by_member: dict[str, list[Process]] = {}
+        self.latest: dict[str, Process] = {}
+        """The latest process of each agent, even if that is not a member."""
+        self.coverage: dict[str, Coverage] = {}
+        self.transports: dict[str, tuple[Transport, ...]] = {}
+        """The transports on which an agent listens, if they are known."""
+        self.pools = Pools(())
+        self.faults: list[tuple[Span, op.Fault]] = []
+        """In the order in which they began."""
+        self.commands: list[Command] = []
+        self.removals: list[Removal] = []
+        self.overloads: list[Overload] = []
+        self.outsiders: set[str] = set()
+        """The listed members that can be real, although the cluster has not started them."""
+        self.claims = Claims(keeps_past=keeps_past)
+        self.value_names: dict[str, set[str]] = {}
+        """The names of the values that each program has reported."""
+        self._keeps_past = keeps_past
+        self._pool_changes: list[Record] = []
+        self._programs_with_left: set[str] = set()
+        self._addresses: set[str] = set()
+        self._hosts: set[str] = set()
+        self._admits_outsiders = False
+        self._unexpected_addresses: set[tuple[str, str]] = set()
+        """The observer and the member of each entry that has had an address other than the member's own."""
+
+    @classmethod
+    def of(cls, history: History) -> "World":
+        """The world at the end of a history, whose records must be in chronological order."""
+        world = cls(history.names)
+        for record in history.records:
+            world.apply(record)
+        return world
+
+    # what a record changes
+
+    def apply(self, record: Record) -> None:
+        self.end = max(self.end, record.at)
+        match record:
+            case Sample():  # most records are samples, and they change nothing
+                return
+            case Seen():
+                self._apply_seen(record)
+            case Introduced():
+                self.claims.introduce(record)
+            case Life(what=LifeEvent.STARTED):
+                self._apply_start(record)
+            case Life(agent=agent) if process := self._still_up(agent):
+                process.apply(record)
+            case Value(agent=agent) if process := self._still_up(agent):
+                self._apply_value(process, record)
+            case Listing(agent=agent) if process := self._still_up(agent):
+                process.listings.append(record)
+            case Sockets(agent=agent):
+                self.transports[agent] = record.transports
+            case FaultBegan(at, fault):
+                self.faults.append((Span(at, inf), fault))
+            case FaultEnded(at, ended):
+                for index, (span, fault) in enumerate(self.faults):
+                    if span.ended == inf and fault == ended:
+                        self.faults[index] = Span(span.began, at), fault
+            case Command():
+                self._apply_command(record)
+            case Waited(is_startup=True) if self.formed_at is None:
+                self.formed_at = record.at
+            case Overload():
+                self.overloads.append(record)
+        if self._change_pools(self.pools, record):
+            self._pool_changes.append(record)
+            self.revision += 1
+        elif isinstance(record, Life | Sockets | FaultBegan | FaultEnded | Command | Waited):
+            self.revision += 1
+
+    def _still_up(self, agent: str) -> Process | None:
+        process = self.latest.get(agent)
+        return process if process is not None and process.exit is None else None
+
+    def _apply_start(self, start: Life) -> None:
+        if previous := self._still_up(start.agent):  # a history that was cut or edited can lack an exit
+            previous.apply(Life(start.at, start.agent, LifeEvent.KILLED))
+        process = self.latest[start.agent] = Process(start)
+        self.claims.forget(start.agent, start.at)
+        self.outsiders.discard(start.agent)
+        self._admits_outsiders |= start.coverage.admits_outsiders
+        if start.address:
+            self._addresses.add(start.address)
+            self._hosts.add(host_of(start.address))
+        if not start.is_client:
+            self.processes.append(process)
+            self.by_agent.setdefault(process.agent, []).append(process)
+            self.by_member.setdefault(process.member, []).append(process)
+            self.coverage[process.agent] = start.coverage
+
+    def _apply_seen(self, seen: Seen) -> None:
+        self.claims.add(seen)
+        if seen.subject in self.by_member and seen.address not in ("", self.by_member[seen.subject][-1].address):
+            self._unexpected_addresses.add((seen.observer, seen.subject))
+        if seen.status is Status.LEFT and seen.observer in self.coverage:
+            self._programs_with_left.add(self.coverage[seen.observer].program)
+        if seen.subject not in self.latest and seen.subject not in (*FORGED_NAMES, *self.names):
+            # An outside agent can join on the loopback network. In namespaces, it has to run on a member's host.
+            is_beside_member = host_of(seen.address) in self._hosts and seen.address not in self._addresses
+            if self._admits_outsiders or is_beside_member:
+                self.outsiders.add(seen.subject)
+
+    def _apply_value(self, process: Process, value: Value) -> None:
+        changes = process.values.setdefault(value.name, [])
+        if not self._keeps_past:
+            changes.clear()
+        changes.append(value)
+        self.value_names.setdefault(process.start.coverage.program, set()).add(value.name)
+
+    def _apply_command(self, command: Command) -> None:
+        self.commands.append(command)
+        request = command.operation
+        if isinstance(request, op.ForceLeave | op.Prune) and not command.error:
+            at, is_prune = sent_at(command), isinstance(request, op.Prune)
+            self.removals += [
+                Removal(at, max(at, command.at), name, request.by[0], is_prune) for name in request.member
+            ]
+        elif isinstance(request, op.StartOperation | op.Add):
+            for process in self.processes:
+                if command.began - RESOLUTION <= process.began <= command.at and not process.startup.seconds:
+                    process.startup = Span(process.began, min(command.at, process.ended))
+
+    def _change_pools(self, pools: Pools, record: Record) -> bool:
+        """Apply a record to pools, and return whether it may have changed them."""
+        match record:
+            case Seen(observer=observer, subject=subject, status=Status.ALIVE):
+                if subject in pools.of(observer) or subject not in self.by_agent:
+                    return False
+                pools.merge(observer, subject)
+            case Life(agent=agent, what=LifeEvent.STARTED, is_client=False):
+                pools.move(agent, record.peers)
+                pools.merge(agent, record.member or agent)
+            case Introduced(members=introduced):
+                for one, other in pairwise(introduced):
+                    pools.merge(one, other)
+            case Command(operation=op.Join(joining, targets), reply=op.Joined(reached, asked), error=""):
+                if reached < asked:  # the reply does not say which targets were reached
+                    return False
+                for one, other in pairwise(name for name in (*joining, *targets) if name in self.by_agent):
+                    pools.merge(one, other)
+            case _:
+                return False
+        return True
+
+    # facts
+
+    @property
+    def pace(self) -> float:
+        """How many times longer than moot the slowest program takes to notice things."""
+        return max((coverage.pace for coverage in self.coverage.values()), default=1.0)
+
+    @property
+    def aftermath(self) -> float:
+        """`AFTERMATH` at the pace of the programs."""
+        return AFTERMATH * self.pace
+
+    @property
+    def ready_at(self) -> float:
+        """When the cluster had formed. If that is not recorded, it is when the first operation began, or 0."""
+        operations = [command.began - RESOLUTION for command in self.commands]
+        return min(operations if self.formed_at is None else [self.formed_at, *operations], default=0.0)
+
+    def needs_majority(self, observer: str, member: str) -> bool:
+        """Whether an observer can change its entry for a member only while it belongs to a majority."""
+        is_client = member in self.coverage and self.coverage[member].sends_heartbeats
+        return is_client or self.coverage[observer].needs_majority
+
+    def process_at(self, agent: str, at: float) -> Process | None:
+        """The process of a member's agent that was running or paused at a time."""
+        return next((process for process in self.by_agent.get(agent, ()) if process.covers(at)), None)
+
+    def next_start(self, member: str, since: float) -> float:
+        """When a member next has a process: `since` if it has one then, and `inf` if it never has one again."""
+        later = (max(since, process.began) for process in self.by_member.get(member, ()) if since < process.ended)
+        return min(later, default=inf)
+
+    def is_old_address(self, member: str, address: str, at: float) -> bool:
+        """Whether a member once had this address, but none of its processes had it at that time."""
+        processes = [process for process in self.by_member.get(member, ()) if process.address == address]
+        return bool(address and processes) and not any(process.covers(at) for process in processes)
+
+    def faults_at(self, at: float) -> list[op.Fault]:
+        """The faults that were active at a time, oldest first."""
+        return [fault for span, fault in self.faults if span.covers(at)]
+
+    def pools_before(self, until: float) -> Pools:
+        """The pools that the members had joined, or had been asked to join, before a time."""
+        if until == inf:
+            return self.pools
+        pools = Pools(())
+        for record in self._pool_changes:
+            if (record.began if isinstance(record, Command) else record.at) < until - 2 * RESOLUTION:
+                self._change_pools(pools, record)
+        return pools
+
+    def name_of(self, operation: op.Operation) -> str:
+        """An operation as a verdict names it. Several members are given by number, as in `partition 1-2 3-5`."""
+        names = op.names_in(operation)
+        if len(names) <= 1:
+            return format_operation(operation)
+        numbers = {name: number for number, name in enumerate(self.names, 1) if name.endswith(f"-{number}")}
+
+        def by_number(selector: Selector) -> Selector:
+            return numbered(sorted(numbers[name] for name in selector))
+
+        is_numbered = all(name in numbers for name in names)
+        return format_operation(op.map_selectors(operation, by_number) if is_numbered else operation)
+
+    # claims
+
+    def has_joined(self, process: Process, until: float) -> bool:
+        """Whether a process has listed another member as alive before a time."""
+        others = (member for member in self.by_member if member != process.member)
+        so_far = Span(process.began, until)
+        return any(self.claims.first_time(process.agent, each, [Status.ALIVE], so_far) < until for each in others)
+
+    def is_turned_away(self, process: Process, until: float) -> bool:
+        """Whether a process is alone because the lab has given up on adding it to the pool."""
+        if not process.start.coverage.needs_admission:
+            return False
+        for command in self.commands:
+            match command.operation:
+                case op.StartOperation(members) if command.error and process.member in members:
+                    if command.began <= process.began <= command.at:
+                        return not self.has_joined(process, until)
+        return False
+
+    def view(self, observer: str, member: str, at: float) -> Seen:
+        """An observer's entry for a member at a time. An observer that is down lists no member."""
+        if self.process_at(observer, at) is None:
+            return Seen(at, observer, member, Status.NONE)
+        return self.claims.at(observer, member, at)
+
+    def is_in_touch(self, observer: str, member: str, at: float) -> bool:
+        """Whether an observer would gossip to a member, because it lists it as alive at its address.
+
+        The lab cannot tell that of an observer without a member list, and assumes that it would.
+        """
+        if not self.coverage[observer].has_list:
+            return True
+        seen = self.view(observer, member, at)
+        return seen.status is Status.ALIVE and self.misplacement(seen, at) is None
+
+    def is_back(self, member: str, pool: Iterable[str], at: float) -> bool:
+        """Whether a member is up, and all other members of a pool that are up list it as alive at its address."""
+        peers = (agent for agent in pool if self.latest[agent].member != member and self.process_at(agent, at))
+        return self.next_start(member, at) == at and all(self.is_in_touch(peer, member, at) for peer in peers)
+
+    def as_shown(self, coverage: Coverage) -> Coverage:
+        """A coverage that has the status `left` if the program has shown it, even if its recipe does not say so."""
+        is_new = not coverage.has_left and coverage.program in self._programs_with_left
+        return replace(coverage, has_left=True) if is_new else coverage
+
+    def reporter(self, agent: str) -> Reporter:
+        """The latest values of an agent that has been started."""
+        process = self.latest[agent]
+        unread = dict.fromkeys(sorted(self.value_names.get(process.start.coverage.program, ())))
+        values = {name: changes[-1].value for name, changes in process.values.items()}
+        return Reporter(agent, process.pool_name, process.address, unread | values)
+
+    def misplacement(self, seen: Seen, at: float) -> Claim | None:
+        """The wrong claim that the address in a running member's entry makes, or None if it is right."""
+        processes = self.by_member.get(seen.subject, ())
+        if not seen.address or any(process.address == seen.address and process.covers(at) for process in processes):
+            return None
+        if self.is_old_address(seen.subject, seen.address, at):
+            return Claim.OLD_ADDRESS
+        ip = IP_ADDRESS.search(seen.address)  # programs may also list host names
+        hosts = {"0.0.0.0", *(host_of(process.address) for process in processes)}
+        return Claim.WRONG_ADDRESS if ip and ip[0] not in hosts and seen.observer != seen.subject else None
+
+    def overdue_at(self, suspicion: Seen, at: float) -> float:
+        """From when a suspicion has lasted too long for the member that runs at time `at` to count as alive."""
+        started = [each for each in self.by_member.get(suspicion.subject, ()) if each.covers(at)]
+        if not started:
+            return inf
+        return max(suspicion.at, started[-1].began) + SUSPICION_MAX * started[-1].start.coverage.pace
+
+    def outdated(self, now: float) -> dict[tuple[str, str], Claim]:
+        """The entries of running members that say `alive`, but do not count as such, by observer and member."""
+        found = dict(self._misplaced(now))
+        shortest = SUSPICION_MAX * min((coverage.pace for coverage in self.coverage.values()), default=1.0)
+        for pair, first in self.claims.open_suspicions.items():
+            if first.at + shortest <= now and self.overdue_at(first, now) <= now:  # the first test is much faster
+                found.setdefault(pair, Claim.SUSPECT)
+        return {pair: claim for pair, claim in found.items() if self.claims.at(*pair, inf).status is Status.ALIVE}
+
+    def _misplaced(self, now: float) -> Iterator[tuple[tuple[str, str], Claim]]:
+        """A large pool has too many entries to look at each, so this skips those whose address cannot be wrong."""
+        moved = [member for member, own in self.by_member.items() if len({each.address for each in own}) > 1]
+        for observer, member in self._unexpected_addresses.union(product(self.by_agent, moved)):
+            is_up = any(process.covers(now) for process in self.by_member[member])
+            if is_up and (claim := self.misplacement(self.claims.at(observer, member, inf), now)):
+                yield (observer, member), claim
+
+
+def sent_at(command: Command) -> float:
+    """When a request was sent. Times are rounded, so this is late enough to follow a kill in the same step."""
+    return command.began + RESOLUTION

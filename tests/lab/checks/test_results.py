@@ -1,0 +1,102 @@
+"""From verdicts to a conclusion, an exit code and a headline."""
+
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab.checks.judge import judge
+from moot.lab.checks.results import Result, exit_code
+from moot.lab.checks.standing import IMPLICIT_CHECKS
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, violated
+from moot.lab.history.history import History
+from moot.lab.history.records import Ended, Life, LifeEvent
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.scenario import Expect, Scenario
+from moot.lab.programs.known_problems import known_problems
+from moot.lab.programs.recipe.file import built_in_recipes
+from moot.lab.report.report import write_report
+from moot.lab.runs import library
+from moot.lab.runs.headlines import headline_of
+from moot.lab.runs.recipes import promised_by_recipes
+
+HOLDS = Expect(check="accuracy"), Verdict(Outcome.HOLDS, "fine")
+VIOLATED = Expect(check="zombie"), violated("1 view", [Evidence(1.0, "a still lists b")])
+UNKNOWN = Expect(check="detection"), Verdict(Outcome.UNKNOWN, "no crash")
+NOT_APPLICABLE = Expect(check="delivery"), Verdict(Outcome.NOT_APPLICABLE, "no events")
+EXPECTED = replace(VIOLATED[0], verdict="violated"), VIOLATED[1]
+MISSING = EXPECTED[0], HOLDS[1]
+SKIPPED = Result(Scenario(name="skipped"), History(), skip_reason="it needs UDP")
+
+
+def result(*verdicts: tuple[Expect, Verdict], error: str = "") -> Result:
+    return Result(Scenario(name="run", expects=tuple(expect for expect, _ in verdicts)), History(), verdicts, error)
+
+
+@pytest.mark.parametrize(
+    ("run", "code", "headline"),
+    [
+        (result(HOLDS), 0, "passed: the promise accuracy was kept"),
+        (result(HOLDS, NOT_APPLICABLE), 0, "passed: the promise accuracy was kept"),
+        (result(NOT_APPLICABLE), 2, "inconclusive: no checker is applicable"),
+        (
+            result(),
+            2,
+            "inconclusive: no promise had anything to judge; add an [[expect]], or [members] to the recipe",
+        ),
+        (result(HOLDS, UNKNOWN), 2, "inconclusive: no crash (detection)"),
+        (result(UNKNOWN, VIOLATED), 1, "failed: a still lists b (zombie)"),
+        (result(HOLDS, EXPECTED), 0, "violated as expected: a still lists b (zombie)"),
+        (result(MISSING), 1, "failed: zombie holds, but the scenario expects a violation"),
+        (result(HOLDS, MISSING, error="a hangs"), 2, "inconclusive: a hangs"),
+        (result(VIOLATED, error="a hangs"), 1, "failed: a still lists b (zombie)"),
+        (SKIPPED, 2, "skipped: it needs UDP"),
+    ],
+)
+def test_conclusions(run: Result, code: int, headline: str) -> None:
+    assert (run.exit_code, str(headline_of(run))) == (code, headline)
+
+
+def test_skipped_runs_do_not_change_the_exit_code_of_others() -> None:
+    assert [exit_code([SKIPPED, result(pair)]) for pair in (HOLDS, VIOLATED, UNKNOWN)] == [0, 1, 2]
+
+
+@pytest.mark.parametrize(("unobservable", "code"), [(("a",), 1), ((), 2)])
+def test_an_aborted_run_is_judged_only_if_a_member_stopped_answering(
+    unobservable: tuple[str, ...], code: int, tmp_path: Path
+) -> None:
+    lives = [Life(0.0, "a", LifeEvent.STARTED), Life(0.0, "b", LifeEvent.STARTED), Life(1.0, "b", LifeEvent.ENDED)]
+    history = History(["a", "b"], "run", records=[*lives, Ended(2.0, "the reason", unobservable)])
+    run = judge(Scenario(name="run"), history, promised_by_recipes)
+    page = write_report([run], tmp_path)
+    assert "Not finished: the reason" in page.read_text()
+    assert run.exit_code == library.judge_file(page.with_suffix(".jsonl")).exit_code == code
+
+
+@pytest.mark.parametrize(
+    ("name", "program", "claim", "is_linked"),
+    [
+        ("servers-return", "consul", Claim.LEAVING, True),
+        ("servers-return", "consul", Claim.FAILED, False),
+        ("servers-return", "nomad", Claim.LEAVING, False),
+        ("late-intents", "consul", Claim.LEAVING, False),
+    ],
+)
+def test_only_the_problem_that_a_report_describes_gets_its_link(
+    name: str, program: str, claim: Claim, is_linked: bool
+) -> None:
+    scenario = library.for_program(library.scenario(name), program, built_in=True)
+    verdict = violated("no agreement", [Evidence(1.0, "", symptom=Symptom("a", "b", Truth.RUNNING, claim))])
+    run = Result(scenario, History(), ((Expect(check="convergence"), verdict),))
+    assert headline_of(run).link.endswith("/consul/issues/13379") == is_linked
+
+
+@pytest.mark.parametrize("program", ["serf", *built_in_recipes()])
+def test_known_problems_name_what_exists(program: str) -> None:
+    symptoms = {Symptom("", "", truth, claim).name for truth in Truth for claim in Claim}
+    for problem in known_problems(program):
+        example = Path(__file__).parents[3] / "examples" / program / f"{problem.scenario}.toml"
+        scenario = library.scenario(str(example) if example.exists() else problem.scenario)
+        assert scenario.name == problem.scenario
+        assert problem.check in {*IMPLICIT_CHECKS, *(expect.check for expect in scenario.expects)}
+        assert problem.symptom in {"", *symptoms}

@@ -1,0 +1,86 @@
+"""The order of operations, and whom a starting member joins. tests/lab/test_conformance.py has the preconditions."""
+
+from typing import Any
+
+import pytest
+
+from moot.lab.history.records import Command, Life, Seen
+from moot.lab.language.goals import Agreed, Groups
+from moot.lab.language.syntax import parse_operation
+from moot.lab.session.simulated import SimulatedSession
+from tests.support.simulated import scenario_of
+
+
+def after(*operations: str, wait: float = 10.0, **cluster: Any) -> SimulatedSession:
+    """A settled pool of four, `wait` seconds after these operations."""
+    lab = SimulatedSession(scenario_of(**cluster).cluster, seed=1)
+    lab.start(within=10.0)
+    lab.sleep_until(10.0)
+    for text in operations:
+        lab.begin(parse_operation(text))
+    lab.sleep_until(lab.now + wait)
+    return lab
+
+
+def lives(lab: SimulatedSession, name: str) -> list[str]:
+    return [life.what for life in lab.history().of(Life) if life.agent == name]
+
+
+def test_start_waits_until_a_leaving_member_has_exited() -> None:
+    assert lives(after("leave 2", "start 2"), "moot-2") == ["started", "leaving", "left", "started"]
+
+
+def test_a_member_whose_leave_was_interrupted_joins_its_peers_again() -> None:
+    assert after("leave 2", "restart 2", snapshots=True).until(Agreed(), 0).reached
+
+
+def test_a_paused_member_finishes_its_leave_after_the_request_has_timed_out() -> None:
+    lab = after("leave 2", "pause 2", wait=130.0)
+    lab.begin(parse_operation("resume 2"))
+    lab.sleep_until(lab.now + 10.0)
+    assert lives(lab, "moot-2")[-1] == "left"
+
+
+def test_kill_interrupts_a_leave() -> None:
+    lab = after("leave 2", "kill 2")
+    assert lives(lab, "moot-2") == ["started", "leaving", "killed"]
+    assert [command.error for command in lab.history().of(Command)] == ["", "moot-2 exited during the request"]
+
+
+def test_a_leave_that_was_interrupted_does_not_affect_the_next_one() -> None:
+    lab = after("leave 2", "restart 2", "leave 2")
+    assert lives(lab, "moot-2") == ["started", "leaving", "killed", "started", "leaving", "left"]
+
+
+def test_a_request_to_a_member_that_stays_paused_times_out() -> None:
+    lab = after("query uptime by 2", "pause 2", wait=130.0)
+    assert lab.history().of(Command)[-1].error == "moot-2 did not finish the request within 120 s"
+    assert not lab.simulator.interpreter.is_busy
+
+
+@pytest.mark.parametrize("snapshots", [False, True])
+@pytest.mark.parametrize(
+    "operations",
+    [
+        ("restart all",),
+        ("pause 1-3", "move 4", "clear"),
+        ("leave 2", "start 2"),
+        ("add 2", "restart 6"),
+    ],
+)
+def test_members_that_start_find_their_pool(operations: tuple[str, ...], snapshots: bool) -> None:
+    lab = after(*operations, wait=40.0, snapshots=snapshots)
+    assert lab.until(Agreed(), 0).reached
+
+
+def test_restarted_and_added_members_do_not_merge_separate_pools() -> None:
+    lab = after("join 2 1", join=False)
+    for text in ("restart 1 fresh", "restart 3", "add 1"):
+        lab.begin(parse_operation(text))
+    lab.sleep_until(lab.now + 10.0)
+    assert lab.until(Groups(3), 0).reached
+    assert {seen.subject for seen in lab.history().of(Seen) if seen.observer == "moot-5"} == {
+        "moot-1",
+        "moot-2",
+        "moot-5",
+    }

@@ -1,0 +1,86 @@
+"""The roster: what selectors mean, and the names and numbers of new agents."""
+
+import pytest
+
+from moot.gossip.errors import ConfigError
+from moot.lab.language.errors import Refused
+from moot.lab.language.operations import Add, Clone
+from moot.lab.language.pools import Pools
+from moot.lab.language.roster import Roster
+from moot.lab.language.spec import build_spec
+from moot.lab.language.syntax import format_operation, parse_operation
+
+SPEC = build_spec(size=3, prefix="m", pool="nomad", clients=1)
+
+
+@pytest.mark.parametrize(
+    ("text", "resolved"),
+    [
+        ("kill all", "kill m-1,m-2,m-3,m-client-1"),
+        ("slow !2 1s", "slow m-1,m-3 1s"),
+        ("cut 1>all", "cut m-1>all"),
+        ("partition 1,1 2", "partition m-1 m-2"),
+        ("join all 1", "join m-2,m-3 m-1"),
+        ("join 1 192.0.2.1,2", "join m-1 m-2,192.0.2.1"),
+        ("kill !m-1.global,!2", "kill m-3,m-client-1"),
+        ("cut m-1.global>m-2", "cut m-1>m-2"),
+        ("join 1 m-2.global", "join m-1 m-2"),
+        ("prune m-1.eu by m-2.global", "prune m-1.eu by m-2"),
+        ("prune nobody by 2", "prune nobody by m-2"),
+    ],
+)
+def test_selectors_are_replaced_with_names(text: str, resolved: str) -> None:
+    assert format_operation(Roster(SPEC).resolve(parse_operation(text))) == resolved
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("partition 1,2 2-3", "m-2 is in two groups"),
+        ("force-leave 9", "there is no member 9"),
+        ("force-leave 1-2", "exactly one member"),
+        ("slow m-client-1 1s", "there is no member m-client-1"),
+        ("kill 1,!1", "selects no member"),
+    ],
+)
+def test_impossible_selections_are_refused(text: str, error: str) -> None:
+    with pytest.raises(ConfigError, match=error):
+        Roster(SPEC).resolve(parse_operation(text))
+
+
+def test_a_member_cannot_join_only_itself() -> None:
+    with pytest.raises(Refused, match="m-1 cannot join itself"):
+        Roster(SPEC).resolve(parse_operation("join 1 1"))
+
+
+@pytest.mark.parametrize("text", ["cut 2>2", "loss 5% 2<>m-2", "partition all", "partition 1-3"])
+def test_a_fault_that_affects_no_link_is_refused(text: str) -> None:
+    with pytest.raises(Refused, match=r"no link to itself|separates nothing"):
+        Roster(SPEC).resolve(parse_operation(text))
+
+
+def test_added_members_get_the_next_numbers_even_after_a_clone() -> None:
+    roster = Roster(SPEC)
+    for operation in (Clone(("m-2",)), Add(1), Clone(("m-2~2",))):
+        roster.add(roster.new_agents(operation))
+    assert roster.names == ["m-1", "m-2", "m-3", "m-4", "m-2~2", "m-2~3", "m-client-1"]
+
+
+def test_names_in_the_pool_are_translated_to_agents_and_back() -> None:
+    roster = Roster(SPEC)
+    roster.add(roster.new_agents(Clone(("m-2",))))
+    assert roster.member_name("m-2~2") == "m-2.global"
+    assert roster.agent_name("m-2.global") == "m-2"
+    assert roster.agent_name("stranger") == roster.member_name("stranger") == "stranger"
+
+
+def test_the_clients_of_a_recipe_are_members_and_keep_their_role() -> None:
+    spec = build_spec(size=1, prefix="m", program="nomad", clients=1)
+    roster = Roster(spec)
+    for operation in (Add(), Add(clients=True)):
+        roster.add(roster.new_agents(operation))
+    assert roster.members == ["m-1", "m-client-1", "m-2", "m-client-2"]
+    saved = roster.as_spec(Pools([tuple(roster.members)]))
+    assert [(agent.name, agent.group.role) for agent in saved.agents()] == list(
+        zip(roster.members, ["server", "client"] * 2, strict=True)
+    )

@@ -1,0 +1,156 @@
+"""Members leave the machine's daemons and cgroups alone. Stand-ins play both."""
+
+import os
+import socket
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from moot.lab.processes.environment import forget_machine_variables
+from moot.lab.processes.mounts import with_link_targets
+from tests.support.machine import on_stand_in_machine
+from tests.support.processes import TIMEOUT
+
+
+def test_variables_that_name_a_daemon_are_not_inherited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    kept = {"HOME": str(tmp_path), "MODE": "unix:0", "URL": "tcp://127.0.0.1:1", "LONG": "/" + 5000 * "x"}
+    by_name = {"DOCKER_HOST": "tcp://127.0.0.1:2375", "NOTIFY_SOCKET": "@notify"}
+    by_value = {"A": str(tmp_path / "socket"), "B": "unix:///gone", "C": "unix:abstract=bus", "D": "qemu+unix:///a"}
+    monkeypatch.setattr(os, "environ", kept | by_name | by_value)
+    with socket.socket(socket.AF_UNIX) as daemon:
+        daemon.bind("socket")
+        forget_machine_variables(has_host=False)
+    assert dict(os.environ) == kept
+
+
+def test_every_link_on_the_way_to_a_file_is_needed(tmp_path: Path) -> None:
+    (tmp_path / "real").mkdir()
+    links = {"first": "second", "second": "real", "real/tool": "../third", "third": "file", "loop": "loop"}
+    for name, target in links.items():
+        (tmp_path / name).symlink_to(target)
+    found = with_link_targets([f"{tmp_path}/first/tool", f"{tmp_path}/loop"])
+    assert found == {str(tmp_path / name) for name in [*links, "file"]}
+
+
+def run_script(script: str, folder: Path, *, user: int) -> str:
+    """Returns the standard error of a script that runs on a stand-in machine."""
+    command = [*on_stand_in_machine(user=user), "sh", "-ec", script]
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=3 * TIMEOUT)
+    if done.returncode == 77:
+        pytest.skip("/proc/sys is read-only, as in a container")
+    assert done.returncode == 0, done.stderr
+    return done.stderr
+
+
+LOOK = """
+exec > "$(dirname "$0")/$1"
+find /run -name state -prune -o -exec test -S {} ';' -print | sort
+cat /run/media/disk/file /run/current/bin/file /run/user/1000/file
+touch /run/postgresql/lock && echo "${DOCKER_HOST-unset} $SSH_AUTH_SOCK"
+[ "$1" != member ] || exec sleep 600
+"""
+DAEMONS_RECIPE = """
+command = "sh $here/look member"
+shares = ["/run/linked.sock", "/run/open"]
+environment = { SSH_AUTH_SOCK = "/run/open/ssh.sock" }
+ready = { run = "grep -q ssh.sock$$ $here/member" }
+serving = { run = "sh $here/look command" }
+"""
+DAEMONS = """
+here=$PWD
+cd /run
+mkdir -p open podman postgresql media/disk store/bin user/1000/gnupg
+for path in docker.sock open/ssh.sock podman/shared.sock podman/other.sock postgresql/5432 user/1000/gnupg/agent; do
+    python -Sc "import socket; socket.socket(socket.AF_UNIX).bind('$path')"
+done
+for folder in media/disk store/bin user/1000; do echo $folder > $folder/file; done
+ln -s podman/shared.sock linked.sock
+ln -s ../store user/profile
+ln -s user/profile current
+cd user/1000
+export PATH="$PATH:/run/current/bin:$here" XDG_STATE_HOME=/run/state DOCKER_HOST=tcp://127.0.0.1:1
+moot cluster run 1 --program "$here/recipe.toml" -- moot cluster exec 1 -- \
+    sh -ec "SSH_AUTH_SOCK=/run/open/ssh.sock sh $here/look exec; moot cluster status"
+test ! -e /run/postgresql/lock
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces")
+def test_a_host_has_the_files_that_it_needs_from_run_and_only_shared_sockets(tmp_path: Path) -> None:
+    (tmp_path / "look").write_text(LOOK)
+    (tmp_path / "recipe.toml").write_text(DAEMONS_RECIPE)
+    run_script(DAEMONS, tmp_path, user=1000)
+    sockets = ["/run/linked.sock", "/run/open/ssh.sock", "/run/podman/shared.sock"]
+    for process in ("member", "command", "exec"):
+        seen = (tmp_path / process).read_text().splitlines()
+        assert seen == [*sockets, "media/disk", "store/bin", "user/1000", "unset /run/open/ssh.sock"], process
+
+
+LINKED_FILES = """
+mkdir /run/resolve
+echo "nameserver 127.0.0.53" > /run/resolve/resolv.conf
+touch /run/resolve/hosts /run/resolve/other
+mount -n -t tmpfs none /etc
+ln -s ../run/resolve/resolv.conf ../run/resolve/hosts /etc
+moot cluster run 1 --network namespaces -- moot cluster exec 1 -- sh -ec '
+    grep nameserver /etc/resolv.conf; grep moot-1 /etc/hosts; test ! -e /run/resolve/other'
+test ! -s /run/resolve/hosts
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces", "own_state_folder")
+def test_files_in_etc_can_be_links_into_run(tmp_path: Path) -> None:
+    run_script(LINKED_FILES, tmp_path, user=0)
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces", "own_state_folder")
+@pytest.mark.parametrize("user", [0, 1000])
+def test_only_roots_members_cannot_create_cgroup_namespaces(user: int, tmp_path: Path) -> None:
+    script = """
+        ! grep -q " /proc/sys proc ro" /proc/mounts || exit 77
+        moot cluster run 1 --network namespaces -- moot cluster exec 1 -- sh -c 'unshare -UC true; echo $? > code'
+    """
+    run_script(script, tmp_path, user=user)
+    assert (tmp_path / "code").read_text() == ("1\n" if user == 0 else "0\n")
+
+
+CGROUPS_RECIPE = """
+command = ["sh", "-c", "umount /sys/fs/cgroup; echo changed > /sys/fs/cgroup/cpus; touch done; exec sleep 600"]
+ready = { run = "test -e done" }
+manages_cgroups = true
+"""
+FORBID_MOUNTS = "echo 0 > /proc/sys/user/max_mnt_namespaces || exit 77"
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces", "own_state_folder")
+@pytest.mark.parametrize(
+    ("network", "root", "before", "is_exposed"),
+    [
+        ("namespaces", "false", "", False),
+        ("namespaces", "true", "", False),
+        ("namespaces", "false", FORBID_MOUNTS, True),
+        ("loopback", "false", "", True),
+    ],
+    ids=["host", "root-on-host", "no-mounts", "loopback"],
+)
+def test_root_gets_a_warning_exactly_where_members_can_change_cgroups(
+    network: str, root: str, before: str, is_exposed: bool, tmp_path: Path
+) -> None:
+    (tmp_path / "recipe.toml").write_text(f"{CGROUPS_RECIPE}root = {root}")
+    script = f"""
+        {before}
+        echo kept > /sys/fs/cgroup/cpus
+        moot cluster run 1 --program recipe.toml --network {network} -- cp /sys/fs/cgroup/cpus .
+    """
+    warnings = run_script(script, tmp_path, user=0).count("change this machine's cgroups")
+    assert ((tmp_path / "cpus").read_text(), warnings) == (("changed\n", 1) if is_exposed else ("kept\n", 0))

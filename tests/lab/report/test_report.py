@@ -1,0 +1,248 @@
+"""Reports: the static HTML, the JUnit file and the saved history."""
+
+import re
+from pathlib import Path
+from random import Random
+from xml.etree import ElementTree as Xml
+
+from click.testing import CliRunner
+from msgspec.structs import replace
+
+from moot.cli.main import cli
+from moot.lab.checks.judge import judge
+from moot.lab.checks.results import Crash, Result
+from moot.lab.history.history import History
+from moot.lab.history.records import Ended, EventSent, Life
+from moot.lab.language.scenario import Expect, Scenario
+from moot.lab.language.spec import build_spec
+from moot.lab.report.report import write_report
+from moot.lab.runs import library
+from moot.lab.runs.recipes import promised_by_recipes
+from tests.support.runs import crash, fault, history, prune, saw
+
+HOSTILE = "</script><img src=x onerror=alert(1)>\x1b[31m"
+
+
+def ran(run: History, *expects: Expect, name: str = "by hand") -> Result:
+    scenario = Scenario(
+        name=name, story="Two lines,\nand <b>no</b> `more`, ``not` one.", cluster=build_spec(size=3), expects=expects
+    )
+    run.scenario, run.seed, run.source = name, 1, "processes"
+    return judge(scenario, run, promised_by_recipes)
+
+
+def violated() -> Result:
+    """`c` crashes at 10, `a` sees it at 15, and `b` never."""
+    run = history(crash(10, "c"), saw(15, "a", "c", "failed"), prune(20, "c"), EventSent(41, "a", "deploy"))
+    return ran(
+        run,
+        Expect(check="zombie", bounds={"within": 60.0}, verdict="violated"),
+        Expect(check="detection", bounds={"within": 30.0}),
+        Expect(check="delivery", bounds={"within": 1000.0}),
+    )
+
+
+def with_logs(result: Result, folder: Path, **logs: str) -> Result:
+    """The logs are where a report in this folder has them."""
+    paths = {agent: folder / "logs" / "by-hand-processes-1" / f"{agent}.log" for agent in logs}
+    for agent, path in paths.items():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(logs[agent])
+    return replace(result, logs=paths)
+
+
+def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_path: Path) -> None:
+    result = violated()
+    records = [
+        replace(record, role="server", command=f"ring -n {record.agent}") if isinstance(record, Life) else record
+        for record in result.history.records
+    ]
+    result = replace(
+        result, history=replace(result.history, records=records, versions={"moot": "1.2.3"}, speed=3, system="Plan 9")
+    )
+    both = "    1970-01-01T01:00:21.000+0100 removing c, attempt 1\n1970-01-01T00:00:22Z removing c, attempt 2\n"
+    secrets = (
+        '{"ts":"1970-01-01T00:00:23Z"} c pwd=hunter22 pUqJrVyVRj5jsiYEkM/tFQ== +pUqJrVyVRj5jsiYEkMtFQabcdefghi/\n'
+    )
+    others = "1970-01-01T00:00:24Z c-1 is another member\n1970-01-01T00:00:59Z c is too late\n"
+    write_report([with_logs(result, tmp_path, a=both + secrets + others, b=both)], tmp_path)
+    text = (tmp_path / "summary.md").read_text()
+    assert text.startswith("# moot 1.2.3: a server sees a dead server as alive\n")
+    assert "- OS: Plan 9\n" in text
+    assert "| Member | Wrong: the list of b | Right: the list of a |\n" in text
+    assert "| c (server) | alive (wrong) | failed |\n" in text
+    assert str(tmp_path) not in text
+    assert "- Program: moot 1.2.3, at 3 times its speed" in text
+    assert "- Servers: a, b, c\n" in text
+    assert "21.0 s    a, b: removing c, attempt 1\n      23.0 s    a: " in text
+    assert [word for word in ("hunter22", "pUqJ", "attempt 2", "another member", "too late") if word in text] == []
+    assert "--seed 1 --speed 3\n" in text
+    assert "    b: ring -n b\n" in text
+    (tmp_path / "summary.md").unlink()
+    CliRunner().invoke(cli, ["lab", "judge", str(tmp_path / "by-hand-processes-1.jsonl"), "--report", str(tmp_path)])
+    assert (tmp_path / "summary.md").read_text() == text
+
+
+def test_a_list_that_is_wrong_about_another_member_is_not_shown_as_right(tmp_path: Path) -> None:
+    estranged = history(saw(10, "a", "b", "failed"), saw(10, "b", "a", "failed"), names="ab")
+    write_report([ran(estranged, Expect(check="accuracy"))], tmp_path)
+    assert "| Member | Wrong: the list of a | Expected |\n" in (tmp_path / "summary.md").read_text()
+
+
+def test_repeats_of_a_symptom_are_one_report(tmp_path: Path) -> None:
+    detection = Expect(check="detection", bounds={"within": 30.0})
+    runs = [
+        ran(history(crash(10, "c"), *(saw(15, observer, "c", "failed") for observer in observers)), detection)
+        for observers in ("a", "ab", "b")
+    ]
+    write_report(runs, tmp_path)
+    text = (tmp_path / "summary.md").read_text()
+    assert re.findall("(?m)^# .*", text) == ["# moot: a member sees a dead member as alive"]
+    assert "- Seen in: 2 of 3 runs; 1 passed\n" in text
+
+
+def test_the_summary_shows_no_markup_from_a_run(tmp_path: Path) -> None:
+    write_report([replace(violated(), verdicts=(), error="<b>no</b> `more`, ``not` _one_ x86_64")], tmp_path)
+    assert r"\<b\>no\</b\> `more`, \`\`not\` \_one\_ x86_64" in (tmp_path / "summary.md").read_text()
+
+
+def test_the_summary_says_when_the_wrong_view_began(tmp_path: Path) -> None:
+    later = saw(16, "a", "c", "leaving"), saw(17, "b", "c", "alive")
+    run = history(*fault(5, 15, "cut c"), saw(12, "a", "c", "failed"), saw(13, "b", "c", "failed"), *later)
+    write_report([ran(run, Expect(check="convergence", bounds={"within": 30.0}))], tmp_path)
+    lines = re.findall(r"1[2-9]\.0 s  (a .*)", (tmp_path / "summary.md").read_text())
+    assert lines == ["a sees c as failed", "a sees c as leaving"]
+
+
+def test_a_log_line_is_not_given_to_another_member_or_time(tmp_path: Path) -> None:
+    a = "1970-01-01T00:00:21Z c is slow\n1970-01-01 00:00:22,500Z c has term 1\nc has no time\n"
+    b = "1970-01-01 00:00:22,600Z c has term 2\n1970-01-01T00:00:28Z c is slow\n"
+    write_report([with_logs(violated(), tmp_path, a=a, b=b)], tmp_path)
+    lines = re.findall(r"\S+ s {4}.*", (tmp_path / "summary.md").read_text())
+    assert lines == ["21.0 s    a: c is slow", "22.5 s    a: c has term 1"]
+
+
+def test_a_huge_log_does_not_make_a_huge_report(tmp_path: Path) -> None:
+    noise = Random(1).randbytes(1_000_000).hex()
+    lines = [f"1970-01-01T00:00:21Z c {noise[start : start + 20]}" for start in range(0, 2000, 20)]
+    log = "\n".join([*lines, f"1970-13-45T00:00:21Z c {noise}"])
+    page = write_report([with_logs(violated(), tmp_path, a=log)], tmp_path)
+    assert page.stat().st_size < 500_000
+    assert (tmp_path / "summary.md").stat().st_size < 3000
+
+
+def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> None:
+    text = write_report([violated()], tmp_path).read_text()
+    verdicts = text.partition('<section id="verdicts"')[2].partition("</section>")[0]
+    assert re.findall(r"(\w+): ([\w ]+)</b>", verdicts) == [
+        ("detection", "failed"),
+        ("zombie", "violated as expected"),
+        ("delivery", "inconclusive"),
+        ("accuracy", "passed"),
+        ("resurrection", "passed"),
+    ]
+    assert '<a href="#t=40.000000">0:40.0</a> b sees c as alive although it is dead, 30s after the crash' in verdicts
+    assert "<small>within 30s</small>" in verdicts
+    assert "and &lt;b&gt;no&lt;/b&gt; `more`" in verdicts
+
+
+def test_names_are_escaped(tmp_path: Path) -> None:
+    run = history(crash(10, HOSTILE), saw(11, "a", HOSTILE, "failed"), names=("a", "b", HOSTILE))
+    text = write_report([ran(run, Expect(check="detection", bounds={}), name=HOSTILE)], tmp_path).read_text()
+    assert "<img" not in text
+    assert "\\x1b[31m" in text
+    Xml.parse(tmp_path / "junit.xml")
+
+
+def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Path) -> None:
+    failed = library.scenario("tcp-cut"), History(seed=7)
+    page = write_report(
+        [
+            violated(),
+            Result(*failed, error="not ready\n  <moot-2>"),
+            Result(*failed, error="!", crash=Crash("KeyError in on_packet", "!")),
+        ],
+        tmp_path,
+    )
+    root = Xml.parse(tmp_path / "junit.xml").getroot()
+    assert {key: root.get(key) for key in ("tests", "failures", "errors")} == {
+        "tests": "7",
+        "failures": "2",
+        "errors": "2",
+    }
+    cases = {case.get("name"): [child.tag for child in case] for case in root[0]}
+    assert cases == {
+        "zombie within=60.0": ["skipped"],
+        "detection within=30.0": ["failure"],
+        "delivery within=1000.0": ["error"],
+        "accuracy": ["system-out"],
+        "resurrection": ["system-out"],
+    }
+    failure = next(root.iter("failure")).text or ""
+    assert "40s: b sees c as alive although it is dead, 30s after the crash" in failure
+    assert f"replay: moot lab run {tmp_path}/by-hand-processes-1.toml --seed 1" in failure
+    assert page.name == "index.html"
+    assert "0 passed, 2 failed, 1 inconclusive, 0 skipped" in page.read_text()
+    assert "not ready &lt;moot-2&gt;" in page.read_text()
+
+
+def test_the_history_in_a_report_is_judged_the_same(tmp_path: Path) -> None:
+    write_report([violated()], tmp_path)
+    done = CliRunner().invoke(
+        cli, ["lab", "judge", str(tmp_path / "by-hand-processes-1.jsonl")], standalone_mode=False
+    )
+    assert done.return_value == 1
+    assert "(detection)" in done.output
+
+
+def test_an_aborted_run_has_a_page_that_says_so(tmp_path: Path) -> None:
+    whole = violated()
+    reason = "the run was interrupted"
+    records = [record for record in whole.history.records if not isinstance(record, Ended)]
+    history = replace(whole.history, records=[*records, Ended(records[-1].at, reason)])
+    page = write_report([Result(whole.scenario, history, error=reason)], tmp_path)
+    assert f"Not finished: {reason}" in page.read_text()
+    assert f'<error message="{reason}"' in (tmp_path / "junit.xml").read_text()
+    write_report([Result(whole.scenario, replace(history, records=[]), error="no free addresses")], tmp_path)
+    assert not page.exists()
+
+
+def test_an_expected_violation_is_not_green_and_a_skipped_run_has_its_reason(tmp_path: Path) -> None:
+    whole = violated()
+    expected = ran(whole.history, whole.scenario.expects[0], Expect(check="detection", off=True))
+    skipped = Result(library.scenario("udp-cut"), History(), skip_reason="it needs UDP")
+    index = write_report([expected, skipped], tmp_path).read_text()
+    assert '<td class="bad">violated as expected<td>' in index
+    assert "skipped<td>it needs UDP" in index
+    assert '"mark": "bad"' in (tmp_path / "by-hand-processes-1.jsonl").read_text()
+    root = Xml.parse(tmp_path / "junit.xml").getroot()
+    assert [root.get(key) for key in ("tests", "skipped")] == ["4", "2"]
+
+
+SECRET_RECIPE = """
+command = ["ring", "--password", "from_a_word"]
+environment = { LICENCE = "from_a_constant", API_TOKEN = "from_a_template-$number", LEVEL = "info", NODE = "$name" }
+files = { "ring.conf" = 'secret = "from_a_file"' }
+"""
+
+
+def test_the_summary_hides_the_secrets_of_a_recipe_wherever_they_appear(tmp_path: Path) -> None:
+    recipe = tmp_path / "ring.toml"
+    recipe.write_text(SECRET_RECIPE)
+    secrets = "from_a_word from_a_constant from_a_template-2 from_a_file pUqJrVyVRj5jsiYEkM/tFQ=="
+    result = violated()
+    records = [
+        replace(record, command=f"ring {secrets}") if isinstance(record, Life) else record
+        for record in result.history.records
+    ]
+    scenario = replace(result.scenario, story=secrets, cluster=build_spec(in_scenario=True, program=str(recipe)))
+    result = replace(result, scenario=scenario, history=replace(result.history, records=records))
+    log = f"1970-01-01T00:00:23Z info c {secrets}\n1970-01-01T00:00:24Z c {'x ' * 184}from_a_constant\n"
+    result = with_logs(result, tmp_path, a=log)
+    write_report([result], tmp_path)
+    text = (tmp_path / "summary.md").read_text()
+    assert "a: info c *** *** ***2 *** ***\n" in text
+    assert not re.search(r"from\\?_|pUqJ", text)
+    recipe.unlink()
+    write_report([result], tmp_path)
+    assert "info c" not in (tmp_path / "summary.md").read_text()

@@ -1,0 +1,196 @@
+"""Goals, and the definitions of agreement and groups that they use."""
+
+import dataclasses
+
+import pytest
+from hypothesis import given
+from msgspec.structs import replace
+
+from moot.gossip.errors import ConfigError
+from moot.lab.history.coverage import MOOT, Coverage, Observable
+from moot.lab.history.history import History
+from moot.lab.history.records import FaultBegan, Listing, Record
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.goals import Agreed, Goal, Groups, format_goal, parse_goal
+from moot.lab.language.operations import Partition
+from moot.lab.language.selectors import original_of
+from moot.lab.language.views import Status, View, Views, groups
+from moot.lab.world.goals import GoalCheck
+from tests.lab.language.strategies import goals
+from tests.support.runs import at_the_end, crash, history, saw, started
+
+
+def view(alive: str, **others: str) -> View:
+    return dict.fromkeys(alive, Status.ALIVE) | {name: Status(status) for name, status in others.items()}
+
+
+@pytest.mark.slow
+@given(goals)
+def test_parsing_is_the_inverse_of_formatting(goal: Goal) -> None:
+    assert parse_goal(format_goal(goal)) == goal
+
+
+@pytest.mark.parametrize("text", ["", "groups 0", "groups", "3 tired", "3 none", "agreed now"])
+def test_an_invalid_goal_is_refused(text: str) -> None:
+    with pytest.raises(ConfigError, match="is not a goal"):
+        parse_goal(text)
+
+
+@pytest.mark.parametrize(
+    ("views", "reached"),
+    [
+        ({}, []),
+        ({"a": view("abc"), "b": view("abc"), "c": view("abc")}, ["agreed", "groups 1", "c alive"]),
+        ({"a": view("abc"), "b": view("abc")}, ["c alive"]),
+        ({"a": view("ab", c="failed"), "b": view("ab", c="failed")}, ["agreed", "groups 1", "c failed"]),
+        ({"a": view("ab", c="failed"), "b": view("ab")}, ["agreed", "groups 1"]),
+        ({"a": view("ab"), "b": view("ab")}, ["agreed", "groups 1", "c gone"]),
+        ({"a": view("a", b="leaving"), "b": view("ab")}, ["c gone"]),
+        ({"a": view("ab", c="leaving"), "b": view("ab", c="left")}, []),
+        ({"a": view("ab"), "b": view("ab"), "c": view("c")}, ["groups 2"]),
+        ({"a": view("a"), "a~2": view("a")}, ["agreed", "groups 1", "c gone"]),
+    ],
+)
+def test_a_goal_is_reached_if_it_holds_in_all_views(views: Views, reached: list[str]) -> None:
+    candidates = ["agreed", "groups 1", "groups 2", "c alive", "c failed", "c gone"]
+    assert [text for text in candidates if state_of(views).is_reached(parse_goal(text))] == reached
+
+
+def test_observers_are_grouped_by_the_members_that_they_see_as_alive() -> None:
+    views = {"a": view("a"), "b": view("bc", a="failed"), "c": view("bc", a="left")}
+    assert groups(views) == [["b", "c"], ["a"]]
+
+
+def state_of(views: Views, *records: Record, coverage: Coverage = MOOT) -> GoalCheck:
+    """The members are a, b and c. Those without a view have exited. x is an outsider, and z was invented."""
+    starts = [
+        started(0, name, coverage=coverage, member=original_of(name)) for name in dict.fromkeys([*"abc", *views])
+    ]
+    earlier = [saw(1, "a", name, "alive", address="a:2" if name == "x" else "") for name in "bcxz"]
+    earlier += [saw(2, "a", name, "none", address="") for name in "bcxz"]
+    exits = [crash(3, name) for name in "abc" if name not in views]
+    listed = [saw(4, each, name, status, address="") for each in views for name, status in views[each].items()]
+    return at_the_end(History(list("abc"), records=[*starts, *earlier, *exits, *listed, *records]))
+
+
+@pytest.mark.parametrize(
+    ("goal", "views", "obstacles"),
+    [
+        ("agreed", {"a": view("abx"), "b": view("abx")}, []),
+        ("groups 2", {"a": view("ax"), "b": view("b")}, []),
+        ("groups 2", {"a": view("ab"), "b": view("b")}, ["b is in another group, but a sees it as alive"]),
+        ("x,b alive", {"a": view("abx"), "b": view("abx")}, []),
+        ("x gone", {"a": view("a")}, []),
+        ("y gone", {"a": view("a")}, ["y is not a member of this cluster, and no view has ever listed it"]),
+        ("agreed", {}, ["no member with a view is running"]),
+        (
+            "agreed",
+            {"a": view("abx"), "b": view("ab", x="left")},
+            ["x was not started by this cluster, and the members disagree: a sees it as alive; b sees it as left"],
+        ),
+        (
+            "agreed",
+            {"a": view("abc"), "b": view("bc")},
+            ["c has exited, but a, b see it as alive", "a is running, but b does not list it"],
+        ),
+        ("agreed", {"a": view("a", **{"ghost-1": "alive"})}, ["ghost-1 is a forged member, but a sees it as alive"]),
+        (
+            "agreed",
+            {"a": view("az"), "b": view("bz")},
+            [
+                "b is running, but a does not list it",
+                "z never existed, but a, b see it as alive",
+                "a is running, but b does not list it",
+            ],
+        ),
+        ("c left", {"a": view("a", c="failed"), "b": view("b", c="left")}, ["c has exited, and a sees it as failed"]),
+        (
+            "groups 2",
+            {"a": view("ab"), "b": view("ab")},
+            ["the members form 1 group, not 2: a, b"],
+        ),
+    ],
+)
+def test_the_obstacles_to_a_goal_are_named(goal: str, views: Views, obstacles: list[str]) -> None:
+    assert [obstacle.text for obstacle in state_of(views).obstacles(parse_goal(goal))] == obstacles
+
+
+def test_an_agent_that_is_starting_is_an_obstacle() -> None:
+    [obstacle] = dataclasses.replace(state_of({"a": view("a")}), starting=["c"]).obstacles(parse_goal("agreed"))
+    assert obstacle.text == "still starting: c"
+
+
+def test_an_obstacle_has_a_symptom() -> None:
+    [obstacle] = state_of({"a": view("a", b="leaving"), "b": view("ab")}).obstacles(Agreed())
+    assert obstacle.symptom == Symptom("a", "b", Truth.RUNNING, Claim.LEAVING)
+
+
+INEXACT = Coverage("service", (Observable.MEMBERS,), is_exact=False)
+
+
+@pytest.mark.parametrize(
+    ("coverage", "shown", "reached"),
+    [
+        (MOOT, "failed", ["failed"]),
+        (MOOT, "none", ["gone"]),
+        (INEXACT, "none", ["failed", "left", "gone"]),
+        (INEXACT, "left", ["failed", "left"]),
+        (INEXACT, "failed", ["failed"]),
+        (INEXACT, "leaving", []),
+        (replace(INEXACT, has_left=False), "failed", ["failed", "left"]),
+        (replace(INEXACT, has_left=False, missing=Status.FAILED), "failed", ["failed", "left", "gone"]),
+    ],
+)
+def test_a_goal_accepts_the_kinds_of_gone_that_a_program_has(
+    coverage: Coverage, shown: str, reached: list[str]
+) -> None:
+    state = state_of({"a": view("a", c=shown)}, coverage=coverage)
+    assert [word for word in ("failed", "left", "gone") if state.is_reached(parse_goal(f"c {word}"))] == reached
+
+
+def partition(name: str) -> Record:
+    return FaultBegan(5, Partition(((name,),)))
+
+
+def test_a_group_cannot_span_a_partition() -> None:
+    views = {"a": view("ab"), "b": view("ab"), "c": view("c")}
+    assert state_of(views, partition("c")).is_reached(Groups(2))
+    assert not state_of(views, partition("a")).is_reached(Groups(2))
+
+
+@pytest.mark.parametrize(
+    ("majority_view", "reached"), [(view("ab", c="failed"), ["groups 2", "c failed"]), (view("abc"), [])]
+)
+def test_no_goal_waits_for_a_list_that_lacks_its_majority(majority_view: View, reached: list[str]) -> None:
+    views = {"a": majority_view, "b": majority_view, "c": view("abc")}
+    state = state_of(views, partition("c"), coverage=replace(INEXACT, needs_majority=True))
+    assert [goal for goal in ("groups 2", "c failed", "agreed") if state.is_reached(parse_goal(goal))] == reached
+
+
+def test_a_list_that_cannot_be_read_reaches_no_goal() -> None:
+    assert not state_of({"a": view("a")}, Listing(5, "a", is_readable=False)).is_reached(Agreed())
+
+
+MOVED = [
+    crash(10, "b"),
+    started(11, "b", address="new:1"),
+    saw(12, "b", "a", "alive"),
+    saw(12, "b", "b", "alive", address="new:1"),
+]
+
+
+@pytest.mark.parametrize(
+    ("records", "obstacles"),
+    [
+        (MOVED, ["b is running, but a lists it at an old address"]),
+        ([*MOVED, saw(13, "a", "b", "alive", address="new:1")], []),
+        ([*MOVED, saw(13, "a", "b", "alive", address="")], []),
+        ([saw(70, "a", "b", "suspect")], ["b is running, but a suspects it"]),
+        ([saw(71, "a", "b", "suspect")], []),
+        ([saw(10, "a", "b", "suspect"), saw(80, "a", "b", "alive"), saw(81, "a", "b", "suspect")], []),
+    ],
+)
+def test_an_outdated_entry_does_not_count_as_alive(records: list[Record], obstacles: list[str]) -> None:
+    state = at_the_end(history(records, names="ab"))
+    assert [obstacle.text for obstacle in state.obstacles(Agreed())] == obstacles
+    assert state.is_reached(parse_goal("b alive")) == (not obstacles)

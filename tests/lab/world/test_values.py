@@ -1,0 +1,125 @@
+"""Selectors and goals by value."""
+
+import re
+
+import pytest
+
+from moot.gossip.errors import ConfigError
+from moot.lab.history.records import FaultBegan, Record, Value
+from moot.lab.language.errors import Unsupported
+from moot.lab.language.faults import ActiveFaults
+from moot.lab.language.goals import parse_goal
+from moot.lab.language.operations import Partition
+from moot.lab.language.selectors import parse_selector, select
+from moot.lab.runs import simulated
+from moot.lab.runs.scenario_file import load
+from moot.lab.world.goals import GoalCheck
+from moot.lab.world.values import CurrentValues, Reporter
+from moot.testing import SimulatedCluster
+from tests.support.runs import POLLED, at_the_end, covered, crash, history
+
+NAMES = ["m-1", "m-2", "m-3"]
+
+
+def reported(name: str, *values: str | None) -> CurrentValues:
+    """The first members run, and have the ids 11, 12 and 13."""
+    return CurrentValues(
+        [
+            Reporter(f"m-{number}", f"m-{number}.eu", f"10.0.0.{number}:1", {"id": f"1{number}", name: value})
+            for number, value in enumerate(values, 1)
+        ]
+    )
+
+
+ROLES = reported("role", "replica", "master", "master")
+
+
+@pytest.mark.parametrize(
+    ("values", "selector", "expected"),
+    [
+        (ROLES, "role=master", "m-2 m-3"),
+        (ROLES, "role=master:1", "m-2"),
+        (ROLES, "!role=master:1,!1", "m-3"),
+        (reported("at", "a:8300", "a", None), "at=a:8300", "m-1"),
+        (reported("leader", None, "13", "13"), "leader", "m-3"),
+        (reported("leader", "m-1", "10.0.0.2:8300", "m-2.eu"), "!leader", "m-1 m-3"),
+    ],
+)
+def test_values_select_members(values: CurrentValues, selector: str, expected: str) -> None:
+    assert " ".join(select(values.pinned(parse_selector(selector)), NAMES)) == expected
+
+
+@pytest.mark.parametrize(
+    ("values", "selector", "message"),
+    [
+        (ROLES, "role=boss", "no member has the role 'boss'; the values are m-1: 'replica'; m-2, m-3: 'master'"),
+        (ROLES, "!role=boss", "no member has"),
+        (ROLES, "role=master:3", "too few members"),
+        (ROLES, "leader", "no running member reports a value `leader`"),
+        (reported("leader", "m-1", "m-2", ""), "leader", "no running member is the leader of a majority"),
+        (reported("leader", "m-1", None, None), "leader", "m-2, m-3: unreadable"),
+        (reported("leader", "m-3", "m-3", ""), "leader", "no running member is the leader"),
+        (reported("leader", "m-3", "m-3"), "leader", "no running member is the leader"),
+    ],
+)
+def test_a_selector_without_a_clear_meaning_is_refused(values: CurrentValues, selector: str, message: str) -> None:
+    with pytest.raises(ConfigError, match=re.escape(message)):
+        values.pinned(parse_selector(selector))
+
+
+def state_with(values: CurrentValues, faults: ActiveFaults = ()) -> GoalCheck:
+    """A run that ends with these values. The members without any have exited."""
+    records: list[Record] = [crash(2, name) for name in NAMES if name not in values.of("id")]
+    for name in ("id", "role", "state", "leader"):
+        records += [Value(3, agent, name, value) for agent, value in values.of(name).items()]
+    records += [FaultBegan(4, fault) for fault in faults]
+    return at_the_end(covered(history(records, names=NAMES), POLLED, NAMES))
+
+
+@pytest.mark.parametrize(
+    ("values", "faults", "goal", "obstacle"),
+    [
+        (ROLES, (), "2,3 role=master", ""),
+        (ROLES, (), "role=master", "m-1 has the role 'replica'"),
+        (ROLES, (), "state=ok", "no running member reports a value `state`"),
+        (reported("state", "ok", "ok"), (), "state=ok", ""),
+        (reported("state", "ok", "ok"), (), "3 state=ok", "m-3 has exited, and reports no state"),
+        (reported("state", "ok", None), (), "state=ok", "the state of m-2 cannot be read"),
+        (reported("leader", "11", "11", "11"), (), "leader", ""),
+        (reported("leader", "11", "11", "11"), (Partition((("m-1",),)),), "leader", "no majority has a leader"),
+        (reported("leader", "11", "12", "12"), (Partition((("m-1",),)),), "leader", ""),
+    ],
+)
+def test_goals_by_value(values: CurrentValues, faults: ActiveFaults, goal: str, obstacle: str) -> None:
+    state = state_with(values, faults)
+    found = "".join(map(str, state.obstacles(parse_goal(goal))))
+    assert found.startswith(obstacle) if obstacle else not found
+
+
+@pytest.mark.parametrize(
+    ("step", "message"),
+    [
+        ('do = "partition leader 9"', "there is no member 9"),
+        ('until = "leader failed"', "a goal cannot select `leader`"),
+        ('random = ["kill"]\nfor = "9s"\nmembers = "role=master"', "selects by value, which is not possible here"),
+    ],
+)
+def test_a_scenario_is_checked_as_far_as_possible(step: str, message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
+        load(f'name = "x"\n[[step]]\n{step}')
+
+
+def test_the_simulator_has_no_values() -> None:
+    with pytest.raises(Unsupported, match="no member has a value `role`"):
+        simulated.run(load('name = "x"\n[[step]]\ndo = "kill role=master"'))
+    with SimulatedCluster(3) as cluster:
+        with pytest.raises(Unsupported, match="no member has a value `leader`"):
+            cluster.do("cut leader")
+        with pytest.raises(Unsupported, match="no member has a value `state`"):
+            cluster.until("state=ok")
+
+
+def test_a_goal_about_no_member_is_an_error() -> None:
+    state = state_with(ROLES)
+    with pytest.raises(ConfigError, match="selects no member"):
+        state.is_reached(parse_goal("!1-3 role=master"))

@@ -1,0 +1,82 @@
+"""The world of a running cluster is the one that its history gives."""
+
+import pytest
+
+from moot.lab.history.history import load
+from moot.lab.history.records import Life, LifeEvent, Record, Seen, Waited
+from moot.lab.language.views import Status
+from moot.lab.runs import library
+from moot.lab.runs.simulated import run, run_on
+from moot.lab.session.simulated import SimulatedSession
+from moot.lab.world.epochs import Epochs
+from moot.lab.world.world import World
+from tests.support.runs import crash, fault, history, life, pause, prune, saw, started
+from tests.support.simulated import do, scenario_of, wait
+
+
+def summary(world: World) -> object:
+    agents = list(world.by_agent)
+    epochs = [
+        (round(epoch.began, 4), epoch.awake, list(epoch.faults), [epoch.pool_of(agent) for agent in agents])
+        for epoch in Epochs(world)
+    ]
+    views = {agent: (world.claims.current(agent), world.claims.suspects(agent)) for agent in agents}
+    return epochs, views, world.outdated(world.end)
+
+
+@pytest.mark.parametrize("name", ["force-leave", "one-name-twice", "random-faults", "reused-address"])
+def test_the_live_world_equals_the_one_that_is_read_from_the_history(name: str) -> None:
+    scenario = library.scenario(name)
+    session = SimulatedSession(scenario.cluster, 1)
+    saved = load(run_on(session, scenario).history.dump())
+    saved.records = [record for record in saved.records if not isinstance(record, Waited)]  # only the session waits
+    assert summary(session.simulator.interpreter.world) == summary(World.of(saved))
+
+
+def test_a_live_world_keeps_only_the_latest_claim() -> None:
+    world = World(keeps_past=False)
+    for at in range(10):
+        world.apply(saw(at, "a", "b", "suspect" if at % 2 else "alive"))
+    assert (len(world.claims.changes("a", "b")), len(world.claims.suspicions["a", "b"])) == (1, 1)
+
+
+def test_an_agent_that_starts_has_an_empty_view() -> None:
+    world = World()
+    world.apply(Seen(1.0, "a", "b", Status.ALIVE, suspected=True))
+    assert (world.claims.current("a"), world.claims.suspects("a")) == ({"b": Status.ALIVE}, {"b"})
+    world.apply(Life(2.0, "a", LifeEvent.STARTED))
+    assert (world.claims.current("a"), world.claims.suspects("a")) == ({}, set())
+
+
+def test_each_lasting_disturbance_begins_an_epoch() -> None:
+    brief = [*pause(3, 3.5, "a"), *fault(4, 4.5, "cut a")]
+    run = history(brief, fault(10, 20, "cut b"), crash(15, "c"), prune(30, "c"), started(40, "c"))
+    assert [(round(epoch.began), "".join(sorted(epoch.awake))) for epoch in Epochs(World.of(run))] == [
+        (0, "abc"),
+        (10, "abc"),
+        (15, "ab"),
+        (20, "ab"),
+        (30, "ab"),
+        (40, "abc"),
+    ]
+
+
+def test_a_restart_keeps_pools_apart_after_a_member_has_moved_between_them() -> None:
+    move = do("leave 3"), do("start 3 via 4", after=90.0)
+    restart = do("restart 5", after=15.0), wait("groups 2", after=30.0, within=1.0)
+    assert run(scenario_of(*move, *restart, size=6, islands=(("1-3",), ("4-6",))), 1).as_expected
+
+
+def test_a_member_that_is_added_while_all_are_down_belongs_to_their_pool() -> None:
+    steps = [do(text, after=5.0) for text in ("kill all", "add 1", "start 1-4 fresh")]
+    assert run(scenario_of(*steps, wait("agreed")), 1).as_expected
+
+
+@pytest.mark.slow
+def test_a_long_series_of_replaced_servers_keeps_its_majority() -> None:
+    records: list[Record] = []
+    for number in range(3, 400):
+        records += [started(10 * number, f"s{number}", peers=(f"s{number - 1}",))]
+        records += [life(10 * number + 5, f"s{number - 3}", "left")]
+    world = World.of(history(records, names=["s0", "s1", "s2"], end=5000))
+    assert Epochs(world).last.electorate_of("s399").size == 3
