@@ -10,8 +10,8 @@ import trio
 
 from moot.agent.logs import Log
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError, NoResponse
+from moot.common.durations import go_duration
 from moot.gossip.address import Address
-from moot.gossip.durations import go_duration
 from moot.gossip.net.node import Node
 from moot.gossip.net.per_member import PerMember
 from moot.gossip.net.targets import PortError, ResolveError, resolve_target

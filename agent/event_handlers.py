@@ -26,12 +26,13 @@ from msgspec import Struct
 
 from moot.agent.inherited import without_secrets
 from moot.agent.logs import Log
-from moot.gossip.errors import CommandError, ConfigError
+from moot.common.errors import ConfigError
+from moot.common.system import signal_group
+from moot.gossip.errors import CommandError
 from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node
 from moot.gossip.serf.events import Coalescer, MemberEvents, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import SerfMember
-from moot.gossip.system import signal_group
 
 KINDS: Final = {"member-join", "member-leave", "member-failed", "member-update", "member-reap", "user", "query"}
 BUFFER: Final = 512

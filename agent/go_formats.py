@@ -8,9 +8,9 @@ import msgspec
 import trio
 from msgspec.structs import asdict
 
+from moot.common.system import usable_cores
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.reports import Stats
-from moot.gossip.system import usable_cores
 from moot.http.nomad_schema import MemberInfo
 
 _cpu_count = functools.cache(os.cpu_count)  # cached because it reads a file and clients poll the statistics

@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from moot.gossip.credentials import may_hold_credentials
+from moot.common.credentials import may_hold_credentials
 
 SECRET_NAME: Final = re.compile(r"(MOOT|NOMAD|CONSUL|VAULT|SERF)_(\w+_)?(TOKEN|AUTH|ENCRYPT|LICENSE|PASSWORD)")
 """Variables such as NOMAD_TOKEN and SERF_RPC_AUTH. Those that only name a file, such as MOOT_TOKEN_FILE, are safe."""

@@ -3,13 +3,13 @@
 from collections.abc import Sequence
 
 from moot.agent.logs import Log
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
+from moot.common.text import printable
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.join_policy import JoinPolicy
 from moot.gossip.net.joining import JoinAttempt, keep_joining
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
-from moot.gossip.text import printable
 
 MERGE_INTERVAL = 60.0
 """Seconds between attempts to join targets that are not live members. These attempts merge a split pool."""

@@ -18,7 +18,7 @@ from typing import Final
 
 import trio
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.messages.serf import KeyOperation, KeyResponse
 from moot.gossip.net.node import Node
 from moot.gossip.serf.events import KeyReport

@@ -19,10 +19,11 @@ from typing import Final, NamedTuple, TextIO
 import trio
 
 from moot.agent.output import QueuedOutput
+from moot.common.rate_limit import per_subject
+from moot.common.text import printable
 from moot.gossip.address import Address
 from moot.gossip.counters import Counters
 from moot.gossip.net.event_feed import EventsLost, NodeEvent, SnapshotNote, StreamRefused
-from moot.gossip.rate_limit import per_subject
 from moot.gossip.serf.events import (
     CommandDone,
     EventsDropped,
@@ -49,7 +50,6 @@ from moot.gossip.swim.events import (
     StreamPingOnly,
     SuspicionLifted,
 )
-from moot.gossip.text import printable
 from moot.http.encoding import timestamp
 
 Scalar = str | int | float | None

@@ -17,8 +17,8 @@ import traceback
 from collections.abc import Callable, Iterator
 from typing import Final, TextIO, cast
 
-from moot.gossip.errors import GossipError
-from moot.gossip.text import printable_lines
+from moot.common.errors import MootError
+from moot.common.text import printable_lines
 
 QUEUE_MAX: Final = 1024 * 1024
 """How many bytes may wait to be written; about 10,000 log lines."""
@@ -121,7 +121,7 @@ def run_with_queued_output(main: Callable[[], int]) -> int:
         try:
             with _queued(sys.stdout) as stdout, contextlib.redirect_stdout(stdout), _without_source_lines():
                 return main()
-        except (GossipError, OSError) as error:
+        except (MootError, OSError) as error:
             print(f"moot: {printable_lines(str(error))}", file=stderr)
         except Exception:  # a bug, which the interpreter would print with a blocking write
             traceback.print_exc(file=stderr)

@@ -17,10 +17,12 @@ from moot.agent.event_handlers import Delivery, Handlers
 from moot.agent.joining import Joiner
 from moot.agent.keyring import PoolKeys
 from moot.agent.logs import EventLog, Logs
+from moot.common.errors import ConfigError, MootError
+from moot.common.text import tag_text
 from moot.gossip.address import Address
 from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.counters import RpcCounters
-from moot.gossip.errors import CommandError, ConfigError, GossipError, NameTaken
+from moot.gossip.errors import CommandError, NameTaken
 from moot.gossip.messages.member import Member
 from moot.gossip.net.disk.thread import DiskThread
 from moot.gossip.net.event_feed import NodeEvent, PeerUnreadable, StreamRefused
@@ -36,7 +38,6 @@ from moot.gossip.serf.events import (
 )
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.swim.events import MemberSuspected, NameConflict, Refutation, SuspicionLifted
-from moot.gossip.text import tag_text
 from moot.http.encoding import base64_of, text_of, timestamp
 from moot.http.event_ring import EventRing
 from moot.http.schema import Change, EventDetails, EventKind, EventMember
@@ -71,7 +72,7 @@ class PoolMember:
         node_id: str,
         machine: Machine | None,
         protocol: tuple[SwimConfig, SerfConfig] | None,
-        end: Callable[[GossipError | None], None],
+        end: Callable[[MootError | None], None],
     ) -> None:
         self._ignored_keyring = ignored_keyring(settings)  # check first, because the node may create a keyring file
         self.node = Node(node_settings(settings, rpc, node_id, protocol), machine=machine)
@@ -113,7 +114,7 @@ class PoolMember:
     # ---- start
 
     async def start(self, nursery: trio.Nursery, scripts: trio.Nursery) -> None:
-        """Start the node in `nursery`, and the event handlers in the longer-lived `scripts`. Raises GossipError."""
+        """Start the node in `nursery`, and the event handlers in the longer-lived `scripts`. Raises MootError."""
         nursery.start_soon(self._delivery.run)
         await scripts.start(self._handlers.run)
         await nursery.start(self._write_events)
@@ -133,7 +134,7 @@ class PoolMember:
                 self._end(NameTaken(f"{taken} with --node, or stop the other agent"))
 
     async def serve_ipc(self, nursery: trio.Nursery) -> None:
-        """Start Serf's client RPC if it is configured. Raises GossipError."""
+        """Start Serf's client RPC if it is configured. Raises MootError."""
         settings = self._settings
         if not settings.moot.ipc_addr:
             return

@@ -20,7 +20,7 @@ from moot.agent.container import fork_if_init
 from moot.agent.logs import Logs
 from moot.agent.output import run_with_queued_output
 from moot.cli.console import echo, pairs_of, print_json
-from moot.gossip.credentials import redacted, split_addresses
+from moot.common.credentials import redacted, split_addresses
 
 
 class AgentCommand(click.Command):

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Final, TextIO, cast, get_args
 import click
 
 from moot.cli.names import Target, clusters_for, find_agent, resolve_address
-from moot.gossip.credentials import redacted
-from moot.gossip.durations import parse_duration
-from moot.gossip.errors import ConfigError, GossipError
-from moot.gossip.text import printable
+from moot.common.credentials import redacted
+from moot.common.durations import parse_duration
+from moot.common.errors import ConfigError, MootError
+from moot.common.text import printable
 from moot.http.client.api import ApiClient, ApiError, Product
 from moot.http.client.environment import TOKEN_VARIABLES
 from moot.http.client.inspection import member_list
@@ -67,10 +67,10 @@ def usage_errors(kind: type[click.UsageError] = click.UsageError) -> Iterator[No
 
 @contextlib.contextmanager
 def inconclusive_errors() -> Iterator[None]:
-    """Report a GossipError with exit code 2, for a command whose exit code 1 blames the program under test."""
+    """Report a MootError with exit code 2, for a command whose exit code 1 blames the program under test."""
     try:
         yield
-    except GossipError as error:
+    except MootError as error:
         raise _Inconclusive(str(error)) from None
 
 
@@ -139,7 +139,7 @@ def _refuse_other_program(address: str, usable: Sequence[str]) -> None:
     for name in clusters_for(Target(address)):
         from moot.lab.cluster.client import Cluster  # imported on demand, because it loads msgspec
 
-        with contextlib.suppress(GossipError):  # the cluster has just ended
+        with contextlib.suppress(MootError):  # the cluster has just ended
             for agent in Cluster(name).status().members:
                 own = (agent.url, agent.http) if agent.url else (agent.rpc,)
                 if address.rstrip("/") in own and agent.program not in usable:

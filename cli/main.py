@@ -16,8 +16,8 @@ import click
 
 from moot import __version__
 from moot.cli.sections import write_sections
-from moot.gossip.errors import GossipError
-from moot.gossip.text import printable_lines
+from moot.common.errors import MootError
+from moot.common.text import printable_lines
 
 INTERRUPTED = 130
 DESTRUCTIVE = frozenset(
@@ -170,7 +170,7 @@ def run(arguments: Sequence[str] | None = None) -> int:
         return INTERRUPTED
     except click.ClickException as error:
         return _fail(error.format_message(), error.exit_code)
-    except GossipError as error:
+    except MootError as error:
         return _fail(str(error))
     except OSError as error:
         if sys.stdout is not None:  # discard buffered output, or Python would try to flush it again at exit

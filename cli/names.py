@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
-from moot.gossip.errors import ConfigError, GossipError
-from moot.gossip.text import printable
+from moot.common.errors import ConfigError, MootError
+from moot.common.text import printable
 from moot.http.client.api import DEFAULT_URL, ApiClient
 from moot.http.client.environment import with_standard_port
 from moot.http.client.inspection import member_list
@@ -121,7 +121,7 @@ def _local_clusters() -> "list[ClusterStatus]":
     names += [name for name in reachable_clusters(with_experiments=False) if name != selected]
     statuses = []
     for name in names:
-        with suppress(GossipError):  # the cluster has just ended
+        with suppress(MootError):  # the cluster has just ended
             statuses.append(_status_of(name))
     return statuses
 

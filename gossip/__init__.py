@@ -1,9 +1,0 @@
-"""The gossip protocol. Every part of moot imports this package, so the check for Windows is here."""
-
-import sys
-
-if sys.platform == "win32":
-    raise ImportError(
-        "moot runs on Linux and macOS. On Windows, install it inside WSL: "
-        "https://learn.microsoft.com/windows/wsl/install"
-    )

@@ -1,15 +1,13 @@
-"""Basic types that the other modules share."""
+"""Where a member listens, and the two ways to reach it there."""
 
 import ipaddress
-from typing import Literal, NamedTuple, NewType, TypeAlias
+from typing import Literal, NamedTuple, TypeAlias
 
 MAPPED_IPV4 = bytes(10) + b"\xff\xff"
 """Prefix of an IPv4 address in its 16-byte form."""
 LOOPBACK_IPV6 = ipaddress.IPv6Address("::1").packed
 
 Transport: TypeAlias = Literal["packet", "stream"]
-Ticket = NewType("Ticket", int)
-"""Identifies a command or stream until it finishes. Tickets are unique within one protocol core."""
 
 
 class Address(NamedTuple):

@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from random import Random
 
+from moot.common.errors import ConfigError
 from moot.gossip.address import Address
 from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
 from moot.gossip.counters import Counters
-from moot.gossip.errors import ConfigError
 from moot.gossip.messages.member import VERSIONS
 from moot.gossip.serf.context import SerfEffects
 from moot.gossip.serf.core import Serf

@@ -3,16 +3,10 @@
 An AssertionError indicates a bug and stops the node. Input from a peer must never cause one.
 """
 
-
-class GossipError(Exception):
-    """Base class of the errors that moot raises on purpose."""
+from moot.common.errors import ConfigError, MootError
 
 
-class ConfigError(GossipError, ValueError):  # msgspec adds the setting's location to the message of a ValueError
-    """An invalid setting. The message names the setting and the problem."""
-
-
-class WireError(GossipError):
+class WireError(MootError):
     """Invalid input from a peer. `kind` is a short label for the metrics, such as "truncated"."""
 
     def __init__(self, kind: str, detail: str = "") -> None:
@@ -36,15 +30,15 @@ class LimitExceeded(WireError):
     """A length or count exceeds its limit. Raised before any memory is allocated for the data."""
 
 
-class KeyringError(GossipError):
+class KeyringError(MootError):
     """A key operation was rejected, for example because the key has the wrong size or is not installed."""
 
 
-class CommandError(GossipError):
+class CommandError(MootError):
     """A command is invalid, has timed out, or is not allowed in the current state, such as a join after a leave."""
 
 
-class TooLarge(GossipError):
+class TooLarge(MootError):
     """A user event, a query, a response or a member's tags exceed their size limit."""
 
 
@@ -63,7 +57,7 @@ class LeaveUnderWay(CommandError):
         super().__init__("Leave already in progress")
 
 
-class JoinFailed(GossipError):
+class JoinFailed(MootError):
     """No member could be joined at any of the addresses. The message gives the reason for each of them."""
 
 
@@ -71,9 +65,9 @@ class JoinRefused(JoinFailed):
     """The member cannot be part of the pool, so retrying would not help. The message says why."""
 
 
-class NameTaken(GossipError):
+class NameTaken(MootError):
     """The pool already has a live member with this name. The message gives its address."""
 
 
-class NotRunning(GossipError):
+class NotRunning(MootError):
     """The member was used after it had left, or in a forked process."""

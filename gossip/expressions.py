@@ -28,7 +28,7 @@ from typing import Any, NamedTuple
 
 import re2
 
-from moot.gossip.errors import GossipError
+from moot.common.errors import MootError
 
 COST_MAX = 8_000_000
 """Maximum number of steps for compiling the expressions of one request. A million steps take about 3 ms."""
@@ -46,7 +46,7 @@ _ESCAPE = re.compile(rb"\\Q.*?(?:\\E|\Z)|\\.", re.DOTALL)
 """Escape sequences. Between \\Q and \\E a backslash is an ordinary character."""
 
 
-class ExpressionError(GossipError):
+class ExpressionError(MootError):
     """The expression is invalid or too expensive. The message gives the reason and may quote the expression."""
 
 

@@ -16,9 +16,10 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct
 
-from moot.gossip.decoding import decode_json
-from moot.gossip.durations import go_duration, parse_duration
-from moot.gossip.errors import CommandError, ConfigError, GossipError
+from moot.common.decoding import decode_json
+from moot.common.durations import go_duration, parse_duration
+from moot.common.errors import ConfigError, MootError
+from moot.gossip.errors import CommandError
 from moot.http.agent import ApiAgent
 from moot.http.encoding import encode
 from moot.http.errors import PERMISSION_DENIED, TOKEN_NOT_FOUND, AccessDenied, NotSent, ServerError, UnsafeKeyChange
@@ -133,7 +134,7 @@ class App:
                     response = Response()
                 case content:
                     response = json_response(content, request)
-        except (HttpError, GossipError) as error:
+        except (HttpError, MootError) as error:
             response = error_response(error, request)
         response.headers = self.headers
         return response
@@ -165,8 +166,8 @@ class App:
         raise HttpError(501, "Invalid method")
 
 
-def error_response(error: HttpError | GossipError, request: Request) -> Response:
-    """Choose the status and the body for an error. Raises any other GossipError again, because that is a bug."""
+def error_response(error: HttpError | MootError, request: Request) -> Response:
+    """Choose the status and the body for an error. Raises any other MootError again, because that is a bug."""
     match error:
         case HttpError():
             return text_response(error.status, str(error))

@@ -5,21 +5,22 @@ They know no status codes: `moot.http.app.error_response` chooses those.
 
 from typing import Final
 
-from moot.gossip.errors import CommandError, GossipError, TooLarge
+from moot.common.errors import MootError
+from moot.gossip.errors import CommandError, TooLarge
 
 PERMISSION_DENIED: Final = "Permission denied"
 TOKEN_NOT_FOUND: Final = "ACL token not found"
 
 
-class AccessDenied(GossipError):
+class AccessDenied(MootError):
     """The access token is missing or wrong. The message is PERMISSION_DENIED or TOKEN_NOT_FOUND, as in Nomad."""
 
 
-class ServerError(GossipError):
+class ServerError(MootError):
     """The request needs a leader or another server, and there is none or the call to it failed."""
 
 
-class NotSent(GossipError):
+class NotSent(MootError):
     """The node refused a user event or a query."""
 
     def __init__(self, cause: CommandError) -> None:
@@ -27,7 +28,7 @@ class NotSent(GossipError):
         super().__init__(f"{cause}{hint}")
 
 
-class UnsafeKeyChange(GossipError):
+class UnsafeKeyChange(MootError):
     """A key operation was not sent, because it could cut members off. The hints suggest how to proceed."""
 
     def __init__(self, text: str, hints: list[str]) -> None:

@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection, Iterable
 from functools import lru_cache
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.http.messages import HttpError, Request
 
 LABEL = r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?"

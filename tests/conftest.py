@@ -39,11 +39,10 @@ IS_LINUX = sys.platform == "linux"
 # On macOS, only the files whose paths begin like this are collected, unless others are named on the command line.
 PORTABLE = """
     test_portable agent/test_handlers cli/lab/test_chaos cli/lab/test_cluster cli/lab/test_scenarios_live
-    cli/lab/test_ui gossip/golden gossip/library/test_handles gossip/library/test_lifetime gossip/library/test_view
-    gossip/serf gossip/net/test_timers gossip/sim gossip/swim gossip/test_ gossip/wire lab/checks
-    lab/network/test_loopback lab/supervisor/test_supervisor
-    lab/language lab/history lab/world lab/interpreter lab/page/test_live lab/page/test_server
-    lab/programs lab/test_conformance lab/testing
+    cli/lab/test_ui common gossip/golden gossip/library/test_handles gossip/library/test_lifetime
+    gossip/library/test_view gossip/serf gossip/net/test_timers gossip/sim gossip/swim gossip/test_ gossip/wire
+    lab/checks lab/network/test_loopback lab/supervisor/test_supervisor lab/language lab/history lab/world
+    lab/interpreter lab/page/test_live lab/page/test_server lab/programs lab/test_conformance lab/testing
 """
 
 

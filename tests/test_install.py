@@ -60,7 +60,8 @@ def install(home: Path, *arguments: str | Path) -> None:
 
 def test_a_wheel_from_the_sdist_has_every_file(source: Path, tmp_path: Path) -> None:
     paths = [path.relative_to(source) for name in FOLDERS for path in (source / name).rglob("*") if path.is_file()]
-    own = [path.name for path in (source / "src" / "moot").iterdir() if path.name not in FOLDERS]
+    package = source / "src" / "moot"
+    own = [path.relative_to(package) for path in package.rglob("*") if path.is_file() and path.name not in FOLDERS]
     subprocess.run(["tar", "-xf", build(source, "sdist")], cwd=tmp_path, check=True)
     with zipfile.ZipFile(build(tmp_path / f"moot-{__version__}", "wheel")) as wheel:
         packed = {name for name in wheel.namelist() if name.startswith("moot/")}

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 import trio
 
+from moot.common.errors import ConfigError
 from moot.gossip.address import Address
 from moot.gossip.counters import Counters
-from moot.gossip.errors import ConfigError
 from moot.gossip.net.transport import Transport
 from moot.lab.cluster import discovery
 from moot.lab.cluster.client import find

@@ -13,9 +13,9 @@ from msgspec import Struct
 
 from moot import __version__
 from moot.agent.config import Config
+from moot.common.durations import go_duration
 from moot.gossip.address import Address
 from moot.gossip.counters import Counters
-from moot.gossip.durations import go_duration
 from moot.gossip.net.node import Node
 
 SECOND: Final = 1_000_000_000

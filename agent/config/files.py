@@ -17,8 +17,8 @@ from moot.agent.config.keys import ADDRESS_LISTS, KEYS, OPTIONS, SECRET_KEYS, VA
 from moot.agent.config.settings import NOMAD_DEFAULTS, NOMAD_TAGS, Config
 from moot.agent.config.syntax import TextList, TextMap
 from moot.agent.config.templates import expand_templates
-from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials, redacted, split_addresses
-from moot.gossip.errors import ConfigError
+from moot.common.credentials import UNSUPPORTED, may_hold_credentials, redacted, split_addresses
+from moot.common.errors import ConfigError
 from moot.gossip.net.disk.files import open_regular
 from moot.gossip.serf.members import encode_tags
 from moot.gossip.serf.pools import check_own_tags

@@ -11,9 +11,9 @@ from pathlib import Path
 from moot import __version__
 from moot.agent.config.settings import Config, Service
 from moot.agent.keyring import key_id
+from moot.common.errors import ConfigError
 from moot.gossip.address import Address
 from moot.gossip.config import SerfConfig, SwimConfig, WireConfig
-from moot.gossip.errors import ConfigError
 from moot.gossip.messages.member import VERSIONS
 from moot.gossip.net.disk.files import exists, load_keys, remove_leftovers, replace_file
 from moot.gossip.net.interfaces import advertised

@@ -6,7 +6,7 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from moot.gossip.decoding import convert
+from moot.common.decoding import convert
 
 T = TypeVar("T")
 S = TypeVar("S", bound=str)

@@ -16,7 +16,7 @@ from typing import Final
 from msgspec import Struct
 
 from moot.agent.config.settings import Tls
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.net.disk.files import open_regular
 
 VERSIONS: Final = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv1_3}

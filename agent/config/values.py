@@ -16,9 +16,9 @@ from moot.agent.config.syntax import Flag, Number, Secret, Text, TextList, TextM
 from moot.agent.config.templates import expand_templates
 from moot.agent.event_handlers import parse_handler
 from moot.agent.logs import LEVELS, MODULES
+from moot.common.durations import go_duration, parse_duration
+from moot.common.errors import ConfigError
 from moot.gossip.address import Address
-from moot.gossip.durations import go_duration, parse_duration
-from moot.gossip.errors import ConfigError
 from moot.gossip.net.interfaces import Ip
 from moot.gossip.net.targets import host_of
 from moot.gossip.wire.keyring import decode_key

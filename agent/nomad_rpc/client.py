@@ -9,8 +9,8 @@ import msgspec
 import trio
 
 from moot.agent.nomad_rpc.protocol import Header, MessageReader, Mode, encode_request
+from moot.common.decoding import convert
 from moot.gossip.address import Address
-from moot.gossip.decoding import convert
 from moot.gossip.errors import WireError
 from moot.gossip.net.sockets import Zones
 from moot.gossip.net.streams import wrong_port

@@ -9,8 +9,9 @@ from typing import Final
 from msgspec import Struct
 
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED, VERSION, WITH_BODY, fields_of
+from moot.common.errors import MootError
 from moot.gossip.address import Address
-from moot.gossip.errors import GossipError, WireError
+from moot.gossip.errors import WireError
 from moot.gossip.wire.pack import (
     Cursor,
     Fields,
@@ -34,11 +35,11 @@ BACKLOG_MAX: Final = 1 << 16
 """Maximum number of stream records buffered while the client waits for something else."""
 
 
-class RpcError(GossipError):
+class RpcError(MootError):
     """The agent refused a command. The message is the agent's error text."""
 
 
-class RpcClosed(GossipError):
+class RpcClosed(MootError):
     """The connection ended."""
 
 

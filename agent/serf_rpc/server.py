@@ -9,11 +9,11 @@ from typing import Final
 import trio
 
 from moot.agent.serf_rpc.session import ServedAgent, Session
+from moot.common.system import TCP_KEEPIDLE
 from moot.gossip.address import Address
 from moot.gossip.net.listeners import serve_clients
 from moot.gossip.net.sockets import listen_socket
 from moot.gossip.net.transport import to_address
-from moot.gossip.system import TCP_KEEPIDLE
 
 CONNECTIONS_MAX: Final = 128
 KEEPALIVE: Final = (

@@ -24,9 +24,10 @@ from moot.agent.go_formats import rpc_member, runtime, serf_stats
 from moot.agent.logs import Log, Logs, reaches
 from moot.agent.serf_rpc.connection import RpcConnection
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED, COMMANDS, KEY_COMMANDS, VERSION, WITHOUT_ARGUMENTS
+from moot.common.errors import ConfigError
 from moot.gossip import expressions
 from moot.gossip.counters import RpcCounters
-from moot.gossip.errors import CommandError, ConfigError, WireError
+from moot.gossip.errors import CommandError, WireError
 from moot.gossip.expressions import ExpressionError
 from moot.gossip.messages.serf import Coordinate, KeyOperation, QueryParams
 from moot.gossip.net.event_feed import Reply

@@ -9,7 +9,7 @@ import click
 from bench.findings.page import load_cell, render
 from bench.findings.plan import EXAMPLES, PROGRAMS, ROOT, SCENARIOS, plan, plan_example, version_of
 from bench.findings.runner import run_missing, summary_of
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.runs import library
 
 RUNS = 3

@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.language.scenario import Scenario, Wait
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs import library

@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from bench.findings.plan import ROOT, Job
-from moot.gossip.decoding import decode_json
+from moot.common.decoding import decode_json
 from moot.lab.checks.results import Conclusion
 
 MOOT: Final = (sys.executable, "-P", "-m", "moot")

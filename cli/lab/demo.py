@@ -9,7 +9,7 @@ import click
 from moot.agent.serf_rpc.client import RpcClient
 from moot.cli.console import exit_on_signal, print_table
 from moot.cli.lab.cluster.tables import table
-from moot.gossip.errors import GossipError
+from moot.common.errors import MootError
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.discovery import Purpose
@@ -43,7 +43,7 @@ def demo() -> None:
     ):
         try:
             _run_steps(cluster)
-        except (GossipError, ApiError) as error:
+        except (MootError, ApiError) as error:
             raise click.ClickException(f"the demo failed: {error}") from None
     click.echo(f"all steps passed in {time.monotonic() - began:.1f} s")
 
@@ -102,5 +102,5 @@ def _members(agent: ClusterAgent) -> dict[str, str]:
             with RpcClient(agent.rpc, timeout=TIMEOUT) as client:
                 return {member.name: member.status for member in client.members()}
         return {member["Name"]: member["Status"] for member in ApiClient(agent.url).members()["Members"]}
-    except (OSError, GossipError, ApiError):
+    except (OSError, MootError, ApiError):
         return {}

@@ -31,8 +31,8 @@ from moot.cli.lab.run_options import (
     scenarios_of,
     seed_option,
 )
-from moot.gossip import text
-from moot.gossip.errors import ConfigError
+from moot.common import text
+from moot.common.errors import ConfigError
 from moot.lab.checks.results import Trial
 from moot.lab.history.symptoms import TEMPORARILY
 from moot.lab.language.scenario import Scenario

@@ -15,9 +15,9 @@ import click
 from msgspec.structs import replace
 
 from moot.cli.console import echo
-from moot.gossip import text
-from moot.gossip.durations import go_duration
-from moot.gossip.errors import ConfigError
+from moot.common import text
+from moot.common.durations import go_duration
+from moot.common.errors import ConfigError
 from moot.lab.checks.results import Result
 from moot.lab.report.report import write_report
 from moot.lab.runs import library

@@ -10,7 +10,7 @@ from click.decorators import FC
 from click.shell_completion import CompletionItem
 
 from moot.cli.console import echo, parsed_by
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.cluster.client import find
 from moot.lab.cluster.clock import SPEED_MAX
 from moot.lab.cluster.discovery import Phase, check_name, clusters_in

@@ -7,7 +7,7 @@ from typing import Final
 import click
 
 from moot.cli.console import echo, usage_errors
-from moot.gossip.system import usable_cores
+from moot.common.system import usable_cores
 from moot.lab.language.scenario import Scenario
 from moot.lab.runs import library
 from moot.lab.runs.recipes import promised_by_recipes

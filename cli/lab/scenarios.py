@@ -39,8 +39,8 @@ from moot.cli.lab.run_options import (
 )
 from moot.cli.lab.sweep import sweep
 from moot.cli.lab.trace import trace
-from moot.gossip import text
-from moot.gossip.errors import ConfigError, GossipError
+from moot.common import text
+from moot.common.errors import ConfigError, MootError
 from moot.lab.checks.results import Conclusion, Result, Trial, exit_code, not_started
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.history.history import Source
@@ -477,7 +477,7 @@ def check(files: tuple[str, ...], simulated: bool, program: str | None, network:
             scenario = valid_scenario(name)
             place = f"{library.source(name)}: "
             check_trial(Trial(_adapt(scenario, library.is_built_in(name), program, 0, network), FIRST_SEED))
-        except GossipError as error:
+        except MootError as error:
             echo(f"moot: {place}{error}", err=True)
             code = 1
         else:

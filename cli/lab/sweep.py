@@ -8,8 +8,8 @@ import click
 
 from moot.cli.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
 from moot.cli.lab.run_options import check_simulated, dask_option, jobs_option, runnable_scenario, scenario_argument
-from moot.gossip import text
-from moot.gossip.errors import ConfigError
+from moot.common import text
+from moot.common.errors import ConfigError
 from moot.lab.language.operations import Delay, Loss
 from moot.lab.language.scenario import Scenario, Step
 from moot.lab.language.syntax import format_operation

@@ -15,10 +15,10 @@ from msgspec import Struct
 
 from moot.cli.console import DURATION, echo, usage_errors
 from moot.cli.lab.run_options import scenario_argument, scenario_of, seed_option
-from moot.gossip.durations import format_duration
-from moot.gossip.errors import ConfigError
+from moot.common.durations import format_duration
+from moot.common.errors import ConfigError
+from moot.common.text import count
 from moot.gossip.sim.trace import Sent
-from moot.gossip.text import count
 from moot.lab.capture.capture import Capture, Captured, OtherTraffic
 from moot.lab.checks.verdicts import describe
 from moot.lab.history.records import (

@@ -20,7 +20,7 @@ from moot.cli.console import (
     print_wrapped,
 )
 from moot.cli.names import full_names
-from moot.gossip.text import count, natural, printable
+from moot.common.text import count, natural, printable
 from moot.http.client.api import ApiClient
 from moot.http.schema import Contact, MemberView
 

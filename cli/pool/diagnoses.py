@@ -7,8 +7,8 @@ from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct, field
 
+from moot.common.text import address_of, count
 from moot.gossip.join_failure import JoinFailure
-from moot.gossip.text import address_of, count
 from moot.http.client.nomad import Member
 from moot.http.schema import Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation

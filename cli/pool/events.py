@@ -24,8 +24,8 @@ from moot.cli.console import (
     print_json,
 )
 from moot.cli.names import cluster_agent, full_names, names_of
-from moot.gossip.durations import parse_duration
-from moot.gossip.text import count, printable
+from moot.common.durations import parse_duration
+from moot.common.text import count, printable
 from moot.http.client.api import ApiClient, EventFollower, Unreachable
 from moot.http.client.inspection import member_list
 from moot.http.schema import Event, EventKind, QueryAck, QueryAsked, QueryDone, QueryReply, QueryResponse

@@ -10,7 +10,7 @@ import click
 from msgspec import Struct
 
 from moot.cli.console import client_options, echo, input_of, print_json, print_table
-from moot.gossip.text import count, printable
+from moot.common.text import count, printable
 from moot.http.client.api import ApiClient, ApiError, KeyChangeRefused
 from moot.http.schema import KeyHolder, KeyListing, KeyOperation
 

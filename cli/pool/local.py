@@ -10,8 +10,8 @@ import click
 from moot.cli.console import inspected, note_override
 from moot.cli.names import Target, agent_at, check_running, clusters_for, find_target
 from moot.cli.pool.serf import serf_members
-from moot.gossip.errors import ConfigError, GossipError
-from moot.gossip.text import natural
+from moot.common.errors import ConfigError, MootError
+from moot.common.text import natural
 from moot.http.client.api import ApiError, Product
 from moot.http.client.inspection import MemberList, member_list
 from moot.http.client.nomad import Member
@@ -118,7 +118,7 @@ def local_agent(address: str | None) -> LocalAgent | None:
     for name in clusters_for(target):
         try:
             status = Cluster(name).status()
-        except GossipError:  # the cluster has just ended
+        except MootError:  # the cluster has just ended
             continue
         chosen = agent_at(status, target.address)
         if chosen and not chosen.is_running and _may_be_exported(target, name, chosen):

@@ -16,7 +16,7 @@ from moot.cli.console import (
     print_table,
 )
 from moot.cli.names import cluster_agent, clusters_for, find_target, names_of
-from moot.gossip.text import address_of, tag_text
+from moot.common.text import address_of, tag_text
 from moot.http.client.inspection import MemberList, member_list
 from moot.http.client.nomad import Member
 from moot.lab.cluster.access import programs_in

@@ -13,8 +13,8 @@ import click
 from moot.cli.console import address_option, complete_member, connected, echo, json_option, print_json, usage_errors
 from moot.cli.names import cluster_agent, full_name
 from moot.cli.pool.local import LocalAgent, local_agent
-from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials
-from moot.gossip.text import printable
+from moot.common.credentials import UNSUPPORTED, may_hold_credentials
+from moot.common.text import printable
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import member_list
 from moot.http.schema import ForcedStatus, ForceLeaveReport, ForceLeaveResult, JoinReport, JoinResult

@@ -4,8 +4,8 @@ import os
 
 import click
 
-from moot.gossip.errors import GossipError
-from moot.gossip.text import natural
+from moot.common.errors import MootError
+from moot.common.text import natural
 from moot.http.client.inspection import MemberList
 from moot.http.client.nomad import Member
 from moot.lab.cluster.access import cluster_token
@@ -22,7 +22,7 @@ def serf_members(address: str, unreachable: str) -> MemberList:
             members = serf.members()
     except RpcError as refusal:
         raise click.ClickException(f"{address}: {refusal}; set SERF_RPC_AUTH to the agent's RPC key") from None
-    except (OSError, GossipError, ValueError):
+    except (OSError, MootError, ValueError):
         raise click.ClickException(unreachable) from None
     rows = [
         Member(

@@ -23,8 +23,8 @@ from moot.cli.pool.causes import processes_of, with_causes
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, abridge, find_problems
 from moot.cli.pool.local import LocalAgent, local_agent
 from moot.cli.pool.serf import serf_members
-from moot.gossip.errors import GossipError
-from moot.gossip.text import count, printable
+from moot.common.errors import MootError
+from moot.common.text import count, printable
 from moot.http.client.api import ApiClient, ApiError, EventFollower, Unreachable
 from moot.http.client.inspection import leader_problem, member_list
 from moot.http.client.nomad import Member
@@ -63,7 +63,7 @@ def why(member: str | None, address: str | None, as_json: bool) -> int:
         facts = _with_ports(facts)
         name = _subject(member, facts, asked) if member else ""
         problems = with_causes(find_problems(facts), facts, local) if local else find_problems(facts)
-    except (click.ClickException, GossipError) as error:
+    except (click.ClickException, MootError) as error:
         raise AgentUnavailable(str(error)) from None
     unchecked = _unchecked(facts)
     faults = local.status.faults if local else []

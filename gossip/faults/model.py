@@ -11,9 +11,9 @@ from typing import Annotated, TypeAlias
 
 from msgspec import Meta, Struct
 
+from moot.common.errors import ConfigError
+from moot.common.text import natural
 from moot.gossip.address import Address, Transport
-from moot.gossip.errors import ConfigError
-from moot.gossip.text import natural
 
 Share: TypeAlias = Annotated[float, Meta(ge=0.0, le=1.0)]
 RESEND_FIRST = 0.2

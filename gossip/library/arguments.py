@@ -9,10 +9,10 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
+from moot.common.credentials import redacted
+from moot.common.errors import ConfigError
+from moot.common.lab_host import LAB_HOST_VARIABLE
 from moot.gossip.config import PROFILES
-from moot.gossip.credentials import redacted
-from moot.gossip.errors import ConfigError
-from moot.gossip.lab_host import LAB_HOST_VARIABLE
 from moot.gossip.net.targets import ResolveError, parse_target
 from moot.gossip.serf.members import encode_tags
 from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS, PoolKind, check_own_tags

@@ -3,7 +3,8 @@
 import copy
 import os
 
-from moot.gossip.errors import GossipError, NotRunning
+from moot.common.errors import MootError
+from moot.gossip.errors import NotRunning
 
 
 class Lifetime:
@@ -40,12 +41,12 @@ class Lifetime:
         if self.failure is not None:
             raise self.error()
 
-    def error(self) -> GossipError:
+    def error(self) -> MootError:
         """A new exception that says why the member has ended. Threads must not share one, or its traceback."""
-        error: GossipError
+        error: MootError
         if self.failure is None:
             return NotRunning(f"the member {self._name!r} has left: its block has ended, or leave() was called")
-        if isinstance(self.failure, GossipError):
+        if isinstance(self.failure, MootError):
             error = copy.copy(self.failure)
             error.__cause__ = self.failure.__cause__
         else:

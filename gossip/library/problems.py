@@ -4,11 +4,11 @@ import logging
 
 import trio
 
+from moot.common.rate_limit import per_subject
+from moot.common.text import printable
 from moot.gossip.net.event_feed import NodeEvent, PeerUnreadable, SnapshotNote, StreamRefused
-from moot.gossip.rate_limit import per_subject
 from moot.gossip.serf.events import EventsDropped, LeftUnannounced
 from moot.gossip.swim.events import MergeRefused, NameConflict, Paused, StreamPingOnly
-from moot.gossip.text import printable
 
 REPEAT_AFTER = 60.0
 """Minimum number of seconds between two warnings of the same kind, because peers can cause any number of them."""

@@ -7,10 +7,10 @@ from typing import Literal, TypeAlias
 import trio
 from msgspec import Struct
 
+from moot.common.rate_limit import RateLimiter, per_subject
 from moot.gossip.address import Address
 from moot.gossip.counters import Counters
 from moot.gossip.messages.serf import Query
-from moot.gossip.rate_limit import RateLimiter, per_subject
 from moot.gossip.serf.events import Event, QueryAcked, QueryAnswered, QueryDone
 
 BUFFER = 1024

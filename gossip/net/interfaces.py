@@ -6,8 +6,8 @@ from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_address, ip_interface
 from typing import Final, NamedTuple, TypeAlias
 
+from moot.common.errors import ConfigError
 from moot.gossip.address import Address
-from moot.gossip.errors import ConfigError
 
 Ip: TypeAlias = IPv4Address | IPv6Address
 

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from moot.common.errors import ConfigError
 from moot.gossip.build import CoreSettings
-from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import exists, load_keys, remove_leftovers, save_keys
 from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
 

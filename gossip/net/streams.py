@@ -14,10 +14,11 @@ from typing import Final, TypeAlias
 
 import trio
 
+from moot.common.errors import MootError
 from moot.gossip.address import Address
 from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
-from moot.gossip.errors import CryptoError, GossipError, LabelMissing, WireError
+from moot.gossip.errors import CryptoError, LabelMissing, WireError
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.messages.swim import Ack, ErrorReply, PacketMessage, Ping, PushPull, StreamMessage, User
 from moot.gossip.net.event_feed import ErrorReports, NodeEvent, StreamRefused
@@ -55,7 +56,7 @@ Responder: TypeAlias = Callable[[Address, StreamMessage], Awaitable[StreamMessag
 """A function that takes a peer's address and request, and returns the reply or None to close the connection."""
 
 
-class StreamError(GossipError):
+class StreamError(MootError):
     """A TCP exchange with a peer failed."""
 
     def __init__(self, kind: FailureKind, detail: str) -> None:

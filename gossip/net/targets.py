@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 import trio
 from msgspec import Struct
 
+from moot.common.credentials import UNSUPPORTED, may_hold_credentials
 from moot.gossip.address import Address
-from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials
 from moot.gossip.errors import CommandError
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.net.sockets import Zones, interface_index

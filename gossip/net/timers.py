@@ -7,8 +7,8 @@ from math import inf
 
 import trio
 
+from moot.common.system import time_suspended
 from moot.gossip.swim.effects import Timer
-from moot.gossip.system import time_suspended
 
 LATENESS_MAX = 0.05
 """If a timer is more than this many seconds late, the process was probably paused or the machine overloaded."""

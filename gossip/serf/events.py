@@ -7,10 +7,10 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from moot.gossip.address import Address, Ticket
+from moot.gossip.address import Address
 from moot.gossip.messages.serf import KeyOperation, KeyResponse, Query, UserEvent
 from moot.gossip.serf.members import MemberStatus, SerfMember
-from moot.gossip.swim.events import Origin, SwimEvent
+from moot.gossip.swim.events import Origin, SwimEvent, Ticket
 
 
 class MemberChange(enum.Enum):

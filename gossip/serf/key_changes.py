@@ -11,9 +11,9 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
+from moot.common.rate_limit import RateLimiter
 from moot.gossip.errors import KeyringError
 from moot.gossip.messages.serf import KeyOperation, KeyResponse
-from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.wire.keyring import Keyring
 
 KEY_CHANGES_RATE = 4.0

@@ -2,7 +2,6 @@
 
 from typing import Final
 
-from moot.gossip.address import Ticket
 from moot.gossip.messages.serf import LeaveIntent
 from moot.gossip.messages.swim import PushPull, StreamResult, User
 from moot.gossip.serf.context import SerfContext, SerfState
@@ -10,6 +9,7 @@ from moot.gossip.serf.events import CommandDone, EventsDropped, LeftUnannounced
 from moot.gossip.serf.membership import Membership
 from moot.gossip.serf.user_events import UserEvents
 from moot.gossip.swim.core import OnBroadcastEnd
+from moot.gossip.swim.events import Ticket
 
 JOIN_WAIT_MAX: Final = 3.0
 """How long a leave waits for the first join, in seconds. It still ends within the 5 s that an agent allows it."""

@@ -12,8 +12,8 @@ import re
 from collections.abc import Callable, Collection, Mapping
 from typing import Final, Literal, TypeAlias
 
+from moot.common.errors import ConfigError
 from moot.gossip.config import WireConfig
-from moot.gossip.errors import ConfigError
 from moot.gossip.join_failure import FailureKind, Refusal
 from moot.gossip.messages.member import Member, is_versioned
 from moot.gossip.serf.members import decode_tags

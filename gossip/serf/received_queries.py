@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from math import inf
 
+from moot.common.rate_limit import RateLimiter
 from moot.gossip.address import Address
 from moot.gossip.errors import CommandError, MessageTooLarge, WireError
 from moot.gossip.expressions import COST_MAX, ExpressionError, cost
@@ -24,7 +25,6 @@ from moot.gossip.messages.serf import (
     TagFilter,
 )
 from moot.gossip.messages.swim import User
-from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.serf.context import SerfContext
 from moot.gossip.serf.events import QueryReceived
 from moot.gossip.serf.key_changes import KeyChanges, apply_key_operation

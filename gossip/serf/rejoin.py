@@ -3,12 +3,13 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 
-from moot.gossip.address import Address, Ticket
+from moot.gossip.address import Address
 from moot.gossip.messages.member import Member
 from moot.gossip.messages.swim import Ack, StreamResult
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import NameInUse, RejoinAbandoned
 from moot.gossip.serf.members import MemberStatus
+from moot.gossip.swim.events import Ticket
 
 BATCH_DELAY = 1.0
 """Seconds after which the next members of a snapshot are tried, if the earlier ones have not responded."""

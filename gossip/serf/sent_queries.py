@@ -4,7 +4,6 @@ import math
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
-from moot.gossip.address import Ticket
 from moot.gossip.errors import CommandError, MessageTooLarge
 from moot.gossip.expressions import ExpressionError
 from moot.gossip.expressions import compile as compile_expression
@@ -27,6 +26,7 @@ from moot.gossip.serf.context import SerfContext
 from moot.gossip.serf.events import KeyReport, KeysDone, QueryAcked, QueryAnswered, QueryDone
 from moot.gossip.serf.members import decode_tags
 from moot.gossip.serf.received_queries import INTERNAL_PREFIX, KEY_QUERIES, ReceivedQueries, decode_payload
+from moot.gossip.swim.events import Ticket
 from moot.gossip.wire.pack import check_text
 from moot.gossip.wire.serf_codec import encode_filter, encode_serf
 

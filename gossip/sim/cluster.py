@@ -10,7 +10,7 @@ from typing import Final, TypeAlias, TypeVar
 
 from msgspec import Struct
 
-from moot.gossip.address import Address, Ticket
+from moot.gossip.address import Address
 from moot.gossip.build import CoreSettings, build_core
 from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
 from moot.gossip.errors import CommandError
@@ -26,6 +26,7 @@ from moot.gossip.sim.joining import Joiner
 from moot.gossip.sim.network import Network
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.delegate import Delegate
+from moot.gossip.swim.events import Ticket
 from moot.gossip.swim.members import NameIndex
 from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
 

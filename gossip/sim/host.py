@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from itertools import count
 from typing import NamedTuple, TypeAlias
 
-from moot.gossip.address import Address, Ticket
+from moot.gossip.address import Address
 from moot.gossip.admission import Admission, Exchange, Request
 from moot.gossip.build import CoreSettings
 from moot.gossip.faults.model import TRUE_CLOCK, SkewedClock
@@ -15,7 +15,7 @@ from moot.gossip.serf.snapshot import Restored, SnapshotRecorder, replay
 from moot.gossip.sim.network import Network, RequestStream
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import JoinDone, MergeRefused
+from moot.gossip.swim.events import JoinDone, MergeRefused, Ticket
 from moot.gossip.swim.packets import split_packet
 from moot.gossip.wire.keyring import Keyring
 

@@ -6,7 +6,7 @@ from itertools import pairwise
 from random import Random
 from typing import Final, Literal, NamedTuple, Protocol
 
-from moot.gossip.address import Address, Ticket, Transport
+from moot.gossip.address import Address, Transport
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError
 from moot.gossip.faults.model import RETRY_FIRST, RETRY_MAX, Faults, MessageKind, datagram_size
@@ -18,6 +18,7 @@ from moot.gossip.sim.event_queue import EventQueue
 from moot.gossip.sim.sizes import MessageSizes
 from moot.gossip.sim.trace import Sent
 from moot.gossip.swim.core import Swim
+from moot.gossip.swim.events import Ticket
 from moot.gossip.wire.codec import size_of
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import CRC_SIZE, PacketCodec

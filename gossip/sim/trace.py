@@ -5,10 +5,10 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from moot.gossip.durations import format_duration
+from moot.common.durations import format_duration
+from moot.common.text import count
 from moot.gossip.messages.serf import SerfPushPull
 from moot.gossip.messages.swim import Ack, Alive, Dead, Message, PushPull, Suspect, User
-from moot.gossip.text import count
 
 _HIDDEN: Final = ("source", "source_node", "filters", "flags", "relay_factor", "timeout_ns", "coalesce", "inner")
 """Message fields that are omitted from traces."""

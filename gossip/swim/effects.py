@@ -22,9 +22,9 @@ from collections.abc import Callable, Sequence
 from itertools import count
 from typing import Protocol, TypeAlias
 
-from moot.gossip.address import Address, Ticket
+from moot.gossip.address import Address
 from moot.gossip.messages.swim import PacketMessage, StreamMessage
-from moot.gossip.swim.events import SwimEvent
+from moot.gossip.swim.events import SwimEvent, Ticket
 
 Action: TypeAlias = Callable[[float], object]
 """A callback that takes the current time."""

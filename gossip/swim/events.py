@@ -1,12 +1,15 @@
 """Events that Swim passes to the layer above."""
 
-from typing import TypeAlias
+from typing import NewType, TypeAlias
 
 from msgspec import Struct
 
-from moot.gossip.address import Address, Ticket, Transport
+from moot.gossip.address import Address, Transport
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.messages.member import Member
+
+Ticket = NewType("Ticket", int)
+"""Identifies a command or stream until it finishes. Tickets are unique within one protocol core."""
 
 
 class Origin(Struct, frozen=True):

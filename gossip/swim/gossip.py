@@ -5,10 +5,10 @@ from bisect import bisect_left, insort
 from collections.abc import Callable
 from typing import Generic, NamedTuple, TypeVar
 
+from moot.common.rate_limit import RateLimiter
 from moot.gossip.address import Address
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import PacketMessage, StateMessage, User
-from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.swim.effects import Action, Timer
 from moot.gossip.swim.late_copies import LateCopies
 from moot.gossip.swim.state import SwimState

@@ -17,11 +17,11 @@ import enum
 from collections.abc import Iterator
 from functools import partial
 
+from moot.common.rate_limit import RateLimiter
 from moot.gossip.address import MAPPED_IPV4, Address, Transport
 from moot.gossip.join_failure import JoinFailure
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Ack, Dead, Ping, StreamResult, Suspect
-from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import CrashProven
 from moot.gossip.swim.member_state import MemberStates

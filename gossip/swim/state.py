@@ -8,14 +8,14 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from moot.gossip.address import Address, Ticket, Transport
+from moot.gossip.address import Address, Transport
 from moot.gossip.config import SwimConfig
 from moot.gossip.counters import Counters
 from moot.gossip.messages.member import Member
 from moot.gossip.messages.swim import PacketMessage, Ping, StreamMessage, StreamResult
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Effects, Scheduler
-from moot.gossip.swim.events import Origin
+from moot.gossip.swim.events import Origin, Ticket
 from moot.gossip.swim.members import MemberTable, NameIndex
 
 UINT32_MAX = 0xFFFF_FFFF

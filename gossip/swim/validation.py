@@ -12,10 +12,10 @@ from collections.abc import Callable
 from functools import partial
 from math import inf
 
+from moot.common.rate_limit import RateLimiter
 from moot.gossip.address import Address
 from moot.gossip.messages.member import Member
 from moot.gossip.messages.swim import Ack, StreamResult, User, short_ping
-from moot.gossip.rate_limit import RateLimiter
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.state import SwimState
 

@@ -7,9 +7,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import astuple
 
+from moot.common.decoding import msgpack_decoder
 from moot.gossip.address import Address
 from moot.gossip.config import EVENT_SLOTS_MAX
-from moot.gossip.decoding import msgpack_decoder
 from moot.gossip.errors import LimitExceeded, WireError
 from moot.gossip.messages.serf import (
     ConflictMember,

@@ -16,7 +16,7 @@ from types import UnionType
 from typing import TYPE_CHECKING, Literal, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
-from moot.gossip.credentials import redacted
+from moot.common.credentials import redacted
 from moot.http.client.nomad import AgentSelf, JoinCount, Members, read_members
 from moot.http.client.response import INCOMPLETE, NO_RESPONSE, NOT_HTTP, TIMED_OUT, ClientResponse, explain_failure
 
@@ -321,7 +321,7 @@ class ApiClient:
         """Decode JSON that came from a path. Unknown keys are ignored. Raises NotAnAgent if it is not a `kind`."""
         import msgspec
 
-        from moot.gossip.decoding import decode_json
+        from moot.common.decoding import decode_json
 
         try:
             decoded: T = decode_json(raw, kind)

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.http.client.api import VARIABLE_PREFIXES, ApiClient, Product
 from moot.http.client.response import reason_of
 

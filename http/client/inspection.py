@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
-from moot.gossip.errors import ConfigError
-from moot.gossip.text import natural
+from moot.common.errors import ConfigError
+from moot.common.text import natural
 from moot.http.client.api import ApiClient, ApiError, NotAnAgent, Product, Unreachable, Untrusted
 from moot.http.client.environment import client_of, consul_url, is_consul_address
 from moot.http.client.nomad import Member, read_consul_member

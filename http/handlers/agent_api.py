@@ -15,8 +15,8 @@ from typing import Final, NamedTuple, TypeVar
 import msgspec
 import trio
 
+from moot.common.decoding import decode_json
 from moot.gossip.address import Address
-from moot.gossip.decoding import decode_json
 from moot.gossip.errors import CommandError
 from moot.gossip.net.disk.thread import DiskThread
 from moot.gossip.net.per_member import PerMember

@@ -15,8 +15,8 @@ from typing import Final
 
 import trio
 
-from moot.gossip.durations import parse_duration
-from moot.gossip.errors import ConfigError
+from moot.common.durations import parse_duration
+from moot.common.errors import ConfigError
 from moot.http.agent import ApiAgent
 from moot.http.app import check_query, check_token, read_bool, sent_token
 from moot.http.encoding import encode, timestamp

@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 import trio
 
-from moot.gossip.decoding import decode_json
+from moot.common.decoding import decode_json
 from moot.gossip.messages.serf import Coordinate
 from moot.gossip.serf.coordinate import distance
 from moot.gossip.serf.members import SerfMember

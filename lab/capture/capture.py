@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec import Struct
 
+from moot.common.decoding import convert
+from moot.common.errors import ConfigError
 from moot.gossip.address import Address
-from moot.gossip.decoding import convert
-from moot.gossip.errors import ConfigError
 from moot.lab.capture import ip
 from moot.lab.capture.decoding import Decoder
 from moot.lab.history.history import History

@@ -4,11 +4,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
+from moot.common.text import count
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import CryptoError, WireError
 from moot.gossip.messages.swim import IndirectPing, Ping
 from moot.gossip.sim.trace import describe
-from moot.gossip.text import count
 from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
 from moot.gossip.wire.packet import DecodedPacket, PacketCodec
 from moot.gossip.wire.stream import StreamReader

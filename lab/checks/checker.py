@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, Self, TypeAlias, dataclass_transform, 
 
 from msgspec import Meta
 
-from moot.gossip.text import count
+from moot.common.text import count
 from moot.lab.checks.gaps import (
     BRIEF_GAP,
     all_in_gaps,

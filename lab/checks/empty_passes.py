@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import GossipError
+from moot.common.errors import MootError
 from moot.lab.history.history import History
 from moot.lab.history.records import RESOLUTION, STALL_MIN, Command, Life, Record, Waited
 from moot.lab.language import operations as op
@@ -79,7 +79,7 @@ def _is_met(goal: Goal, history: History, now: float) -> bool:
     check = GoalCheck(Present(world, Epochs(world).last, now), history.names, agent_names=agents)
     try:
         return check.is_reached(goal)
-    except GossipError:  # a history file can have a goal that does not suit its members
+    except MootError:  # a history file can have a goal that does not suit its members
         return False
 
 
@@ -164,7 +164,7 @@ def _written_times(scenario: Scenario) -> Iterator[float]:
 def _is_written_as(fault: Trouble, written: Trouble, roster: Roster) -> bool:
     try:
         return fault in changes_of(roster.resolve(written))
-    except GossipError:  # only the run knew the members of a selector such as `leader`
+    except MootError:  # only the run knew the members of a selector such as `leader`
         return op.map_selectors(fault, lambda _: ALL) == op.map_selectors(written, lambda _: ALL)
 
 

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from moot.gossip.text import count
+from moot.common.text import count
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, too_early, took, unknown
 from moot.lab.history.records import Overload, Value

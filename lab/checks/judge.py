@@ -6,8 +6,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from moot.common.errors import ConfigError
 from moot.gossip.config import PROFILES, SerfConfig
-from moot.gossip.errors import ConfigError
 from moot.lab.checks.custom.loading import run_checker
 from moot.lab.checks.empty_passes import empty_pass
 from moot.lab.checks.idle_faults import idle_faults

@@ -9,8 +9,8 @@ from math import isfinite
 from msgspec import Struct
 from msgspec.structs import replace
 
-from moot.gossip.durations import format_duration
-from moot.gossip.text import count
+from moot.common.durations import format_duration
+from moot.common.text import count
 from moot.lab.history.records import Record, Seen
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.views import Status

@@ -5,7 +5,7 @@ import os
 import socket
 from contextlib import suppress
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import identify
 from moot.lab.cluster.discovery import (

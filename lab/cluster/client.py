@@ -12,8 +12,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, Self, TypeVar
 
-from moot.gossip.errors import ConfigError
-from moot.gossip.text import natural
+from moot.common.errors import ConfigError
+from moot.common.text import natural
 from moot.lab.cluster import control, discovery
 from moot.lab.cluster.access import SILENCE_MAX
 from moot.lab.cluster.control import Response

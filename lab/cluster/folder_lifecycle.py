@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, Self
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.net.disk.files import replace_file
 from moot.lab.cluster import discovery
 from moot.lab.cluster.discovery import HOST, PREVIOUS, RUN, RUNNING, SOCKET, STOPPED, Phase, Purpose, phase_of

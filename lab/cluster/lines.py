@@ -9,7 +9,7 @@ from typing import TypeVar
 
 from msgspec import to_builtins
 
-from moot.gossip.decoding import convert
+from moot.common.decoding import convert
 from moot.lab.language.amounts import decode_seconds
 
 T = TypeVar("T")

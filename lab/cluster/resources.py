@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
-from moot.gossip.system import usable_cores
+from moot.common.system import usable_cores
 
 _UNREADABLE: Final = (OSError, ValueError, KeyError)
 """A cgroup lacks the files of other controllers and versions, and has the word `max` if there is no limit."""

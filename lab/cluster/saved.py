@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Final, TypeVar
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.cluster import discovery
 from moot.lab.cluster.discovery import PREVIOUS, RUN, RUNNING, STOPPED, Phase, name_suffix, phase_of
 from moot.lab.cluster.lines import decode_line

@@ -20,8 +20,8 @@ from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 
 from msgspec import Meta, Struct, ValidationError, to_builtins
 
-from moot.gossip.decoding import convert
-from moot.gossip.errors import ConfigError
+from moot.common.decoding import convert
+from moot.common.errors import ConfigError
 from moot.lab.history.records import Command, FaultBegan, FaultEnded, Record, Seen, Time, Waited
 from moot.lab.language.goals import format_goal
 from moot.lab.language.operations import (

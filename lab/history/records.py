@@ -10,8 +10,8 @@ from typing import Annotated, Literal, TypeAlias
 
 from msgspec import Meta, Struct
 
+from moot.common.text import count
 from moot.gossip.address import Transport
-from moot.gossip.text import count
 from moot.lab.history.builds import Build
 from moot.lab.history.coverage import MOOT, Coverage
 from moot.lab.history.crashes import LastOutput

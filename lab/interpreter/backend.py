@@ -8,7 +8,7 @@ from typing import Final, Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.history.coverage import Coverage
 from moot.lab.language.errors import Refused, Unsupported
 from moot.lab.language.faults import ActiveFaults
@@ -80,7 +80,7 @@ def first_startups(spec: ClusterSpec, absent: Collection[str], can_join: Callabl
 class Backend(Protocol):
     """Runs the processes of a cluster. The interpreter has checked each call, so a backend checks nothing again.
 
-    A backend reports to the interpreter with `on_starting`, `on_change` and `observe`. Methods raise GossipError if
+    A backend reports to the interpreter with `on_starting`, `on_change` and `observe`. Methods raise MootError if
     they fail.
     """
 

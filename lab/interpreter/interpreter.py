@@ -14,7 +14,7 @@ from typing import Final, assert_never
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError, GossipError
+from moot.common.errors import ConfigError, MootError
 from moot.lab.history.builds import Build
 from moot.lab.history.coverage import Observable
 from moot.lab.history.records import (
@@ -75,7 +75,7 @@ class _Job:
     calls_left: int = 0
     has_begun: bool = False
     is_done: bool = False
-    error: GossipError | None = None
+    error: MootError | None = None
     is_interrupted: bool = False
     is_unready: bool = False
     watch: RemovalWatch | None = None
@@ -273,7 +273,7 @@ class Interpreter:
     # running operations
 
     async def start_cluster(self) -> None:
-        """Start all agents, except those that the backend reports as ended. Raises GossipError."""
+        """Start all agents, except those that the backend reports as ended. Raises MootError."""
         if self._starts:
             raise Refused("the cluster has already started")
         for agent in self.roster.agents.values():
@@ -288,7 +288,7 @@ class Interpreter:
     async def run(self, operation: Operation, *, lenient: bool = False, background: bool = False) -> OperationResult:
         """Run an operation, and wait until it has finished. For a force-leave or prune, also wait for its effect.
 
-        Raises Refused if nothing has changed, and another GossipError if the operation failed after it had begun.
+        Raises Refused if nothing has changed, and another MootError if the operation failed after it had begun.
         Only the latter is recorded, with `lenient` as excused. With `background`, this returns once a request has
         been sent, and its result is only recorded. The operation continues if the caller is cancelled.
         """
@@ -363,7 +363,7 @@ class Interpreter:
     async def _run_job(self, job: _Job) -> None:
         try:
             await self._carry_out(job)
-        except GossipError as error:
+        except MootError as error:
             job.error = error
         except BaseException:  # a bug or a shutdown, which must not look like success to the caller
             job.error = ClusterError("the operation was aborted by an internal error")
@@ -386,7 +386,7 @@ class Interpreter:
             began = self._scheduler.now
             try:
                 await self._dispatch(job)
-            except GossipError as error:
+            except MootError as error:
                 job.error = ClusterError(str(error))
                 job.is_unready = isinstance(error, NotReady)
         if job.calls_left:
@@ -605,7 +605,7 @@ class Interpreter:
             job.replies.append(await self._backend.call(name, request))
             if isinstance(request, op.Leave):
                 await self._scheduler.until(lambda: not self._is_leaving(name))
-        except GossipError as error:
+        except MootError as error:
             has_exited = was_up and (name in self._signalled or self._starts[name] > start or self._has_ended(name))
             job.is_interrupted = has_exited and (job.error is None or job.is_interrupted)
             job.error = job.error or ClusterError(f"{name} exited during the request" if has_exited else str(error))

@@ -4,8 +4,8 @@ import re
 from abc import ABC
 from typing import TYPE_CHECKING, TypeAlias
 
-from moot.gossip.durations import SECONDS_MAX, parse_duration
-from moot.gossip.errors import ConfigError
+from moot.common.durations import SECONDS_MAX, parse_duration
+from moot.common.errors import ConfigError
 
 _SHARE = re.compile(r"(\d+(?:\.\d+)?)(%?)")
 

@@ -1,6 +1,6 @@
 """The errors of clusters and operations, on processes and in the simulator."""
 
-from moot.gossip.errors import ConfigError, GossipError
+from moot.common.errors import ConfigError, MootError
 
 
 class InvalidField(ConfigError):
@@ -15,7 +15,7 @@ class InvalidField(ConfigError):
         return f"{self.key}: {self.problem}"
 
 
-class ClusterError(GossipError):
+class ClusterError(MootError):
     """A cluster did not start, has ended, or could not carry out a request."""
 
 

@@ -5,7 +5,7 @@ from typing import TypeAlias, assert_never
 
 from msgspec import Struct
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.language.selectors import ALL, LEADER, Selector, format_selector, parse_selector, value_names
 from moot.lab.language.views import Status
 

@@ -11,7 +11,7 @@ from typing import Annotated, Final, Literal, TypeAlias, TypeVar, assert_never
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.faults.model import Clock, LinkFault, MessageKind, Share
 from moot.lab.language.errors import Unsupported
 from moot.lab.language.selectors import ALL, Name, Selector

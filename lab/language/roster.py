@@ -7,7 +7,7 @@ from typing import assert_never
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.language import operations as op
 from moot.lab.language.abilities import abilities_of
 from moot.lab.language.errors import Refused

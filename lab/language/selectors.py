@@ -10,7 +10,7 @@ from typing import Annotated, Final, TypeAlias
 
 from msgspec import Meta
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 
 Selector: TypeAlias = tuple[str, ...]
 """The items of a selector, such as `("1-5", "!3")`. A selector is *resolved* if all its items are names."""

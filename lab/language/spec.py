@@ -11,8 +11,8 @@ from typing import Annotated, Any, Final, Literal, TypeAlias
 from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
+from moot.common.errors import ConfigError
 from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
-from moot.gossip.errors import ConfigError
 from moot.gossip.serf.pools import PoolKind, pool_label
 from moot.lab.language.abilities import Abilities, abilities_of
 from moot.lab.language.amounts import Seconds

@@ -13,9 +13,9 @@ from urllib.parse import quote, unquote
 
 from msgspec.structs import replace
 
-from moot.gossip.credentials import UNSUPPORTED, may_hold_credentials
-from moot.gossip.durations import format_duration
-from moot.gossip.errors import ConfigError
+from moot.common.credentials import UNSUPPORTED, may_hold_credentials
+from moot.common.durations import format_duration
+from moot.common.errors import ConfigError
 from moot.gossip.faults.model import Clock, MessageKind
 from moot.lab.language import operations as op
 from moot.lab.language.amounts import format_share, parse_seconds, parse_share

@@ -11,8 +11,8 @@ from typing import Any, Final, Literal, TypeAlias, TypeVar, Union, get_args, get
 import msgspec
 from msgspec import Struct
 
-from moot.gossip.decoding import convert
-from moot.gossip.errors import ConfigError
+from moot.common.decoding import convert
+from moot.common.errors import ConfigError
 from moot.lab.language.amounts import decode_seconds
 from moot.lab.language.errors import InvalidField
 

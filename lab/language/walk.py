@@ -11,7 +11,7 @@ from typing import NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.language.goals import Goal, MemberGoal
 from moot.lab.language.operations import Operation, map_selectors, selectors_in
 from moot.lab.language.roster import Roster

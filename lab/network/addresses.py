@@ -4,7 +4,7 @@ import socket
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.cluster.discovery import IP_PREFIXES
 from moot.lab.cluster.status import Endpoint
 

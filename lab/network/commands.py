@@ -9,7 +9,7 @@ from typing import IO, Final
 
 import trio
 
-from moot.gossip.system import signal_group
+from moot.common.system import signal_group
 from moot.lab.processes.fork_server import Execute
 
 OUTPUT_MAX: Final = 4 * 1024 * 1024

@@ -26,13 +26,13 @@ class Network(Protocol):
         """Raise Unsupported, with the reason, if a resolved fault cannot take effect on these members."""
 
     async def attach(self, name: str, ports: Mapping[str, int], needs: HostNeeds) -> Endpoint:
-        """Give an agent an address that no agent has had before. Raises GossipError.
+        """Give an agent an address that no agent has had before. Raises MootError.
 
         The agent gets the ports that it asks for, unless it runs in the machine's network and one of them is taken.
         """
 
     async def apply(self, faults: ActiveFaults, members: Sequence[ClusterAgent], keys: Sequence[bytes]) -> None:
-        """Replace the whole state, and wait until it applies to every running member. Raises GossipError.
+        """Replace the whole state, and wait until it applies to every running member. Raises MootError.
 
         `keys` are the gossip keys that the members may use. The supervisor calls this whenever the faults or the keys
         change, and whenever a process starts or resumes.

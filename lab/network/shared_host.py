@@ -4,7 +4,7 @@ import socket
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.cluster.status import Endpoint
 from moot.lab.network.addresses import is_free
 

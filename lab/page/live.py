@@ -7,8 +7,8 @@ from typing import Any, Final
 import trio
 from msgspec import MsgspecError, Struct
 
-from moot.gossip.decoding import decode_json
-from moot.gossip.errors import ConfigError, GossipError
+from moot.common.decoding import decode_json
+from moot.common.errors import ConfigError, MootError
 from moot.http.client.api import ApiClient, ApiError
 from moot.http.messages import JSON, TEXT, HttpError, Parameters, Request, Response
 from moot.lab.cluster.lines import encode_line
@@ -102,7 +102,7 @@ class LivePage:
             if isinstance(operation, Add | Restart):
                 self._check_is_in_use(operation)
             return Response(encode_line(await self._supervisor.do(operation)), JSON)
-        except GossipError as error:
+        except MootError as error:
             return Response(encode_line({"error": str(error)}), JSON)
 
     def _check_is_in_use(self, operation: Add | Restart) -> None:
@@ -155,7 +155,7 @@ class LivePage:
             operation = parse_operation(form.format(agent.name))
             try:
                 supported(interpreter.roster.resolve(operation), self._supervisor.check)
-            except GossipError as error:
+            except MootError as error:
                 reasons[operation.verb] = str(error)
         return reasons
 

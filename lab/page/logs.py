@@ -12,7 +12,7 @@ from math import inf
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from moot.gossip.text import count, natural, printable
+from moot.common.text import count, natural, printable
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Life, Seen, Value

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import trio
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.http.messages import LINES, HttpError, Request, Response
 from moot.lab.page.commentary import notes_on
 from moot.lab.page.logs import log_records

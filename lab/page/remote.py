@@ -10,8 +10,8 @@ from typing import Final
 import trio
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
-from moot.gossip.text import address_of
+from moot.common.errors import ConfigError
+from moot.common.text import address_of
 from moot.http.client.api import ApiClient, ApiError, EventFollower
 from moot.http.client.inspection import MemberList, member_list
 from moot.http.schema import Event, EventKind, MemberView

@@ -11,8 +11,8 @@ from typing import Final
 
 import trio
 
+from moot.common.errors import ConfigError, MootError
 from moot.gossip.address import Address
-from moot.gossip.errors import ConfigError, GossipError
 from moot.http.hosts import check_origin, is_local
 from moot.http.messages import (
     HTML,
@@ -80,7 +80,7 @@ class Page:
             response = self._index if is_index else await self._answer(request)
         except HttpError as error:
             response = text_response(error.status, str(error))
-        except GossipError as error:
+        except MootError as error:
             response = text_response(400, str(error))
         response.headers = self._no_store
         return response

@@ -34,7 +34,7 @@ from typing import Final, NoReturn
 
 from msgspec import Struct
 
-from moot.gossip.system import close_descriptors, signal_group, signal_process
+from moot.common.system import close_descriptors, signal_group, signal_process
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.cluster.status import HostLocation
 from moot.lab.history.crashes import LastOutput, last_output

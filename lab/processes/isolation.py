@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NoReturn
 
-from moot.gossip.system import close_descriptors
+from moot.common.system import close_descriptors
 from moot.lab.cluster.status import HostLocation
 from moot.lab.processes import linux
 from moot.lab.processes.host import enter_host

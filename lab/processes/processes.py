@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, assert_never
 
 import trio
 
-from moot.gossip.system import signal_group
+from moot.common.system import signal_group
 from moot.lab.cluster.lines import decode_line, encode_line, read_lines
 from moot.lab.cluster.status import ClusterAgent, HostLocation, HttpsPort
 from moot.lab.history.builds import Build

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 from typing import Final
 
-from moot.gossip.credentials import HIDDEN
+from moot.common.credentials import HIDDEN
 
 _KEYWORD: Final = "token|secret|pass|password|passwd|pwd|key|encrypt|auth|authorization|credential|cookie"
 _NAME: Final = rf"[\w.-]{{0,64}}(?:{_KEYWORD})(?:s|[_-]?id|[_-]?value)?"

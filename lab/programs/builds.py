@@ -8,7 +8,7 @@ import threading
 from functools import cache
 from typing import Final
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.history.builds import Build
 
 TIMEOUT: Final = 10.0

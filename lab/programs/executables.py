@@ -1,6 +1,6 @@
 """Finds the file that the members of a group run."""
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.language.spec import Group
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.requirements import executable_of, recipe_for

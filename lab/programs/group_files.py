@@ -9,7 +9,7 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.language.selectors import check_name
 from moot.lab.language.spec import ClusterSpec, Group
 from moot.lab.programs.moot.group_file import MootFile

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from contextlib import suppress
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.programs.problems import KnownProblem
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.serf import program as serf

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.language.abilities import abilities_of
 from moot.lab.language.spec import Group
 from moot.lab.programs.recipe.file import load_recipe

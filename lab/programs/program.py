@@ -78,7 +78,7 @@ class Program(Protocol):
     async def launch(
         self, agent: ClusterAgent, spec: AgentSpec, startup: Startup, peers: Sequence[ClusterAgent]
     ) -> Launch:
-        """Prepare an agent's files, and describe its process. Raises GossipError or OSError."""
+        """Prepare an agent's files, and describe its process. Raises MootError or OSError."""
 
     async def ready(self, agent: ClusterAgent) -> None:
         """Wait until the agent is listening. The supervisor cancels this if the process exits."""
@@ -97,4 +97,4 @@ class Program(Protocol):
         """
 
     async def call(self, agent: ClusterAgent, request: Request) -> Reply:
-        """Carry out a request. The targets of a join are addresses. Raises GossipError or OSError."""
+        """Carry out a request. The targets of a join are addresses. Raises MootError or OSError."""

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.net.disk.files import open_regular
 
 SUFFIXES: Final = (".hcl", ".json")

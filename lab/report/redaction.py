@@ -8,8 +8,8 @@ import tempfile
 from collections.abc import Iterator
 from typing import Final
 
-from moot.gossip.credentials import HIDDEN
-from moot.gossip.text import printable
+from moot.common.credentials import HIDDEN
+from moot.common.text import printable
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.spec import program_name
 from moot.lab.language.walk import final_roster

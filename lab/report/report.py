@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree as Xml
 
-from moot.gossip.errors import ConfigError
-from moot.gossip.text import printable
+from moot.common.errors import ConfigError
+from moot.common.text import printable
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.results import INCONCLUSIVE, Conclusion, Result
 from moot.lab.checks.verdicts import Outcome, Verdict, took

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import PurePath
 from typing import Final, assert_never
 
+from moot.common.text import count
 from moot.gossip.faults.model import Clock
-from moot.gossip.text import count
 from moot.lab.language import operations as op
 from moot.lab.language.selectors import ALL
 from moot.lab.language.spec import Group

@@ -8,8 +8,8 @@ from pathlib import PurePath
 from typing import Final, NamedTuple
 
 from moot import __version__
-from moot.gossip.errors import ConfigError
-from moot.gossip.text import count, printable
+from moot.common.errors import ConfigError
+from moot.common.text import count, printable
 from moot.lab.checks.results import Conclusion, Result
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.builds import Build, build_labels

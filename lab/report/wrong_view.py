@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, Self
 
-from moot.gossip.text import natural
+from moot.common.text import natural
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.records import Waited
 from moot.lab.history.symptoms import Claim, Symptom, Truth

@@ -16,7 +16,7 @@ from moot.lab.runs.recipes import recipes_of
 
 
 def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:
-    """For each scenario, why a run on this program would be skipped, or an empty string. Raises GossipError.
+    """For each scenario, why a run on this program would be skipped, or an empty string. Raises MootError.
 
     Unless the program speaks memberlist, a few members run for a moment, so that their sockets show the transports.
     """

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.checks.results import Result, Trial
 from moot.lab.runs.library import run_names
 from moot.lab.runs.processes import RunOptions, run_trial_on_agents
@@ -31,7 +31,7 @@ class _Returned(NamedTuple):
 
 
 def run_on_workers(trials: Sequence[Trial], scheduler: str, options: RunOptions) -> Generator[Result, None, None]:
-    """Like `run_on_agents`, on the workers of the Dask scheduler at an address. Raises GossipError.
+    """Like `run_on_agents`, on the workers of the Dask scheduler at an address. Raises MootError.
 
     Closing the generator ends the runs that are in progress, without results.
     """

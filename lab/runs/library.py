@@ -16,8 +16,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
-from moot.gossip.text import printable
+from moot.common.errors import ConfigError
+from moot.common.text import printable
 from moot.lab.checks.builtin.values import AtMost, SameValue
 from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import checker_for

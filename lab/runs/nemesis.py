@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.faults.model import Clock, MessageKind
 from moot.lab.language import operations as op
 from moot.lab.language.errors import Refused

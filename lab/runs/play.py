@@ -4,8 +4,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from moot.gossip.durations import format_duration
-from moot.gossip.errors import GossipError
+from moot.common.durations import format_duration
+from moot.common.errors import MootError
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result
 from moot.lab.history.history import History
@@ -112,7 +112,7 @@ class Player:
                 session.record_refusal(operation, str(error))
         except Aborted:
             raise
-        except GossipError as error:  # the interpreter has recorded this
+        except MootError as error:  # the interpreter has recorded this
             if not isinstance(operation, Request):  # the session reports those, also from the background
                 session.report(f"{text}: {error}")
         return None

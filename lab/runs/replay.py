@@ -5,7 +5,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.cluster.status import ClusterStatus
 from moot.lab.history.records import Command
 from moot.lab.interpreter.force_leave import Removal

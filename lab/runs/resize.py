@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
-from moot.gossip.text import count
+from moot.common.errors import ConfigError
+from moot.common.text import count
 from moot.lab.language.operations import Partition
 from moot.lab.language.roster import Roster
 from moot.lab.language.scenario import Scenario

@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 import msgspec
 import tomli_w
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.checks.custom.loading import load_checker
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.language.errors import Refused

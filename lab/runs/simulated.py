@@ -4,7 +4,7 @@ import traceback
 from math import inf
 from typing import Final
 
-from moot.gossip.errors import GossipError
+from moot.common.errors import MootError
 from moot.gossip.faults.model import LinkFault
 from moot.lab.checks.results import Crash, Result, Trial
 from moot.lab.history.history import History
@@ -18,12 +18,12 @@ ENGINE_BUGS: Final = (AssertionError, ArithmeticError, AttributeError, LookupErr
 
 
 def check_in_simulator(trial: Trial) -> None:
-    """Raises the GossipError with which a run would end before any member starts."""
+    """Raises the MootError with which a run would end before any member starts."""
     check_scenario(expand_random_steps(trial.scenario, trial.seed))
 
 
 def run(scenario: Scenario, seed: int = 0, *, wire: bool = False) -> Result:
-    """Simulate a scenario and judge the run. `SimulatedBackend` describes `wire`. Raises GossipError."""
+    """Simulate a scenario and judge the run. `SimulatedBackend` describes `wire`. Raises MootError."""
     return run_on(SimulatedSession(scenario.cluster, seed, wire=wire), scenario)
 
 
@@ -43,7 +43,7 @@ def run_trial(trial: Trial, baseline: LinkFault | None = None, cpu_limit: float 
     try:
         session = SimulatedSession(trial.scenario.cluster, trial.seed, baseline=baseline, cpu_limit=cpu_limit)
         return run_on(session, trial.scenario)
-    except GossipError as error:
+    except MootError as error:
         return Result(trial.scenario, History(seed=trial.seed), error=str(error))
     except ENGINE_BUGS as error:
         function = traceback.extract_tb(error.__traceback__)[-1].name

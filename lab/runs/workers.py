@@ -15,8 +15,8 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from moot.gossip.durations import go_duration
-from moot.gossip.errors import ConfigError, GossipError
+from moot.common.durations import go_duration
+from moot.common.errors import ConfigError, MootError
 from moot.lab.processes.orphans import die_with
 
 R = TypeVar("R")
@@ -28,7 +28,7 @@ PROGRESS_INTERVAL: Final = 10.0
 def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
     """Yield an executor that uses `jobs` processes, or a Dask cluster if `dask` is its scheduler's address.
 
-    With one job, calls run in this process. Raises GossipError when workers die.
+    With one job, calls run in this process. Raises MootError when workers die.
     """
     if dask:
         with _dask_client(dask) as client:
@@ -54,7 +54,7 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
                 for worker in multiprocessing.active_children():
                     worker.terminate()
                 if isinstance(error, BrokenExecutor):
-                    raise GossipError("a worker process died; if memory ran out, try fewer --jobs") from None
+                    raise MootError("a worker process died; if memory ran out, try fewer --jobs") from None
                 raise
 
 
@@ -114,7 +114,7 @@ def _dask_client(address: str) -> Iterator[Any]:
         try:
             yield client
         except distributed.KilledWorker as error:
-            raise GossipError(f"Dask abandoned a run that killed several workers: {error}") from None
+            raise MootError(f"Dask abandoned a run that killed several workers: {error}") from None
 
 
 @contextmanager

@@ -155,7 +155,7 @@ class Target(Struct, frozen=True):
 
 
 def examine(program: str) -> Target:
-    """Find out what a real program supports. This starts a supervisor, but no member. Raises GossipError."""
+    """Find out what a real program supports. This starts a supervisor, but no member. Raises MootError."""
     target = Target(program, sizes=possible_sizes(program, SIZE_MIN))
     if abilities_of(program).has_recipe:
         recipe = load_recipe(program)

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from moot.gossip.system import usable_cores
+from moot.common.system import usable_cores
 from moot.lab.checks.results import Result, Trial
 from moot.lab.cluster.resources import Resources
 from moot.lab.runs.dask import run_on_worker

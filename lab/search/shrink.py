@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError, GossipError
+from moot.common.errors import ConfigError, MootError
 from moot.lab.language import operations as op
 from moot.lab.language.operations import Operation
 from moot.lab.language.roster import Roster
@@ -87,7 +87,7 @@ def _resolved(scenario: Scenario, operation: Operation) -> Operation:
     """An operation on a member that a step creates, or that cannot run, is returned as it is."""
     try:
         return Roster(scenario.cluster).resolve(operation)
-    except GossipError:
+    except MootError:
         return operation
 
 

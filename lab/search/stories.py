@@ -5,7 +5,7 @@ from itertools import pairwise
 from math import inf
 from typing import Final, NamedTuple
 
-from moot.gossip.text import count, natural
+from moot.common.text import count, natural
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Life, Seen
 from moot.lab.history.symptoms import Claim, Truth

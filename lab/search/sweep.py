@@ -11,8 +11,8 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from moot.gossip.decoding import convert
-from moot.gossip.errors import ConfigError
+from moot.common.decoding import convert
+from moot.common.errors import ConfigError
 from moot.gossip.faults.model import LinkFault
 from moot.lab.checks.results import INCONCLUSIVE, Result, Trial
 from moot.lab.checks.verdicts import Outcome

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.language import operations as op
 from moot.lab.language.goals import HasStatus, HasValue
 from moot.lab.language.roster import Roster

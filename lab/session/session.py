@@ -22,8 +22,8 @@ from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 from msgspec.structs import replace
 
-from moot.gossip.durations import format_duration
-from moot.gossip.errors import GossipError
+from moot.common.durations import format_duration
+from moot.common.errors import MootError
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Ended, Record, Waited
 from moot.lab.history.symptoms import Obstacle
@@ -65,7 +65,7 @@ Judged = TypeVar("Judged", bound=Judgement)
 class Session(ABC):
     """An experiment on the cluster that `spec` describes.
 
-    Methods that run an operation raise Refused if nothing has changed, and another GossipError if it failed after
+    Methods that run an operation raise Refused if nothing has changed, and another MootError if it failed after
     it had begun. With `lenient`, such a failure is recorded as excused.
     """
 
@@ -88,7 +88,7 @@ class Session(ABC):
     # acting
 
     def start(self, within: float) -> Waited:
-        """Start the agents, and wait until each initial pool has formed. Raises GossipError if an agent fails."""
+        """Start the agents, and wait until each initial pool has formed. Raises MootError if an agent fails."""
         self._complete(self._start_agents(within))
         return self._wait(self.spec.formed, max(0.0, within - self.now), is_startup=True)
 
@@ -228,7 +228,7 @@ class Session(ABC):
             self.undo(injection)
         except Aborted:
             raise
-        except GossipError as error:  # the history has it, and the caller is waiting for something else
+        except MootError as error:  # the history has it, and the caller is waiting for something else
             self.report(f"the undo failed: {error}")
 
     def _next_undo(self) -> float:

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import GossipError
+from moot.common.errors import MootError
 from moot.gossip.faults.model import LinkFault
 from moot.lab.history.history import History
 from moot.lab.history.records import SAMPLE_INTERVAL, Record
@@ -84,7 +84,7 @@ class SimulatedSession(Session):
         async def run() -> None:
             try:
                 future.set_result(await task())
-            except GossipError as error:
+            except MootError as error:
                 future.set_exception(error)
 
         self._scheduler.spawn(run)

@@ -7,7 +7,7 @@ from random import Random
 from typing import Final, assert_never
 
 from moot.agent.keyring import ATTEMPTS as KEY_ATTEMPTS
-from moot.gossip.address import Address, Ticket
+from moot.gossip.address import Address
 from moot.gossip.faults.model import LinkFault
 from moot.gossip.join_policy import UNTIL_JOINED
 from moot.gossip.messages.member import SwimStatus
@@ -18,7 +18,7 @@ from moot.gossip.sim.cluster import Exited, SimEvent, VirtualPool
 from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.sim.host import Done, Host
 from moot.gossip.sim.network import Traffic
-from moot.gossip.swim.events import JoinDone
+from moot.gossip.swim.events import JoinDone, Ticket
 from moot.lab.history.coverage import MOOT, Coverage
 from moot.lab.history.observer import Observer
 from moot.lab.history.records import Introduced, Record, Sample
@@ -318,7 +318,7 @@ class SimulatedBackend:
 
 
 def check_scenario(scenario: Scenario) -> None:
-    """Raises GossipError if the simulator cannot run a scenario. Random steps must be expanded."""
+    """Raises MootError if the simulator cannot run a scenario. Random steps must be expanded."""
     protocol_of(scenario.cluster)
     for agent in scenario.cluster.agents():
         _check_agent(agent)

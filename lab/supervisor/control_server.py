@@ -7,7 +7,7 @@ from typing import assert_never
 
 import trio
 
-from moot.gossip.errors import GossipError
+from moot.common.errors import MootError
 from moot.lab.cluster import control
 from moot.lab.cluster.control import Failure, Response
 from moot.lab.cluster.lines import decode_line, encode_line
@@ -46,7 +46,7 @@ class ControlServer:
             return encode_line(Response(failure=request))
         try:
             return encode_line(Response(await self._handle(request, is_inside=is_inside)))
-        except (GossipError, OSError) as error:
+        except (MootError, OSError) as error:
             failure = Failure.of(error)
             problem = self._supervisor.store.problem
             if failure.kind == "failed" and problem and problem not in failure.message:  # it may be the cause

@@ -111,7 +111,7 @@ class Launcher:
     # starting and stopping
 
     async def launch(self, agent: ClusterAgent, program: Program, prepare: Callable[[], Awaitable[Launch]]) -> None:
-        """Ask for the process that `prepare` describes, and observe it. Raises GossipError or OSError."""
+        """Ask for the process that `prepare` describes, and observe it. Raises MootError or OSError."""
         async with self._launching:
             if self._is_stopping:
                 raise ClusterError("the cluster is shutting down")

@@ -14,7 +14,7 @@ from typing import Final
 import trio
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.cluster.control import NewCluster
 from moot.lab.cluster.discovery import Purpose
 from moot.lab.cluster.folder_lifecycle import ClusterFolder
@@ -294,7 +294,7 @@ class Supervisor:
             await self._namespaces.check_gossip()
 
     async def start_cluster(self, within: float) -> None:
-        """Start all agents, and wait up to `within` seconds until they are listening. Raises GossipError."""
+        """Start all agents, and wait up to `within` seconds until they are listening. Raises MootError."""
         if self._saved is None:
             await self.store.open()
         self.launcher.allow_for_start(within)
@@ -307,7 +307,7 @@ class Supervisor:
         await self.store.try_to_save()
 
     async def do(self, operation: Operation, *, lenient: bool = False, background: bool = False) -> OperationResult:
-        """Run an operation as `Interpreter.run` does, and wait until it is on the disk. Raises GossipError."""
+        """Run an operation as `Interpreter.run` does, and wait until it is on the disk. Raises MootError."""
         if isinstance(operation, op.Drop) and self._namespaces is not None:
             await self._namespaces.check_gossip()
         if isinstance(operation, op.Add) and operation.config is not None:

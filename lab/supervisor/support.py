@@ -7,8 +7,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from moot.common.errors import ConfigError
 from moot.gossip.address import Transport
-from moot.gossip.errors import ConfigError
 from moot.gossip.faults.model import GOSSIP_PORT
 from moot.lab.cluster.status import ClusterAgent, Endpoint
 from moot.lab.history.coverage import Coverage, Observable

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, Unpack
 
-from moot.gossip.errors import ConfigError, GossipError
-from moot.gossip.text import printable
+from moot.common.errors import ConfigError, MootError
+from moot.common.text import printable
 from moot.http.client.api import ApiClient
 from moot.http.client.environment import client_of
 from moot.lab.cluster.client import Cluster
@@ -88,7 +88,7 @@ class BlockingCluster(BaseCluster):
         self.cluster.copy_logs(folder)
         try:
             history = self._remaining_history()
-        except (GossipError, OSError) as error:
+        except (MootError, OSError) as error:
             lines = [f"The history is missing: {error}"]
         else:
             (folder / HISTORY).write_text("".join(f"{line}\n" for line in history.dump()))

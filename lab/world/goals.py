@@ -6,9 +6,9 @@ from typing import Final, assert_never
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
+from moot.common.text import count, natural, printable
 from moot.gossip.faults.model import FORGED_NAMES
-from moot.gossip.text import count, natural, printable
 from moot.lab.history.coverage import Observable
 from moot.lab.history.symptoms import Claim, Obstacle, Symptom, Truth
 from moot.lab.language.errors import Unsupported

@@ -7,8 +7,8 @@ entry is right or wrong here for the same reasons as in the checker `convergence
 from collections.abc import Collection, Iterator, Mapping, Set
 from functools import cached_property
 
+from moot.common.text import natural
 from moot.gossip.faults.model import MessageKind
-from moot.gossip.text import natural
 from moot.lab.history.coverage import Observable
 from moot.lab.history.symptoms import Claim
 from moot.lab.language import operations as op

@@ -8,8 +8,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, Protocol, TypeVar
 
-from moot.gossip.errors import ConfigError
-from moot.gossip.text import printable
+from moot.common.errors import ConfigError
+from moot.common.text import printable
 from moot.lab.language.errors import Unsupported
 from moot.lab.language.selectors import LEADER, Selector, is_by_value, original_of
 from moot.lab.language.views import host_of

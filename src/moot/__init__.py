@@ -25,7 +25,7 @@ __all__ = [  # noqa: RUF022  # in the order of the reference
     "UserEvent",
     "EventsLost",
     "Query",
-    "GossipError",
+    "MootError",
     "ConfigError",
     "JoinFailed",
     "JoinRefused",
@@ -36,29 +36,28 @@ __all__ = [  # noqa: RUF022  # in the order of the reference
 ]
 
 if TYPE_CHECKING:
-    from moot.gossip.errors import (
-        CommandError,
-        ConfigError,
-        GossipError,
-        JoinFailed,
-        JoinRefused,
-        MessageTooLarge,
-        NameTaken,
-        NotRunning,
-    )
+    from moot.common.errors import ConfigError, MootError
+    from moot.gossip.errors import CommandError, JoinFailed, JoinRefused, MessageTooLarge, NameTaken, NotRunning
     from moot.gossip.library.handles import AsyncHandle, BlockingHandle
     from moot.gossip.library.membership import Membership, member
     from moot.gossip.library.streams import AsyncStream, BlockingStream
     from moot.gossip.library.values import Change, EventsLost, Member, MemberEvent, Query, Status, UserEvent
 else:  # hidden from type checkers, which would otherwise accept any misspelled name
-    _MODULES = ("errors", "library.values", "library.streams", "library.handles", "library.membership")
+    _MODULES = (
+        "common.errors",
+        "gossip.errors",
+        "gossip.library.values",
+        "gossip.library.streams",
+        "gossip.library.handles",
+        "gossip.library.membership",
+    )
     """The modules that define the names, from the cheapest to import to the most expensive."""
 
     def __getattr__(name: str) -> object:
         """Import the exported names lazily, because every command imports this package."""
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        modules = (import_module(f"moot.gossip.{module}") for module in _MODULES)
+        modules = (import_module(f"moot.{module}") for module in _MODULES)
         globals()[name] = next(getattr(module, name) for module in modules if hasattr(module, name))
         return globals()[name]
 

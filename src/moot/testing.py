@@ -3,7 +3,7 @@
 `LocalCluster` requires the `testing` extra. See docs/testing.md for examples.
 """
 
-from moot.gossip.errors import ConfigError, GossipError
+from moot.common.errors import ConfigError, MootError
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.checks.builtin.accuracy import Accuracy
 from moot.lab.checks.builtin.convergence import Convergence
@@ -41,7 +41,7 @@ __all__ = [
     "Delivery",
     "Detection",
     "Exits",
-    "GossipError",
+    "MootError",
     "Group",
     "History",
     "KeyCoverage",

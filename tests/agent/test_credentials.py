@@ -9,8 +9,8 @@ from moot.agent.config.files import load
 from moot.agent.config.keys import ADDRESS_LISTS, SECRET_KEYS, VARIABLES
 from moot.agent.inherited import without_secrets
 from moot.agent.serf_rpc.client import RpcClient, RpcError
-from moot.gossip.credentials import split_addresses
-from moot.gossip.errors import ConfigError
+from moot.common.credentials import split_addresses
+from moot.common.errors import ConfigError
 from moot.gossip.net.disk.files import save_keys
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.language.keys import without_key

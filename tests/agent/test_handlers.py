@@ -24,8 +24,9 @@ from moot.agent.event_handlers import (
     payload,
 )
 from moot.agent.logs import Logs
+from moot.common.errors import ConfigError
 from moot.gossip.config import LOCAL
-from moot.gossip.errors import CommandError, ConfigError
+from moot.gossip.errors import CommandError
 from moot.gossip.messages.serf import Query
 from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node, NodeSettings

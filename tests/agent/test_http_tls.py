@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.http.client.api import ApiError, Unreachable
 from moot.http.client.environment import client_of
 from moot.http.messages import Request, Response, Send, Stream

@@ -11,7 +11,7 @@ import trio
 
 from moot.agent.keyring import ATTEMPTS, PoolKeys, key_id
 from moot.cli.pool.keys import TRIES, KeyChangeFailed, Rotation
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.messages import serf
 from moot.gossip.messages.serf import KeyResponse
 from moot.gossip.net.node import Node

@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from moot.agent.logs import MODULES, REPEAT_AFTER, REPEATS_MAX, EventLog, Logs
-from moot.gossip.address import Address, Ticket
+from moot.gossip.address import Address
 from moot.gossip.counters import Counters
 from moot.gossip.join_failure import FailureKind
 from moot.gossip.messages.member import Member, SwimStatus
@@ -38,6 +38,7 @@ from moot.gossip.swim.events import (
     Refutation,
     StreamPingOnly,
     SuspicionLifted,
+    Ticket,
 )
 
 HERE = Address.parse("127.0.0.1", 4648)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from itertools import permutations
 from typing import Final
 
-from moot.gossip.address import Address, Ticket
+from moot.gossip.address import Address
 from moot.gossip.config import LOCAL, SerfConfig, WireConfig
 from moot.gossip.errors import WireError
 from moot.gossip.messages.member import Member
@@ -14,6 +14,7 @@ from moot.gossip.messages.serf import KeyOperation, Query, QueryParams
 from moot.gossip.messages.swim import Ack, PacketMessage, Ping, PushPull, StreamMessage
 from moot.gossip.serf.members import MemberStatus, encode_tags
 from moot.gossip.serf.pools import serf_guard
+from moot.gossip.swim.events import Ticket
 from moot.gossip.wire import limits
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import PacketCodec

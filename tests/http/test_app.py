@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.http.agent import ApiSettings
 from moot.http.app import check_query, configured_headers, sent_token
 from moot.http.encoding import encode

@@ -8,13 +8,14 @@ from unittest.mock import ANY, AsyncMock
 import pytest
 import trio
 
-from moot.gossip.address import Address, Ticket
+from moot.gossip.address import Address
 from moot.gossip.errors import CommandError, MessageTooLarge
 from moot.gossip.messages.serf import Coordinate, Query, QueryParams
 from moot.gossip.messages.swim import Suspect
 from moot.gossip.net.event_feed import Answers, Reply
 from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
 from moot.gossip.serf.members import MemberStatus
+from moot.gossip.swim.events import Ticket
 from moot.http.handlers.moot_api import MootApi
 from moot.http.situations import Situation, explain
 from tests.http.fakes import NEW, OLD, FakeApiAgent, identity, text_of, three_servers

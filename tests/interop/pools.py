@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from moot.agent.serf_rpc.client import RpcClient, RpcError
-from moot.gossip.errors import GossipError
+from moot.common.errors import MootError
 from moot.http.client.api import ApiClient
 from tests.support.processes import (
     GOSSIP_PORT,
@@ -37,7 +37,7 @@ def view_of(host: str) -> dict[str, str]:
     try:
         with RpcClient(f"{host}:{SERF_RPC_PORT}") as client:
             return {member.name: member.status for member in client.members()}
-    except (OSError, GossipError):
+    except (OSError, MootError):
         return {}
 
 

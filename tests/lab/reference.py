@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 import msgspec
 from msgspec.structs import fields
 
-from moot.gossip.durations import format_duration
+from moot.common.durations import format_duration
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.language.amounts import Seconds

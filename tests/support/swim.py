@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import Any, TypeVar
 
-from moot.gossip.address import Address, Ticket
+from moot.gossip.address import Address
 from moot.gossip.config import LAN, SwimConfig
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
@@ -14,6 +14,7 @@ from moot.gossip.serf.core import Serf
 from moot.gossip.swim.core import Swim
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Timer
+from moot.gossip.swim.events import Ticket
 from moot.gossip.swim.members import NameIndex
 from moot.gossip.swim.state import Contacts
 

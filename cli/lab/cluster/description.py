@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from moot.cli.console import pairs_of, parsed_by, usage_errors
 from moot.cli.lab.cluster.tables import print_warnings
 from moot.cli.lab.options import network_option, program_option, serf_option
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.serf.pools import PoolKind
 from moot.lab.language.selectors import check_name
 from moot.lab.language.spec import (

@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.wire.limits import KEY_SIZES, KEYS_MAX
 
 KEYRING_SIZE_MAX = 64 * 1024

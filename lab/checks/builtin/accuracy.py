@@ -7,8 +7,8 @@ from math import inf
 
 from msgspec.structs import replace
 
+from moot.common.text import count
 from moot.gossip.faults.model import FORGED_NAMES
-from moot.gossip.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
 from moot.lab.checks.gaps import describe_outsiders
 from moot.lab.checks.review import Review

@@ -7,7 +7,7 @@ from itertools import pairwise
 from math import inf
 from statistics import median
 
-from moot.gossip.text import count
+from moot.common.text import count
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.promises import Hindrance, Mistake, Premise, Reaction, Term, ViewPromise, kept
 from moot.lab.checks.review import Review

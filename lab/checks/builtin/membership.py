@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from itertools import product
 from math import inf
 
-from moot.gossip.text import count
+from moot.common.text import count
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.returns import Returns, absences
 from moot.lab.checks.review import Review

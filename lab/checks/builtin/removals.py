@@ -7,8 +7,8 @@ from itertools import filterfalse
 from math import inf
 from typing import NamedTuple
 
+from moot.common.text import count
 from moot.gossip.faults.model import MessageKind
-from moot.gossip.text import count
 from moot.lab.checks.builtin.convergence import REPAIR_TIME, reconnect_slowdown
 from moot.lab.checks.builtin.detection import MarkedAsGone
 from moot.lab.checks.checker import Checker

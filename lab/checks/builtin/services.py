@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from moot.gossip.text import count
+from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
 from moot.lab.checks.gaps import doubted, list_gaps, unreadable_list
 from moot.lab.checks.news import News

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from moot.gossip.text import count
+from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count
 from moot.lab.checks.gaps import doubted, only_default, reporters, unreadable_value, value_gaps, while_running
 from moot.lab.checks.promises import Hindrance, Mistake, Premise, Promise, Term, TimeLimit, kept

@@ -17,8 +17,8 @@ from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeAlias, get_a
 
 import msgspec
 
-from moot.gossip.decoding import convert
-from moot.gossip.errors import ConfigError
+from moot.common.decoding import convert
+from moot.common.errors import ConfigError
 from moot.lab.checks.custom.run import Run
 from moot.lab.checks.verdicts import Evidence, NotApplicable, Outcome, Verdict
 from moot.lab.history.coverage import Observable

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from operator import attrgetter
 
-from moot.gossip.errors import ConfigError
-from moot.gossip.text import count
+from moot.common.errors import ConfigError
+from moot.common.text import count
 from moot.lab.checks.gaps import (
     describe_overloads,
     doubted,

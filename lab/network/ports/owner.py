@@ -5,7 +5,7 @@ import socket
 import struct
 from typing import Final, TypeAlias
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.network.netlink import MESSAGE_HEADER, NLM_F_REQUEST
 
 # The names are those of the kernel's headers.

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 
 MAGIC: Final = 0xA1B2C3D4
 LINKTYPE_RAW: Final = 101

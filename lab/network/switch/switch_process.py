@@ -11,8 +11,8 @@ from typing import Final, NoReturn
 
 import trio
 
-from moot.gossip.errors import ConfigError
-from moot.gossip.system import close_descriptors, raise_file_limit
+from moot.common.errors import ConfigError
+from moot.common.system import close_descriptors, raise_file_limit
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.language.errors import ClusterError
 from moot.lab.network.switch.pcap import CaptureWriter

@@ -18,7 +18,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.cluster.clock import ClusterClock
 from moot.lab.cluster.folder_lifecycle import create_state_folder
 from moot.lab.language.errors import ClusterError

@@ -3,7 +3,7 @@
 from typing import Final, assert_never
 
 from moot.agent.client_requests import ForceLeaveFinished, JoinFinished, LeaveBegan, LeaveFinished, RequestEvent
-from moot.gossip.credentials import redacted
+from moot.common.credentials import redacted
 from moot.lab.history.records import Command, Life, LifeEvent, Record
 from moot.lab.language import operations as op
 

@@ -17,7 +17,8 @@ from moot.agent.agent import Agent
 from moot.agent.client_requests import RequestEvent
 from moot.agent.logs import Logs
 from moot.agent.output import run_with_queued_output
-from moot.gossip.errors import CommandError, GossipError
+from moot.common.errors import MootError
+from moot.gossip.errors import CommandError
 from moot.gossip.join_policy import UNTIL_JOINED
 from moot.gossip.messages.member import Member
 from moot.gossip.net.event_feed import NodeEvent
@@ -73,7 +74,7 @@ def run_agent(argument: str, descriptors: Sequence[int]) -> int:
 
     try:
         return run_with_queued_output(run)
-    except GossipError as error:
+    except MootError as error:
         print(f"moot: {error}")  # the supervisor shows the end of the log
         return 1
 
@@ -95,7 +96,7 @@ async def _run(
             nursery.start_soon(reporter.run, agent.node, injector, interval)
         try:
             code = await agent.run()
-        except GossipError as error:
+        except MootError as error:
             agent.logs.write(f"moot: {error}")
             code = 1
         await reporter.send_records()

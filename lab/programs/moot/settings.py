@@ -12,8 +12,8 @@ from moot.agent.config import Config
 from moot.agent.config.files import load
 from moot.agent.config.keys import KEYS
 from moot.agent.config.settings import Timing
+from moot.common.durations import format_duration
 from moot.gossip.config import SerfConfig, SwimConfig
-from moot.gossip.durations import format_duration
 from moot.lab.language.amounts import Seconds
 from moot.lab.language.spec import SETTING_TYPES, ClusterSpec, Group, Setting
 

@@ -10,8 +10,8 @@ import httptools
 import trio
 from msgspec.structs import replace
 
-from moot.gossip.errors import GossipError
-from moot.gossip.lab_host import LAB_HOST_VARIABLE
+from moot.common.errors import MootError
+from moot.common.lab_host import LAB_HOST_VARIABLE
 from moot.lab.cluster.status import ClusterAgent
 from moot.lab.network.commands import OUTPUT_MAX
 from moot.lab.network.network import Network
@@ -24,7 +24,7 @@ from moot.lab.programs.recipe.variables import TOKEN_VARIABLES, Variables, fill,
 RECEIVE_SIZE: Final = 64 * 1024
 
 
-class ActionFailed(GossipError):
+class ActionFailed(MootError):
     """An action had no result. `status` is that of the HTTP response, or None if there was none."""
 
     def __init__(self, message: str, status: int | None = None) -> None:

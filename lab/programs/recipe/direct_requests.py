@@ -5,7 +5,7 @@ import time
 from typing import Final
 from urllib.parse import parse_qs, unquote
 
-from moot.gossip.credentials import redacted
+from moot.common.credentials import redacted
 from moot.lab.history.records import Command
 from moot.lab.language import operations as op
 from moot.lab.network.ports.http_tap import HttpExchange

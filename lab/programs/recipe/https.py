@@ -5,7 +5,7 @@ import ssl
 from collections.abc import Sequence
 from pathlib import Path
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.cluster.status import HttpsPort
 from moot.lab.programs.recipe.model import Https
 from moot.lab.programs.user_config import UserConfig

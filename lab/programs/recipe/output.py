@@ -7,8 +7,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from moot.gossip.decoding import decode_json
-from moot.gossip.errors import GossipError
+from moot.common.decoding import decode_json
+from moot.common.errors import MootError
 from moot.lab.language.views import IP_ADDRESS
 from moot.lab.programs.recipe.model import JsonPath, ListedStatus, MemberList, ValueSource
 
@@ -30,7 +30,7 @@ COMMON_STATUSES: Final[Mapping[ListedStatus, tuple[str, ...]]] = {
 """The words that a recipe need not translate."""
 
 
-class Mismatch(GossipError):
+class Mismatch(MootError):
     """A program's output is not what its recipe describes. The message has the remedy."""
 
 

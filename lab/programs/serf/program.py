@@ -10,7 +10,7 @@ from typing import Final
 import trio
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError, GossipError
+from moot.common.errors import ConfigError, MootError
 from moot.gossip.net.disk.files import replace_file
 from moot.lab.cluster.status import ClusterAgent, HostNeeds
 from moot.lab.history.coverage import Coverage, Observable
@@ -155,7 +155,7 @@ class SerfProgram:
             await self._join(agent.name)
 
     async def _join(self, name: str) -> None:
-        with suppress(GossipError, OSError):  # the agent also retries by itself
+        with suppress(MootError, OSError):  # the agent also retries by itself
             await self.call(*self._joins[name])
 
     async def observe(self, agent: ClusterAgent, report: Report) -> None:

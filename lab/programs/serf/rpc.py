@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, assert_never
 
 from moot.agent.serf_rpc.client import RpcClient
-from moot.gossip.errors import GossipError
+from moot.common.errors import MootError
 from moot.gossip.net.disk.files import load_keys
 from moot.gossip.wire.pack import i64
 from moot.lab.cluster.status import ClusterAgent
@@ -28,7 +28,7 @@ RPC_TIMEOUT: Final = 30.0
 
 
 def send_request(agent: ClusterAgent, request: op.Request, token: str) -> op.Reply:
-    """Carry out a request. Raises GossipError or OSError."""
+    """Carry out a request. Raises MootError or OSError."""
     with RpcClient(agent.rpc, token, timeout=REQUEST_TIMEOUT) as client:
         match request:
             case op.Leave():
@@ -69,7 +69,7 @@ def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Repo
     while not agent.has_ended:
         overdue_at = time.monotonic() + POLL_TIMEOUT / speed
         with (
-            contextlib.suppress(OSError, GossipError),  # the agent is starting, is paused, hangs, or has exited
+            contextlib.suppress(OSError, MootError),  # the agent is starting, is paused, hangs, or has exited
             RpcClient(agent.rpc, token, timeout=POLL_TIMEOUT) as client,
         ):
             while not agent.has_ended:
@@ -110,7 +110,7 @@ def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Repo
 def observe_events(agent: ClusterAgent, token: str, report: Report) -> None:
     """Report the user events that the agent delivers, until it exits."""
     while not agent.has_ended:
-        with contextlib.suppress(OSError, GossipError), RpcClient(agent.rpc, token, timeout=RPC_TIMEOUT) as client:
+        with contextlib.suppress(OSError, MootError), RpcClient(agent.rpc, token, timeout=RPC_TIMEOUT) as client:
             for event in client.events("user"):
                 payload = event.payload.decode(errors="replace")
                 report(EventDelivered(time.monotonic(), agent.name, event.name, payload, event.ltime))

@@ -22,8 +22,8 @@ from moot.agent.config.limits import http_limits, increase_file_limit, rpc_limit
 from moot.agent.config.values import LogLevels
 from moot.agent.event_handlers import parse_handler
 from moot.cli.main import run
+from moot.common.errors import ConfigError
 from moot.gossip.config import LAN, LOCAL, WAN
-from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import save_keys
 from moot.http.server import Limits
 

@@ -6,7 +6,7 @@ import pytest
 
 from moot.agent.config.files import load
 from moot.agent.config.hcl import parse
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 
 
 @pytest.mark.parametrize(

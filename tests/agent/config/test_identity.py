@@ -22,8 +22,8 @@ from moot.agent.config.identity import (
     reloaded_tags,
 )
 from moot.agent.keyring import key_id
+from moot.common.errors import ConfigError
 from moot.gossip.address import Address
-from moot.gossip.errors import ConfigError
 from moot.gossip.net.disk.files import save_keys
 
 OLD, NEW = bytes(range(32)), bytes(range(100, 132))

@@ -13,7 +13,7 @@ from moot.agent.config import tls
 from moot.agent.config.settings import Tls
 from moot.agent.config.tls import TlsContexts, build_contexts
 from moot.agent.nomad_rpc.client import NomadRpcClient, NoResponse
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from tests.http.servers import Server, serving_rpc
 from tests.support.certificates import DAY, NOW, Authority, Pair
 

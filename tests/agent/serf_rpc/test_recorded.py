@@ -17,12 +17,12 @@ from moot.agent.logs import LogLine
 from moot.agent.serf_rpc import session as rpc_session
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED
 from moot.agent.serf_rpc.session import LEVELS
-from moot.gossip.address import Ticket
 from moot.gossip.messages.serf import Coordinate, KeyOperation, KeyResponse
 from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.serf.events import KeyReport, MemberChange, MemberEvents, QueryAcked, QueryAnswered
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.reports import Stats
+from moot.gossip.swim.events import Ticket
 from tests.agent.serf_rpc.conversations import Conversation, by_seq, conversations, ids
 from tests.gossip.golden.wire_vectors import VERSION_NAMES
 from tests.support.rpc import ADDRESS, FakeAgent, canonical, query_event, serf_member, session, unpack_all, user_event

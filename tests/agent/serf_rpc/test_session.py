@@ -5,12 +5,12 @@ import trio
 import trio.testing
 
 from moot.agent.serf_rpc.session import LINES_MAX, PENDING_MAX, decode_base64
-from moot.gossip.address import Ticket
 from moot.gossip.errors import CommandError
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.messages.serf import QueryParams
 from moot.gossip.net.targets import JoinOutcome
 from moot.gossip.serf.events import QueryAnswered
+from moot.gossip.swim.events import Ticket
 from tests.support.rpc import ADDRESS, FakeAgent, query_event, request, serf_member, session, user_event
 
 

@@ -14,7 +14,7 @@ from typing import NoReturn
 import pytest
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.serf.membership import Membership
 from moot.gossip.swim.core import Swim
 from moot.lab.checks.builtin.services import Reached

@@ -6,7 +6,7 @@ from random import Random
 
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.history import history
 from moot.lab.language.operations import Add
 from moot.lab.language.scenario import AnyStep, RandomFaults, Scenario, Step, Wait

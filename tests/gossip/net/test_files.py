@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.net.disk.files import load_keys, remove_leftovers, replace_file, save_keys
 from moot.gossip.net.settings import NodeSettings
 from moot.gossip.wire.keyring import Keyring

@@ -10,8 +10,8 @@ import pytest
 
 from moot.agent.config.syntax import Text
 from moot.agent.config.values import ENDPOINT, IP, IPS, parse_ip
+from moot.common.errors import ConfigError
 from moot.gossip.address import Address
-from moot.gossip.errors import ConfigError
 from moot.gossip.net import interfaces, sockets
 from moot.gossip.net.interfaces import InterfaceAddress, advertised
 from moot.gossip.net.sockets import bind_socket, listen_socket

@@ -10,9 +10,9 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from moot.common.errors import ConfigError
 from moot.gossip.address import Address
 from moot.gossip.counters import Counters
-from moot.gossip.errors import ConfigError
 from moot.gossip.net import transport
 from moot.gossip.net.transport import DRAIN_MAX, ByteStream, Transport, peer_address, refused_packets, to_address
 from tests.support.counting import another_task

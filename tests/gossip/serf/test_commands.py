@@ -5,8 +5,8 @@ from collections.abc import Callable
 import pytest
 
 from moot.agent.go_formats import serf_stats
-from moot.gossip.address import Ticket
-from moot.gossip.errors import CommandError, ConfigError
+from moot.common.errors import ConfigError
+from moot.gossip.errors import CommandError
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, QueryParams, UserEvent
 from moot.gossip.messages.swim import Dead, User
 from moot.gossip.serf.context import SerfState
@@ -15,7 +15,7 @@ from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.leave import JOIN_WAIT_MAX
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import JoinDone
+from moot.gossip.swim.events import JoinDone, Ticket
 from tests.support.serf import SERF_TIMERS, SerfDriver, answer_join, push_pull
 from tests.support.swim import REFUSED, address
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
 from moot.gossip.join_policy import UNTIL_JOINED, JoinPolicy
 from moot.gossip.sim import VirtualPool

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
+from moot.common.errors import ConfigError
 from moot.gossip.config import LAN, LOCAL, PROFILES, WAN, SwimConfig
-from moot.gossip.errors import ConfigError
 from moot.gossip.swim.gossip import retransmit_limit
 from moot.gossip.swim.member_state import Suspicion, confirmations_needed, suspicion_remaining, suspicion_timeout
 from moot.gossip.swim.push_pull import push_pull_scale

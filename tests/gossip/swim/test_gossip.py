@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from moot.common.errors import ConfigError
 from moot.gossip.config import LAN, WireConfig
-from moot.gossip.errors import ConfigError
 from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.swim import Alive, Dead, Ping, Suspect
 from moot.gossip.swim.effects import Timer

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from msgspec.structs import replace
 
-from moot.gossip.address import Address, Ticket
+from moot.gossip.address import Address
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
 from moot.gossip.messages.swim import (
@@ -22,7 +22,7 @@ from moot.gossip.messages.swim import (
     StreamMessage,
     Suspect,
 )
-from moot.gossip.swim.events import JoinDone, MemberGone, MemberJoined
+from moot.gossip.swim.events import JoinDone, MemberGone, MemberJoined, Ticket
 from tests.support.swim import BroadcastFinished, SwimDriver
 
 pytestmark = pytest.mark.slow

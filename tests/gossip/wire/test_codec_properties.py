@@ -7,7 +7,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from moot.gossip.errors import ConfigError, WireError
+from moot.common.errors import ConfigError
+from moot.gossip.errors import WireError
 from moot.gossip.messages.serf import SerfMessage
 from moot.gossip.messages.swim import ErrorReply, PacketMessage, User
 from moot.gossip.serf.members import decode_tags, encode_tags

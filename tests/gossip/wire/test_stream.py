@@ -5,9 +5,10 @@ from typing import Any
 
 import pytest
 
+from moot.common.errors import ConfigError
 from moot.gossip.address import Address
 from moot.gossip.config import EVENT_SLOTS_MAX, SerfConfig, WireConfig
-from moot.gossip.errors import ConfigError, CryptoError, LimitExceeded, WireError
+from moot.gossip.errors import CryptoError, LimitExceeded, WireError
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import JoinIntent, SerfPushPull, Unknown
 from moot.gossip.messages.swim import Ack, Ping, PushPull, User

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result
 from moot.lab.history.coverage import Coverage

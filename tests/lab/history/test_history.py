@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.sim import VirtualPool
 from moot.gossip.sim.cluster import Exited, SimEvent
 from moot.lab.history.history import decode_record, encode_record, load

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.gossip.faults.model import Clock, LinkFault
 from moot.lab.language import operations as op
 from moot.lab.language.amounts import format_share, parse_share

@@ -2,7 +2,7 @@
 
 import pytest
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.language.errors import Refused
 from moot.lab.language.operations import Add, Clone
 from moot.lab.language.pools import Pools

@@ -3,7 +3,7 @@
 import pytest
 import tomli_w
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.language.operations import Add
 from moot.lab.language.roster import Roster
 from moot.lab.language.spec import ClusterSpec, Group, build_spec

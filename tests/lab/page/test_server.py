@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.http.messages import Request, Response, parse_target
 from moot.lab.page.recorded import RecordedRuns, find_histories
 from moot.lab.page.server import Page

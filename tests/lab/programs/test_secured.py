@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.language.spec import Group, build_spec
 from moot.lab.programs.description import config_warnings
 from moot.lab.programs.recipe.file import load_recipe

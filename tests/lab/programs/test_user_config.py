@@ -12,7 +12,7 @@ import pytest
 
 from moot.agent.config import hcl
 from moot.agent.serf_rpc.client import RpcClient
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.language.spec import Group, NetworkKind, build_spec
 from moot.lab.programs.description import config_warnings, local_spec, network_warnings
 from moot.lab.programs.group_files import with_location

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.gossip.text import printable
+from moot.common.text import printable
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.spec import build_spec
 from moot.lab.page.logs import shortened

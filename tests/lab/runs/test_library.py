@@ -5,7 +5,7 @@ from functools import cache
 
 import pytest
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.checks.results import Conclusion, Result
 from moot.lab.runs import library
 from moot.lab.runs.scenario_file import dump, load

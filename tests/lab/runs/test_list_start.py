@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.checks.custom.run import Run
 from moot.lab.checks.judge import judge
 from moot.lab.history.history import History, load

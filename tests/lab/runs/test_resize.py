@@ -2,7 +2,7 @@
 
 import pytest
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.language.scenario import Scenario
 from moot.lab.runs.resize import resized
 from moot.lab.runs.scenario_file import check, load

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.cluster.control import CheckScenario
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.language.goals import HasStatus

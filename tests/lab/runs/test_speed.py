@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.checks.builtin.services import Commands
 from moot.lab.checks.results import Conclusion, Trial
 from moot.lab.checks.review import Review

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from moot.common.errors import ConfigError
 from moot.gossip.address import Address
-from moot.gossip.errors import ConfigError
 from moot.gossip.serf.snapshot import replay
 from moot.lab.cluster.client import Cluster, find
 from moot.lab.history.records import Introduced

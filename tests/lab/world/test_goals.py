@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from msgspec.structs import replace
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.history.coverage import MOOT, Coverage, Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import FaultBegan, Listing, Record

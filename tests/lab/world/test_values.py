@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.history.records import FaultBegan, Record, Value
 from moot.lab.language.errors import Unsupported
 from moot.lab.language.faults import ActiveFaults

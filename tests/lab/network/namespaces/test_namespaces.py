@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import pytest
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.http.client.api import ApiClient
 from moot.lab.cluster.client import Cluster
 from moot.lab.language.errors import ClusterError, Refused

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 from moot.lab.cluster import discovery
 from moot.lab.cluster.discovery import (
     RUN,

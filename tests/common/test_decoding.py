@@ -6,7 +6,7 @@ import sys
 FIRST_USE_AT_ONCE = """
 import sys, threading
 from msgspec import defstruct
-from moot.gossip.decoding import convert, decode_json, msgpack_decoder
+from moot.common.decoding import convert, decode_json, msgpack_decoder
 
 sys.setswitchinterval(1e-6)
 for _ in range(30):
@@ -27,7 +27,7 @@ for _ in range(30):
 """
 FORK_WHILE_DECODING = """
 import os, signal, threading, time
-from moot.gossip.decoding import convert
+from moot.common.decoding import convert
 
 is_decoding = threading.Event()
 

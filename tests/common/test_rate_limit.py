@@ -1,6 +1,6 @@
 """RateLimiter."""
 
-from moot.gossip.rate_limit import SUBJECTS_MAX, RateLimiter, per_subject
+from moot.common.rate_limit import SUBJECTS_MAX, RateLimiter, per_subject
 
 
 def test_a_burst_is_allowed_and_further_actions_follow_at_the_average_rate() -> None:

@@ -3,7 +3,7 @@
 import re
 from typing import Final
 
-from moot.gossip.errors import ConfigError
+from moot.common.errors import ConfigError
 
 LENGTH_MAX: Final = 32
 """The most characters in a duration."""

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from moot.gossip.durations import format_duration, go_duration, parse_duration
-from moot.gossip.errors import ConfigError
+from moot.common.durations import format_duration, go_duration, parse_duration
+from moot.common.errors import ConfigError
 
 
 @pytest.mark.parametrize("bare_seconds", [False, True])
