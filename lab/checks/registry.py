@@ -2,7 +2,20 @@
 
 from typing import Final
 
-from moot.lab.checks.builtin import accuracy, convergence, detection, membership, removals, services, traffic, values
+from moot.lab.checks.builtin import (
+    accuracy,
+    convergence,
+    detection,
+    events,
+    exits,
+    http_api,
+    keys,
+    membership,
+    removals,
+    steps,
+    traffic,
+    values,
+)
 from moot.lab.checks.checker import Checker
 from moot.lab.language.scenario import Expect
 
@@ -18,12 +31,12 @@ _BUILT_IN: Final[tuple[type[Checker], ...]] = (
     values.SameValue,
     values.AtMost,
     traffic.Quiet,
-    services.Delivery,
-    services.KeyCoverage,
-    services.Answered,
-    services.Commands,
-    services.Exits,
-    services.Reached,
+    events.Delivery,
+    keys.KeyCoverage,
+    http_api.Answered,
+    steps.Commands,
+    exits.Exits,
+    steps.Reached,
 )
 CHECKERS: Final[dict[str, type[Checker]]] = {checker.check_name(): checker for checker in _BUILT_IN}
 """The checkers by their names in scenario files."""

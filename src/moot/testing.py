@@ -8,9 +8,13 @@ from moot.http.client.api import ApiClient, ApiError
 from moot.lab.checks.builtin.accuracy import Accuracy
 from moot.lab.checks.builtin.convergence import Convergence
 from moot.lab.checks.builtin.detection import Detection
+from moot.lab.checks.builtin.events import Delivery
+from moot.lab.checks.builtin.exits import Exits
+from moot.lab.checks.builtin.http_api import Answered
+from moot.lab.checks.builtin.keys import KeyCoverage
 from moot.lab.checks.builtin.membership import NeverFalls, Resurrection
 from moot.lab.checks.builtin.removals import LeftStaysLeft, StaysOut, Zombie
-from moot.lab.checks.builtin.services import Answered, Commands, Delivery, Exits, KeyCoverage, Reached
+from moot.lab.checks.builtin.steps import Commands, Reached
 from moot.lab.checks.builtin.traffic import Quiet
 from moot.lab.checks.builtin.values import AtMost, SameValue
 from moot.lab.checks.verdicts import Verdict

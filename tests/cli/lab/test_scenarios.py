@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from moot.common.errors import ConfigError
 from moot.gossip.serf.membership import Membership
 from moot.gossip.swim.core import Swim
-from moot.lab.checks.builtin.services import Reached
+from moot.lab.checks.builtin.steps import Reached
 from moot.lab.checks.results import Result, Trial
 from moot.lab.checks.verdicts import Evidence, violated
 from moot.lab.cluster.client import Cluster

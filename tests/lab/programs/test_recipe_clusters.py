@@ -10,7 +10,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from moot.lab.checks.builtin.services import Exits
+from moot.lab.checks.builtin.exits import Exits
 from moot.lab.checks.review import Review
 from moot.lab.cluster.client import find
 from moot.lab.history.records import Life, LifeEvent, Listing, Sockets, Value

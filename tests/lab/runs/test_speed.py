@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
-from moot.lab.checks.builtin.services import Commands
+from moot.lab.checks.builtin.steps import Commands
 from moot.lab.checks.results import Conclusion, Trial
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Outcome

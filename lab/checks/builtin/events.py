@@ -1,0 +1,145 @@
+"""The checker for the delivery of user events."""
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from functools import partial
+from math import inf
+from typing import NamedTuple
+
+from moot.common.text import count
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.news import News
+from moot.lab.checks.promises import Hindrance, Mistake, Premise, Promise, Term, TimeLimit, kept
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, took
+from moot.lab.history.coverage import Observable
+from moot.lab.history.records import (
+    EventDelivered,
+    EventSent,
+)
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.amounts import Seconds
+from moot.lab.language.selectors import original_of
+from moot.lab.language.views import Status
+from moot.lab.world.epochs import Disturbance, Epoch
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.world import World
+
+
+class Delivery(Checker):
+    """Every member that keeps running receives each user event exactly once, in at most `within` seconds.
+
+    Events trigger handler scripts, so a lost or repeated event means a lost or repeated action. Only the sender's
+    pool is judged.
+    """
+
+    within: Seconds = 30.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.EVENTS]
+
+    def judge(self, review: Review) -> Verdict:
+        repeats: list[Evidence] = []
+        dues: dict[str, list[_Due]] = {}
+        for agent, sends, deliveries in _events_by_agent(review):
+            repeats += _repeats(review.world, agent, sends, deliveries)
+            expected = [sent for sent in sends if review.world.process_at(agent, sent.at)]
+            dues.setdefault(agent, []).extend(map(_Due, expected, self._matched(expected, deliveries)))
+        tally = kept(review, [EventArrives(review, dues)], TimeLimit(self.within))
+        tally.late += repeats
+        success = holds(f"every event was delivered within {took(self.within)}", judged=tally.kept)
+        failure = f"events were missing, late or repeated {count(len(tally.late), 'time')}"
+        return tally.verdict(success, failure=failure, subject="event")
+
+    def _matched(
+        self, sends: Sequence[EventSent], deliveries: Sequence[EventDelivered]
+    ) -> list[EventDelivered | None]:
+        """Pair each send of a repeated event with a delivery, preferring those that were on time."""
+        unused = list(deliveries)
+        matches: dict[int, EventDelivered] = {}
+        for limit in (self.within, inf):
+            for index, sent in enumerate(sends):
+                candidates = [delivery for delivery in unused if sent.at <= delivery.at <= sent.at + limit]
+                if candidates and index not in matches:
+                    matches[index] = candidates[0]
+                    unused.remove(candidates[0])
+        return [matches.get(index) for index in range(len(sends))]
+
+
+class _Due(NamedTuple):
+    """An event that was sent while an agent was up, and its delivery there."""
+
+    sent: EventSent
+    delivery: EventDelivered | None
+
+
+class EventArrives(Promise[_Due]):
+    """`dues` are the subjects of each observer."""
+
+    def __init__(self, review: Review, dues: dict[str, list[_Due]]) -> None:
+        super().__init__(review)
+        self._dues = dues
+        delivered_at: dict[EventSent, dict[Process, float]] = {}
+        for agent, own in dues.items():
+            for sent, delivery in own:
+                times = delivered_at.setdefault(sent, {})
+                if delivery and (process := self.world.process_at(agent, delivery.at)):
+                    times[process] = delivery.at
+        self._news = {sent: self._news_of(sent, times) for sent, times in delivered_at.items()}
+
+    def _news_of(self, sent: EventSent, delivered_at: dict[Process, float]) -> News:
+        sender = self.world.process_at(sent.agent, sent.at)
+        return News(self.review, Disturbance(sent.at, "it was sent"), [sender] if sender else [], delivered_at)
+
+    def subjects(self, observer: str) -> Sequence[_Due]:
+        return self._dues.get(observer, ())
+
+    def premise(self, epoch: Epoch, observer: Process, subject: _Due) -> Premise:
+        sent = subject.sent
+        if epoch.ended <= sent.at or not observer.covers(sent.at):
+            return None
+        if sent.agent not in self.review.epochs.at(sent.at).pool_of(observer.agent):
+            return None
+        before = Span(observer.began, sent.at)
+        has_joined = (
+            self.world.claims.first_time(observer.agent, original_of(sent.agent), [Status.ALIVE], before) < inf
+        )
+        if not (has_joined or subject.delivery):  # a join skips the events from before it
+            return Hindrance(f"the start of {observer.agent}")
+        return self._news[sent].premise(epoch, observer.agent)
+
+    def mistakes(self, term: Term, subject: _Due) -> Iterator[Mistake]:
+        sent, delivery = subject
+        delivered_at = delivery.at if delivery else inf
+        if delivered_at > term.span.began:
+            agent = term.observer.agent
+            symptom = Symptom(agent, sent.name, Truth.SENT, Claim.LATE if delivery else Claim.MISSING)
+            describe = partial(Evidence, sent.at, f"{agent} lacks {sent.name}", delivery or sent, symptom)
+            yield Mistake(Span(sent.at, delivered_at if delivered_at < term.span.ended else inf), describe)
+
+
+def _events_by_agent(review: Review) -> Iterator[tuple[str, list[EventSent], list[EventDelivered]]]:
+    """For each distinct event and each agent, yield the agent, the event's sends, and its deliveries there."""
+    sends: dict[tuple[str, str], list[EventSent]] = {}
+    for sent in review.history.of(EventSent):
+        sends.setdefault((sent.name, sent.payload), []).append(sent)
+    deliveries: dict[tuple[str, str, str], list[EventDelivered]] = {}
+    for delivery in review.history.of(EventDelivered):
+        deliveries.setdefault((delivery.name, delivery.payload, delivery.agent), []).append(delivery)
+    for name, payload in sends:
+        for agent in review.observers:
+            yield agent, sends[name, payload], deliveries.get((name, payload, agent), [])
+
+
+def _repeats(
+    world: World, agent: str, sends: Sequence[EventSent], deliveries: Sequence[EventDelivered]
+) -> Iterator[Evidence]:
+    """Yield evidence for each of an agent's processes that delivered an event more often than it had been sent."""
+    sent_at = [sent.at for sent in sends]
+    for process in world.by_agent[agent]:
+        own = [delivery for delivery in deliveries if process.began <= delivery.at <= process.ended]
+        for number, delivery in enumerate(own, 1):
+            if number > bisect_right(sent_at, delivery.at):
+                symptom = Symptom(agent, delivery.name, Truth.SENT, Claim.REPEATED)
+                yield Evidence(delivery.at, f"{agent} got {delivery.name} {len(own)} times", delivery, symptom)
+                break

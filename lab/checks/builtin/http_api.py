@@ -1,0 +1,55 @@
+"""The checker for the responses of the members' HTTP API."""
+
+from math import inf
+
+from moot.common.text import count
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated
+from moot.lab.history.coverage import Observable
+from moot.lab.history.records import (
+    HttpProbe,
+)
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.amounts import Seconds
+from moot.lab.world.processes import Span
+
+
+class Answered(Checker):
+    """Every agent that is not paused answers each HTTP request in at most `within` seconds.
+
+    An agent's API can hang even though its gossip still works.
+    """
+
+    within: Seconds = 1.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.HTTP]
+
+    def judge(self, review: Review) -> Verdict:
+        sent = [probe for probe in review.history.of(HttpProbe) if probe.agent in review.observers]
+        probes = [probe for probe in sent if not self._was_held_up(review, probe)]
+        if not probes:
+            return unknown("no HTTP response times were measured")
+        late = []
+        for probe in probes:
+            if probe.seconds is None:
+                symptom = Symptom("", probe.agent, Truth.RUNNING, Claim.MISSING)
+                late.append(Evidence(probe.at, f"{probe.agent} did not answer", probe, symptom))
+            elif probe.seconds > self.within:
+                symptom = Symptom("", probe.agent, Truth.RUNNING, Claim.LATE)
+                late.append(Evidence(probe.at, f"{probe.agent} answered after {took(probe.seconds)}", probe, symptom))
+        slowest = max((probe.seconds for probe in probes if probe.seconds is not None), default=0.0)
+        figures = {"slowest": slowest, "asked": len(probes)}
+        if late:
+            verdict = violated(f"{count(len(late), 'answer')} late or missing", late, **figures)
+        else:
+            verdict = holds(f"{count(len(probes), 'answer')} within {took(slowest)}", **figures)
+        ignored = len(sent) - len(probes)
+        return verdict.noting(f"{ignored} not judged, because the agent was paused or down" if ignored else "")
+
+    def _was_held_up(self, review: Review, probe: HttpProbe) -> bool:
+        """Whether the agent exited, or was paused for half of the time limit, before its answer was due."""
+        review = review.with_shortest(min(review.shortest, self.within / 2))
+        due = probe.at + min(self.within, inf if probe.seconds is None else probe.seconds)
+        return not review.runs(probe.agent, Span(probe.at, due)) or review.blames_lab(probe.at, due)

@@ -1,0 +1,53 @@
+"""The checker for the rotation of gossip keys."""
+
+from collections import Counter
+from collections.abc import Sequence
+
+from moot.common.text import count
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, unknown, violated
+from moot.lab.history.coverage import Observable
+from moot.lab.history.records import (
+    KeyState,
+)
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+
+
+class KeyCoverage(Checker):
+    """At the end of the run the members of each pool have the same keys and the same primary key.
+
+    A member cannot read messages that are encrypted with a key that it lacks.
+    """
+
+    def needs(self) -> list[Observable]:
+        return [Observable.KEYS]
+
+    def judge(self, review: Review) -> Verdict:
+        last = {state.agent: state for state in review.history.of(KeyState)}
+        states = [last[agent] for agent in review.observers if agent in last and agent in review.epochs.last.up]
+        if not states:
+            return unknown("no member reported its keys")
+        by_agent = {state.agent: state for state in states}
+        others = []
+        keyrings = []
+        for pool in review.world.pools.split(list(by_agent)):
+            [(common, same)] = Counter(_keyring(by_agent[agent]) for agent in pool).most_common(1)
+            keyrings.append(f"{count(same, 'member')} with {_listed(common)}")
+            for state in (by_agent[agent] for agent in pool if _keyring(by_agent[agent]) != common):
+                text = f"{state.agent} has {_listed(state.keys)}; most members have {_listed(common)}"
+                symptom = Symptom(state.agent, "keys", Truth.CONNECTED, Claim.DIFFERENT)
+                others.append(Evidence(state.at, text, state, symptom))
+        figures = {"same": len(states) - len(others), "agents": len(states)}
+        if others:
+            return violated(f"{count(len(others), 'member')} with different keys", others, **figures)
+        return holds("; ".join(keyrings), **figures)
+
+
+def _keyring(state: KeyState) -> tuple[str, ...]:
+    """The primary key, and then the others in sorted order."""
+    return (*state.keys[:1], *sorted(state.keys[1:]))
+
+
+def _listed(keys: Sequence[str]) -> str:
+    return ", ".join(keys) or "no key"

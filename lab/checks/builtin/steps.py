@@ -1,0 +1,105 @@
+"""The checkers for a scenario's own steps: its commands succeed, and its goals are reached."""
+
+from collections.abc import Iterator
+
+from moot.common.text import count
+from moot.lab.checks.checker import Checker, Count, exceeds
+from moot.lab.checks.gaps import doubted, list_gaps, unreadable_list
+from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
+from moot.lab.history.records import (
+    Command,
+    Value,
+    Waited,
+)
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.amounts import Seconds
+from moot.lab.language.goals import format_goal
+from moot.lab.language.operations import Add, StartOperation
+from moot.lab.language.syntax import format_operation
+from moot.lab.world.processes import Span
+
+
+class Commands(Checker):
+    """Commands succeed in time. `failed` limits the number of failures, and `within` is the time limit in seconds.
+
+    `strict-only` ignores the failures of lenient steps, and of requests whose member exited meanwhile, but not
+    their time. Refusals of lenient steps never count.
+    """
+
+    failed: Count = 0
+    within: Seconds | None = None
+    strict_only: bool = False
+
+    def judge(self, review: Review) -> Verdict:
+        commands = review.history.of(Command)
+        if not commands:
+            return unknown("no command was run")
+        commands = [command for command in commands if not review.blames_lab(command.began, command.at)]
+        failures = [
+            command for command in commands if command.error and not (self.strict_only and command.is_excused)
+        ]
+        excused = sum(bool(command.error) for command in commands) - len(failures)
+        evidence = []
+        for command in commands:
+            text = format_operation(command.operation)
+            if len(failures) > self.failed and command in failures:
+                symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.FAILED)
+                evidence.append(Evidence(command.at, f"{text}: {command.error}", command, symptom))
+            # a process starts no sooner on a faster clock, so its start counts in the machine's seconds
+            speed = review.history.speed if isinstance(command.operation, StartOperation | Add) else 1.0
+            if exceeds(command.seconds / speed, self.within):
+                symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.LATE)
+                evidence.append(Evidence(command.at, f"{text} took {took(command.seconds)}", command, symptom))
+        slowest = max((command.seconds for command in commands), default=0.0)
+        figures = {"failed": len(failures), "slowest": slowest}
+        if evidence:
+            verdict = violated(f"{count(len(evidence), 'command')} failed or took too long", evidence, **figures)
+        else:
+            verdict = holds(f"{count(len(commands), 'command')} within {took(slowest)}", **figures)
+        return verdict.noting(
+            f"{len(failures)} failed, as allowed" if 0 < len(failures) <= self.failed else "",
+            f"{count(excused, 'failure')} excused by a lenient step or an exit" if excused else "",
+        )
+
+
+class Reached(Checker):
+    """Every step that waits for a goal reaches it in time."""
+
+    def judge(self, review: Review) -> Verdict:
+        waits = review.history.of(Waited)
+        if not waits:
+            return unknown("no step waited for a goal")
+        missed = [wait for wait in waits if not wait.reached]
+        evidence = [piece for wait in missed for piece in _reasons(review, wait)]
+        longest = max(wait.seconds for wait in waits)
+        summary = f"{count(len(missed), 'goal')} not reached in time"
+        if evidence:
+            verdict = violated(summary, evidence, waits=len(waits))
+        elif missed:
+            next_poll = missed[-1].at + review.polling
+            verdict = too_early(f"{summary}, but the views may have been out of date", next_poll)
+        else:
+            summary = f"{count(len(waits), 'goal')} reached within {took(longest)}"
+            verdict = holds(summary, waits=len(waits), longest=longest)
+        return doubted(verdict, unreadable_list(review))
+
+
+def _reasons(review: Review, wait: Waited) -> Iterator[Evidence]:
+    """Yield the obstacles of a missed goal, except those that an unreadable list or the next poll puts in doubt."""
+    next_poll = wait.at + review.polling
+    if next_poll > review.world.end or review.blames_lab(wait.at - wait.seconds, wait.at):
+        return
+    goal = "ready" if wait.is_startup else format_goal(wait.goal)
+    later_values = [value for value in review.history.of(Value) if wait.at < value.at <= next_poll]
+    for obstacle in wait.obstacles:
+        symptom = obstacle.symptom
+        gaps = [gap for each in review.world.by_agent.get(symptom.observer, ()) for gap in list_gaps(review, each)]
+        is_unreadable = any(gap.overlaps(wait.at, wait.at) for gap in gaps)
+        has_changed = len(review.world.claims.course(symptom.observer, symptom.subject, Span(wait.at, next_poll))) > 1
+        has_changed |= any(
+            value.name == symptom.subject and symptom.observer in ("", value.agent) for value in later_values
+        )
+        if not (is_unreadable or has_changed or symptom.claim is Claim.UNREADABLE):
+            text = f"{obstacle}, after {took(round(wait.seconds, 1))} of waiting for `{goal}`"
+            yield Evidence(wait.at, text, wait, symptom)
