@@ -1,5 +1,8 @@
 """Everything that runs experiments: local clusters, faults, scenarios, checkers and the live page.
 
+A run is described (`language`), carried out (`interpreter`), recorded (`history`), understood (`world`), judged
+(`checks`) and shown (`page`, `report`). Start with `runs.play`, which takes a scenario through these stages.
+
 This module exports what you need to write a checker; see `checker` for an example.
 """
 

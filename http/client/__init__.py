@@ -1,1 +1,4 @@
-"""Clients of the HTTP API. They load neither trio nor the engine, so that commands start fast."""
+"""Clients of the HTTP API.
+
+They load neither trio nor the engine, so that commands start fast. Start with `api`.
+"""

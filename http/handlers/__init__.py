@@ -1,1 +1,4 @@
-"""The handlers of the HTTP API's endpoints."""
+"""The handlers of the HTTP API's endpoints.
+
+`moot.http.routes` says which request reaches which handler. Start with `agent_api`, which has Nomad's endpoints.
+"""

@@ -1,1 +1,4 @@
-"""Local clusters: one supervisor process owns the agents, the faults between them and the history."""
+"""A local cluster as its clients know it: its folder, its control socket and its status.
+
+The process at the other end of the socket is in `moot.lab.supervisor`. Start with `client`.
+"""

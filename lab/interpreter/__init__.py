@@ -1,1 +1,4 @@
-"""The meaning of each operation, for real and simulated members. Nothing here does I/O."""
+"""What each operation does, and when it is refused.
+
+The same code serves real and simulated members, because a `Backend` does all I/O. Start with `interpreter`.
+"""

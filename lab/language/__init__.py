@@ -1,1 +1,5 @@
-"""What a user can say: clusters, selectors, operations, goals and scenarios. Nothing here does I/O."""
+"""What a user can say: clusters, selectors, operations, goals and scenarios.
+
+Their types and their written forms belong here, and their effects in `moot.lab.interpreter`. Start with `scenario`,
+and then read `operations`.
+"""

@@ -1,1 +1,5 @@
-"""The programs that can run in a cluster. Each implements `moot.lab.programs.program.Program`."""
+"""The programs that can run in a cluster: moot, Serf, and any program with a recipe.
+
+Whatever is true of only one program belongs in its recipe, or else here. Start with `program`, the interface that
+the supervisor uses; `catalog` has what the lab knows about a program without starting a member.
+"""

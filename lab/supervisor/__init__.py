@@ -1,1 +1,4 @@
-"""The code that runs in the supervisor's process. Commands reach it through `moot.lab.cluster.client`."""
+"""The process that owns a real cluster: its members, its faults and its history.
+
+Commands reach it through `moot.lab.cluster.client`. Start with `supervisor`.
+"""

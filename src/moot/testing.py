@@ -28,7 +28,7 @@ from moot.lab.testing.options import ClusterOptions, Group, Settings, SimulatedG
 from moot.lab.testing.processes import BlockingCluster
 from moot.lab.testing.simulated import SimulatedCluster
 
-__all__ = [
+__all__ = [  # noqa: RUF022  # grouped by purpose
     "Accuracy",
     "Answered",
     "ApiClient",

@@ -1,4 +1,7 @@
-"""`moot cluster`: start a local cluster, inspect it, and shut it down."""
+"""`moot cluster`: start a local cluster, inspect it, and shut it down.
+
+Start with `lifecycle`, which has `up` and `down`.
+"""
 
 import click
 

@@ -1,1 +1,4 @@
-"""Lets the user reach the members' ports from the machine, and keeps all others out."""
+"""Lets the user reach the ports of members in namespaces, and keeps other users and web pages out.
+
+Start with `forwarding`.
+"""

@@ -1,1 +1,4 @@
-"""The process that carries the members' packets, and applies the faults to them."""
+"""The process that carries packets between members in namespaces, and applies the faults to them.
+
+Start with `switch`. The supervisor's end is `switch_process`.
+"""

@@ -1,4 +1,7 @@
-"""The gossip protocol. Every part of moot imports this package, so the check for Windows is here."""
+"""Small tools that several parts of moot share, such as durations, text and safe decoding.
+
+A module belongs here only if it imports no other part of moot. Start with `errors`.
+"""
 
 import sys
 
