@@ -9,10 +9,10 @@
 #   make lab        run all scenarios on real agents (LAB_ARGS)
 #   make lab-quick  run their quick versions, with two seeds each
 #   make lab-programs  run one short scenario on each of moot, Serf, Nomad, Consul and Alertmanager (PROGRAMS)
-#   make findings   run eight scenarios three times on each of them, and the examples, and write docs/findings.md (FINDINGS_ARGS)
+#   make findings   run eight scenarios three times on each of them, and the examples, and write docs/background/findings.md (FINDINGS_ARGS)
 #   make explore    search for violations and crashes for 50 minutes (EXPLORE_SEEDS, EXPLORE_EXAMPLES, FUZZ_SECONDS)
 #   make fuzz       run only the fuzzers, for 10 minutes (FUZZ_SECONDS for each of the FUZZ_TARGETS)
-#   make bench      compare moot with serf and write docs/benchmarks.md (BENCH_ARGS)
+#   make bench      compare moot with serf and write docs/background/benchmarks.md (BENCH_ARGS)
 PYTHON ?= python3
 VENV   ?= .venv
 UV     ?= $(shell command -v uv)

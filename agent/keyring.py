@@ -31,7 +31,9 @@ from moot.http.schema import Key, KeyChange, KeyHolder, KeyListing, Status
 
 ATTEMPTS: Final = 3
 """How many times to send an operation if some live member does not answer."""
-UNENCRYPTED: Final = "this pool is not fully encrypted, so keys cannot be listed or changed; see docs/security.md"
+UNENCRYPTED: Final = (
+    "this pool is not fully encrypted, so keys cannot be listed or changed; see docs/guides/security.md"
+)
 
 
 def key_id(key: bytes) -> str:

@@ -1,4 +1,4 @@
-"""Prints the benchmarks' tables, and writes them into the marked sections of docs/benchmarks.md."""
+"""Prints the benchmarks' tables, and writes them into the marked sections of docs/background/benchmarks.md."""
 
 import fcntl
 import os
@@ -13,11 +13,13 @@ from typing import Final
 
 import click
 
-PAGE: Final = Path(__file__).resolve().parents[1] / "docs" / "benchmarks.md"
+PAGE: Final = Path(__file__).resolve().parents[1] / "docs" / "background" / "benchmarks.md"
 CAPTION: Final = re.compile(r"^- (.*) <!-- (.*) -->$", re.MULTILINE)
 """A caption of a table that is measured in parts. The comment names the parts for which the caption still holds."""
 
-write_option = click.option("--write", is_flag=True, help="Also write the results into docs/benchmarks.md.")
+write_option = click.option(
+    "--write", is_flag=True, help="Also write the results into docs/background/benchmarks.md."
+)
 repeats_option = click.option(
     "--repeats", type=click.IntRange(1), default=3, show_default=True, help="The number of runs behind each row."
 )

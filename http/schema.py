@@ -160,7 +160,7 @@ class EventMember(Struct, kw_only=True, omit_defaults=True):
 
 
 class EventDetails(Struct, kw_only=True, omit_defaults=True):
-    """An event without its id and time. docs/events.md lists the fields that each kind uses."""
+    """An event without its id and time. docs/guides/events.md lists the fields that each kind uses."""
 
     kind: EventKind
     member: EventMember | None = None

@@ -30,10 +30,10 @@ from tests.http.fakes import FakeApiAgent, identity
 from tests.lab.reference import with_generated_parts
 
 ROOT = Path(__file__).parents[1]
-HTTP, CONFIGURATION = (ROOT / "docs" / name for name in ("http-api.md", "configuration.md"))
-LAB = ROOT / "docs" / "lab.md"
-CLUSTER = ROOT / "docs" / "cluster-reference.md"
-PAGES = [*sorted(ROOT.glob("*.md")), ROOT / "deploy" / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+HTTP, CONFIGURATION = (ROOT / "docs" / "reference" / name for name in ("http-api.md", "configuration.md"))
+LAB = ROOT / "docs" / "guides" / "lab.md"
+CLUSTER = ROOT / "docs" / "reference" / "cluster-reference.md"
+PAGES = [*sorted(ROOT.glob("*.md")), ROOT / "deploy" / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 CODE = [path for folder in ("agent", "cli", "gossip", "http", "lab") for path in (ROOT / folder).rglob("*.py")]
 
 FENCED = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -148,7 +148,7 @@ def test_the_table_of_keys_is_generated_from_their_types(request: pytest.Fixture
 
 @pytest.mark.parametrize("name", ["operations.md", "checkers.md", "scenario-reference.md"])
 def test_a_reference_of_the_lab_is_generated_from_the_code(name: str, request: pytest.FixtureRequest) -> None:
-    page = ROOT / "docs" / name
+    page = ROOT / "docs" / "reference" / name
     text = with_generated_parts(page.read_text())
     if request.config.getoption("--rewrite"):
         page.write_text(text)
@@ -232,7 +232,9 @@ def test_every_library_has_its_reason() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     extras = project["project"].get("optional-dependencies", {}).values()
     declared = [*project["project"]["dependencies"], *project["dependency-groups"]["dev"], *itertools.chain(*extras)]
-    rows = re.findall(r"^\| [^|]+ \| ([\w, -]+) \| \S", (ROOT / "docs" / "design.md").read_text(), re.MULTILINE)
+    rows = re.findall(
+        r"^\| [^|]+ \| ([\w, -]+) \| \S", (ROOT / "docs" / "background" / "design.md").read_text(), re.MULTILINE
+    )
     written = {name.strip().lower() for row in rows for name in row.split(",")}
     assert {Requirement(line).name for line in declared} - written == set()
 
@@ -246,7 +248,7 @@ def routes() -> dict[str, Route]:
 
 
 def split_http_page() -> tuple[str, str]:
-    """Split docs/http-api.md where the list of unsupported paths begins."""
+    """Split docs/reference/http-api.md where the list of unsupported paths begins."""
     text = HTTP.read_text()
     begin = text.index("These paths return 404")
     return text[:begin], text[begin:]

@@ -43,7 +43,18 @@ def run(script: str, documented: str) -> str:
 
 @pytest.mark.parametrize(
     "name",
-    ["../README", "agent", "cluster", "configuration", "events", "lab", "members", "monitoring", "page", "security"],
+    [
+        "../README",
+        "guides/agent",
+        "guides/cluster",
+        "reference/configuration",
+        "guides/events",
+        "guides/lab",
+        "guides/members",
+        "guides/monitoring",
+        "reference/page",
+        "guides/security",
+    ],
 )
 def test_the_examples_of_a_page_work(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     follow_page(name, tmp_path, monkeypatch)
@@ -54,14 +65,14 @@ def test_the_example_service_has_a_split_brain_and_the_corrected_one_has_none(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shutil.copytree(EXAMPLE_SERVICE, tmp_path, dirs_exist_ok=True)
-    for file, content in FILE.findall((DOCS / "your-service.md").read_text()):
+    for file, content in FILE.findall((DOCS / "guides" / "your-service.md").read_text()):
         assert file == "test_leader.py" or (EXAMPLE_SERVICE / file).read_text() == content
-    follow_page("your-service", tmp_path, monkeypatch)
+    follow_page("guides/your-service", tmp_path, monkeypatch)
     subprocess.run([sys.executable, "-m", "pytest", "-q", "test_leader.py"], check=True)
 
 
 @pytest.mark.usefixtures("user_namespaces")
-@pytest.mark.parametrize("name", ["checkers", "recipes"])
+@pytest.mark.parametrize("name", ["reference/checkers", "reference/recipes"])
 def test_the_examples_of_a_reference_work(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     shutil.copy(EXAMPLE_SERVICE / "service.py", tmp_path)
     follow_page(name, tmp_path, monkeypatch)

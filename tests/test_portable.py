@@ -1,4 +1,4 @@
-"""What moot does differently on macOS. See docs/macos.md."""
+"""What moot does differently on macOS. See docs/reference/macos.md."""
 
 import os
 import re

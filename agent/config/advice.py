@@ -69,12 +69,12 @@ def _server_warnings(config: Config) -> Iterator[str]:
     if not moot.encrypt_verify_incoming:
         yield (
             "moot.encrypt_verify_incoming is false: the agent accepts plaintext, and keys cannot be changed;"
-            " remove the setting once all agents use encryption (docs/security.md)"
+            " remove the setting once all agents use encryption (docs/guides/security.md)"
         )
     if not moot.label_verify_incoming:
         yield (
             "moot.label_verify_incoming is false: the agent accepts packets from other pools; remove the setting"
-            " once all agents have the label (docs/security.md)"
+            " once all agents have the label (docs/guides/security.md)"
         )
     if moot.ipc_addr and not (moot.ipc_auth or moot.ipc_addr.address(0).is_loopback):
         yield (

@@ -1,1 +1,1 @@
-"""Runs built-in scenarios on real programs, and writes docs/findings.md. `make findings` starts it."""
+"""Runs built-in scenarios on real programs, and writes docs/background/findings.md. `make findings` starts it."""

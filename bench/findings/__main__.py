@@ -17,13 +17,13 @@ TIME_LIMIT = 3600.0
 CORE_SHARE = 0.6
 """The rest is left for starts and bursts, because members that wait for the CPU are accused falsely."""
 RESULTS = ROOT / "findings"
-PAGE = ROOT / "docs" / "findings.md"
+PAGE = ROOT / "docs" / "background" / "findings.md"
 
 
 @click.command()
 @click.option("--cores", type=click.FloatRange(min=0.0), help="The CPU use to aim for.  [default: 60 % of all cores]")
 def main(cores: float | None) -> None:
-    """Run scenarios on real programs, and write docs/findings.md.
+    """Run scenarios on real programs, and write docs/background/findings.md.
 
     The folder findings/ keeps the report of each run. Delete it to repeat the runs that have finished.
     """

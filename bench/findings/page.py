@@ -1,4 +1,4 @@
-"""Writes docs/findings.md. Which program shows which symptom, and how often, is computed from the runs."""
+"""Writes docs/background/findings.md. Which program shows which symptom, and how often, is computed from the runs."""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -29,7 +29,8 @@ METHOD: Final = """\
   not a ranking.
 - moot and Serf use the scenario's timing profile, which is `local` by default. That profile repeats gossip less often
   than `lan`, so members miss more of it. The other programs use their own timing and the settings of their
-  [recipes](recipes.md). A recipe's `pace` stretches all steps and bounds; Nomad's timing is that of a WAN.
+  [recipes](../reference/recipes.md). A recipe's `pace` stretches all steps and bounds; Nomad's timing is that of
+  a WAN.
 - The recipes give a restarted member addresses to join. In `snapshot-in-outage`, only moot and Serf depend on their
   snapshots.
 - Alertmanager picks a new name at each start, so `replaced-pod` causes no name conflict there.
@@ -55,7 +56,7 @@ class Cell(NamedTuple):
     @property
     def scenario_link(self) -> str:
         name = self.job.scenario.name
-        return f"[{name}](../{self.job.file or f'lab/runs/scenarios/{name}.toml'})"
+        return f"[{name}](../../{self.job.file or f'lab/runs/scenarios/{name}.toml'})"
 
     def conclusions(self) -> Counter[Conclusion]:
         return Counter(result.conclusion for result in self.results)

@@ -66,11 +66,13 @@ def measure_on_networks(names: Sequence[str], repeats: int, write: bool) -> bool
     multiple=True,
     type=click.Choice(list(networks.CASES)),
     metavar="NAME",
-    help="Run this case of `networks`; docs/benchmarks.md lists them. Repeatable.",
+    help="Run this case of `networks`; docs/background/benchmarks.md lists them. Repeatable.",
 )
 @click.option("--repeats", type=click.IntRange(1), help="The number of runs behind each row.  [default: 3]")
 @click.option("--size", type=click.IntRange(3), help="The size of all pools of the first table.")
-@click.option("--write", is_flag=True, help="Replace the measured rows in docs/benchmarks.md, and keep the others.")
+@click.option(
+    "--write", is_flag=True, help="Replace the measured rows in docs/background/benchmarks.md, and keep the others."
+)
 def main(
     quick: bool, only: tuple[str, ...], cases: tuple[str, ...], repeats: int | None, size: int | None, write: bool
 ) -> None:

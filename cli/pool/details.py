@@ -94,7 +94,7 @@ def _age(seconds: float) -> str:
 def info(client: ApiClient, as_json: bool) -> None:
     """Show the addresses, state and counters of an agent.
 
-    Counters that are 0 are omitted. See docs/monitoring.md for what each counter means.
+    Counters that are 0 are omitted. See docs/guides/monitoring.md for what each counter means.
     """
     agent = msgspec.to_builtins(client.agent(), order="sorted")
     stats = client.self_()["stats"]

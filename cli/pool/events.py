@@ -90,8 +90,9 @@ def events(
 ) -> None:
     """Follow what happens in the pool, as one agent sees it, until Ctrl-C.
 
-    With --json, each line is a JSON object; see docs/events.md. If the connection is lost, the command reconnects and
-    resumes where it left off. If the agent has discarded events in the meantime, a `gap` event is printed.
+    With --json, each line is a JSON object; see docs/guides/events.md. If the connection is lost, the command
+    reconnects and resumes where it left off. If the agent has discarded events in the meantime, a `gap` event is
+    printed.
     """
     if no_follow and not since:
         since = "start"

@@ -161,7 +161,7 @@ def rotate_command(new: str | None, keep_old: bool, force: bool, client: ApiClie
     """Install a new key, make it primary, and remove the old keys. Each step waits for all members.
 
     If a step fails, the old keys stay installed, and the command prints how to continue. Agents without a keyring
-    file lose the new key when they restart, so add it to their configuration (docs/security.md).
+    file lose the new key when they restart, so add it to their configuration (docs/guides/security.md).
     """
     rotation = Rotation(client, force=force, keep_old=keep_old, quiet=as_json)
     done = False

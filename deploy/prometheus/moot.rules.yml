@@ -1,4 +1,4 @@
-# Alerts about a pool of moot agents. The thresholds assume a LAN; docs/monitoring.md explains the metrics.
+# Alerts about a pool of moot agents. The thresholds assume a LAN; docs/guides/monitoring.md explains the metrics.
 groups:
   - name: moot-pool
     rules:

@@ -398,7 +398,7 @@ class EventFollower:
     """Iterates over an agent's events. The kind `gap` marks lost events.
 
     Each `for` loop opens a connection, and raises Unreachable if the connection breaks. A new loop resumes after
-    the last event. `query` holds the parameters of /v1/moot/events; see docs/events.md.
+    the last event. `query` holds the parameters of /v1/moot/events; see docs/guides/events.md.
     """
 
     def __init__(self, client: ApiClient, query: Sequence[tuple[str, str]] = ()) -> None:

@@ -31,7 +31,7 @@ def test_a_row_shows_median_range_and_timeouts() -> None:
 
 @pytest.fixture
 def page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """An empty page in place of docs/benchmarks.md."""
+    """An empty page in place of docs/background/benchmarks.md."""
     path = tmp_path / "page.md"
     names = ("behind", "serf", "networks")
     path.write_text("".join(f"# {name}\n<!-- begin {name} -->\n<!-- end {name} -->\n" for name in names))

@@ -103,7 +103,7 @@ def test_every_series_is_on_the_dashboard() -> None:
 
 
 def table() -> str:
-    """The table of metrics in docs/monitoring.md, which leaves out the process metrics."""
+    """The table of metrics in docs/guides/monitoring.md, which leaves out the process metrics."""
     lines = ["| name | type | labels | |", "| --- | --- | --- | --- |"]
     for family in text_string_to_metric_families(metrics()):
         if family.name.startswith("process_"):
@@ -117,7 +117,7 @@ def table() -> str:
 
 
 def test_the_table_of_metrics_lists_the_exposed_metrics(request: pytest.FixtureRequest) -> None:
-    page = ROOT / "docs" / "monitoring.md"
+    page = ROOT / "docs" / "guides" / "monitoring.md"
     prose = page.read_text().partition("| name | type |")[0]
     if request.config.getoption("--rewrite"):
         page.write_text(prose + table())

@@ -1,4 +1,4 @@
-"""docs/http-api.md lists all endpoints, each with an example that works."""
+"""docs/reference/http-api.md lists all endpoints, each with an example that works."""
 
 import contextlib
 import json
@@ -15,7 +15,7 @@ from tests.http.fakes import dev_agent
 from tests.http.test_contract import paths
 from tests.support.agents import OTHER_KEY, Pool
 
-PAGE = (Path(__file__).parents[2] / "docs" / "http-api.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs" / "reference" / "http-api.md").read_text()
 ENDPOINT = re.compile(r"^\| `(GET|PUT) (/\S+)` \|", re.MULTILINE)
 EXAMPLE = re.compile(r'^\$ (curl -sN? (?:-X (PUT) )?"\$[AC](/[\w/-]+).*)\n((?:(?!\$ |```).*\n)*)', re.MULTILINE)
 """A command, its method unless that is GET, its path, and the response that the page shows."""

@@ -1,4 +1,4 @@
-"""docs/serf.md: agents of a running pool are replaced as the page says, and no option or key of Serf is missing."""
+"""docs/guides/serf.md: running agents are replaced as the page says, and no option or key of Serf is missing."""
 
 import json
 import re
@@ -14,7 +14,7 @@ from tests.support.agents import KEY
 from tests.support.processes import MOOT, Child, Net, start, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.peer]
-PAGE = (Path(__file__).parents[2] / "docs" / "serf.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs" / "guides" / "serf.md").read_text()
 
 
 def test_all_options_and_keys_of_serf_are_on_the_page(serf_binary: str) -> None:

@@ -1,4 +1,4 @@
-"""The real `nomad` command, with NOMAD_ADDR pointing at a moot agent. docs/production.md lists what works."""
+"""The real `nomad` command, with NOMAD_ADDR pointing at a moot agent. docs/guides/production.md lists what works."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""The system calls that differ between Linux and macOS. docs/design.md names the other places that differ."""
+"""The system calls that differ between Linux and macOS. docs/background/design.md lists the other differences."""
 
 import fcntl
 import os

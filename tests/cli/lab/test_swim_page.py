@@ -1,4 +1,4 @@
-"""The pool does what docs/swim.md says, and the traces and sweeps in the documentation are up to date."""
+"""The pool does what docs/guides/swim.md says, and the traces and sweeps in the documentation are up to date."""
 
 import json
 import re
@@ -19,7 +19,7 @@ SIMULATED = re.compile(r"^\$ moot (lab (trace|sweep|new) .*)\n((?:(?!```|\$ ).*\
 """Commands whose output is always the same, and their output on the page."""
 
 
-@pytest.mark.parametrize("name", ["swim.md", "lab-reference.md"])
+@pytest.mark.parametrize("name", ["guides/swim.md", "reference/lab-reference.md"])
 def test_simulated_runs_print_what_the_page_shows(
     name: str, request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -45,7 +45,7 @@ def test_the_pool_does_what_the_lesson_says(own_state_folder: Path) -> None:
         lines = moot("events", "--since", "start", "--no-follow", "--member", "moot-3", "--json").stdout.splitlines()
         return [json.loads(line)["kind"] for line in lines]
 
-    for command in re.findall(r"^\$ (moot (?:c|leave).*)", (DOCS / "swim.md").read_text(), re.MULTILINE):
+    for command in re.findall(r"^\$ (moot (?:c|leave).*)", (DOCS / "guides" / "swim.md").read_text(), re.MULTILINE):
         if command == "moot chaos pause 3; sleep 4; moot chaos resume 3":  # the right pause depends on luck and load
             do(find(), "pause 3")
             until(lambda: events().count("suspected") == 2, "the suspicion")

@@ -1,4 +1,4 @@
-"""Generates docs/python-api.md from the signatures and docstrings of the names that `moot` exports."""
+"""Generates docs/reference/python-api.md from the signatures and docstrings of the names that `moot` exports."""
 
 import ast
 import inspect
@@ -10,7 +10,7 @@ import moot
 INTRODUCTION = """\
 # Python reference
 
-These are all the names that `moot` exports. [The guide](program.md) shows how to use them. `make docs` generates this page from the docstrings.
+These are all the names that `moot` exports. [The guide](../guides/program.md) shows how to use them. `make docs` generates this page from the docstrings.
 """  # noqa: E501 - pages have longer lines
 SIGNATURE_WIDTH = 100
 Function = ast.FunctionDef | ast.AsyncFunctionDef

@@ -1,4 +1,4 @@
-"""The names that `moot` exports, their reference, and the programs in the README and in docs/program.md."""
+"""The names that `moot` exports, their reference, and the programs in the README and in docs/guides/program.md."""
 
 import ast
 import re
@@ -19,7 +19,7 @@ PUBLIC_NAMES = """
     Member Status MemberEvent Change UserEvent EventsLost Query
     MootError ConfigError JoinFailed JoinRefused NameTaken CommandError MessageTooLarge NotRunning
 """
-PROGRAMS = [*python_examples("README.md"), *python_examples("docs/program.md")]
+PROGRAMS = [*python_examples("README.md"), *python_examples("docs/guides/program.md")]
 
 
 def test_the_public_names() -> None:
@@ -35,7 +35,7 @@ def test_importing_moot_loads_nothing_else() -> None:
 
 
 def test_pages_and_examples_import_only_public_modules() -> None:
-    pages = ["README.md", *(f"docs/{page.name}" for page in (ROOT / "docs").glob("*.md"))]
+    pages = ["README.md", *(str(page.relative_to(ROOT)) for page in (ROOT / "docs").rglob("*.md"))]
     programs = [program for page in pages for program in python_examples(page)]
     programs += [file.read_text() for file in (ROOT / "examples").rglob("*.py")]
     nodes = [node for program in programs for node in ast.walk(ast.parse(program))]
@@ -45,7 +45,7 @@ def test_pages_and_examples_import_only_public_modules() -> None:
 
 
 def test_the_reference_is_generated_from_the_docstrings(request: pytest.FixtureRequest) -> None:
-    page = ROOT / "docs" / "python-api.md"
+    page = ROOT / "docs" / "reference" / "python-api.md"
     if request.config.getoption("--rewrite"):
         page.write_text(reference())
     assert page.read_text() == reference(), "run `make docs`"

@@ -54,4 +54,4 @@ def test_the_table_is_complete_and_in_the_docs() -> None:
     listed = {status.value for status in MemberStatus if status is not MemberStatus.NONE}
     assert {status for status, *_ in ROWS} == {"unknown", "pruned", *listed}
     assert HEADER[1:] == list(INPUTS)
-    assert "\n".join(LINES) in (Path(__file__).parents[3] / "docs/members.md").read_text()
+    assert "\n".join(LINES) in (Path(__file__).parents[3] / "docs/guides/members.md").read_text()

@@ -1,4 +1,4 @@
-"""The programs in docs/http-api.md run unchanged."""
+"""The programs in docs/reference/http-api.md run unchanged."""
 
 import os
 import subprocess
@@ -13,7 +13,7 @@ from tests.support.processes import TIMEOUT
 
 @pytest.mark.slow
 @pytest.mark.live
-@pytest.mark.parametrize("program", python_examples("docs/http-api.md"), ids=["python-nomad", "nomadpy"])
+@pytest.mark.parametrize("program", python_examples("docs/reference/http-api.md"), ids=["python-nomad", "nomadpy"])
 def test_an_example_runs_and_finds_the_pool(federation: Federation, program: str) -> None:
     environment = os.environ | {"NOMAD_ADDR": federation.g1.url}
     command = [sys.executable, "-c", program]

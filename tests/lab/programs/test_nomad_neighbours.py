@@ -104,7 +104,7 @@ def test_nomad_contacts_no_docker_and_starts_no_external_driver(
 
 def test_the_guide_turns_docker_on_and_leaves_its_cleanup_off(docker: Docker, tmp_path: Path) -> None:
     (command,) = re.findall(
-        r"^moot cluster recipe nomad .*", (ROOT / "docs/nomad-consul.md").read_text(), re.MULTILINE
+        r"^moot cluster recipe nomad .*", (ROOT / "docs/guides/nomad-consul.md").read_text(), re.MULTILINE
     )
     subprocess.run(command, shell=True, cwd=tmp_path, check=True)
     recipe, config = tmp_path / "nomad-docker.toml", tmp_path / "client.hcl"

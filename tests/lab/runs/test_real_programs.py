@@ -24,7 +24,7 @@ MAY_FAIL = {
     # versions after 1.7.3 pass leave-twice
     "consul": {"servers-return", "leaving-after-move", "leaving-after-pause", "leave-twice"},
 }
-FINDINGS = Path(__file__).parents[3] / "docs" / "findings.md"
+FINDINGS = Path(__file__).parents[3] / "docs" / "background" / "findings.md"
 
 
 @pytest.mark.parametrize("program", ["moot", *ALWAYS_FAILS])

@@ -17,7 +17,7 @@ from moot.testing import BlockingCluster, ClusterError, ConfigError, LocalCluste
 from tests.conftest import python_examples
 
 pytestmark = [pytest.mark.slow, pytest.mark.live]
-PAGE = Path(__file__).parents[3] / "docs" / "testing.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "testing.md"
 (JOB,) = re.findall(r"^```yaml\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
 
 
@@ -33,7 +33,7 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BlockingCluster]
 
 
 def test_the_examples_of_the_page_run_unchanged(tmp_path: Path) -> None:
-    for number, example in enumerate(python_examples("docs/testing.md"), start=1):
+    for number, example in enumerate(python_examples("docs/guides/testing.md"), start=1):
         (tmp_path / f"test_example_{number}.py").write_text(example)
     (tmp_path / "pytest.ini").write_text("[pytest]\nfilterwarnings = error\naddopts = --strict-markers\n")
     (job,) = yaml.safe_load(JOB)["jobs"].values()

@@ -23,7 +23,7 @@ from moot.testing import (
 )
 from tests.support.engine_bugs import no_probes
 
-PAGE = Path(__file__).parents[3] / "docs" / "testing.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "testing.md"
 
 
 @pytest.fixture
