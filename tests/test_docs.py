@@ -26,6 +26,7 @@ from moot.lab.language.spec_file import load_cluster
 from moot.lab.programs.description import local_spec
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs import scenario_file
+from tests.cli.reference import reference
 from tests.http.fakes import FakeApiAgent, identity
 from tests.lab.reference import with_generated_parts
 
@@ -125,6 +126,13 @@ def test_every_command_and_flag_that_is_named_exists(page: Path) -> None:
 def test_every_standalone_flag_belongs_to_a_command(page: Path) -> None:
     named = {span.split()[0].partition("=")[0] for span in spans(page.read_text()) if span.startswith("--")}
     assert named <= all_flags(MOOT)
+
+
+def test_the_reference_of_commands_is_generated_from_their_help(request: pytest.FixtureRequest) -> None:
+    page = ROOT / "docs" / "reference" / "commands.md"
+    if request.config.getoption("--rewrite"):
+        page.write_text(reference())
+    assert page.read_text() == reference(), "run `make docs`"
 
 
 def test_the_table_of_keys_is_generated_from_their_types(request: pytest.FixtureRequest) -> None:
@@ -231,7 +239,7 @@ def test_imports_in_examples_resolve(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_every_library_has_its_reason() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     extras = project["project"].get("optional-dependencies", {}).values()
-    declared = [*project["project"]["dependencies"], *project["dependency-groups"]["dev"], *itertools.chain(*extras)]
+    declared = itertools.chain(project["project"]["dependencies"], *project["dependency-groups"].values(), *extras)
     rows = re.findall(
         r"^\| [^|]+ \| ([\w, -]+) \| \S", (ROOT / "docs" / "background" / "design.md").read_text(), re.MULTILINE
     )

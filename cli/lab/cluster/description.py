@@ -120,7 +120,7 @@ cluster_options = _together(
         type=click.IntRange(0, CLIENTS_MAX),
         default=0,
         metavar="K",
-        help="Add K clients.",
+        help="Also start K clients: agents in client mode, or clients of Nomad or Consul.",
     ),
     click.option("--encrypt", is_flag=True, help="Encrypt all gossip with a new key, and require an access token."),
     click.option("--label", help="Label all messages.  [default: moot in nomad pools]"),
