@@ -6,6 +6,7 @@
 #   make test-like-macos  on Linux, test the code for macOS in an imitation of it (PYTEST_ARGS)
 #   make lint       check style, layers and types
 #   make validate   check the workflow and the files for containers; needs actionlint, docker-compose and uv
+#   make site       build the documentation as a website, in build/site
 #   make lab        run all scenarios on real agents (LAB_ARGS)
 #   make lab-quick  run their quick versions, with two seeds each
 #   make lab-programs  run one short scenario on each of moot, Serf, Nomad, Consul and Alertmanager (PROGRAMS)
@@ -24,7 +25,7 @@ EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
 PROGRAMS ?= nomad consul alertmanager serf moot
 
-.PHONY: demo test test-all test-like-macos lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs
+.PHONY: demo test test-all test-like-macos lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs site
 
 ifeq ($(UV),)
 CREATE  = $(PYTHON) -m venv
@@ -109,22 +110,34 @@ lint: env
 	$(BIN)/python -m pytest -q tests/style.py
 	$(BIN)/mypy
 	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
-	$(BIN)/mypy tests bench examples/cache examples/shards examples/workers
+	$(BIN)/mypy tests bench examples/cache examples/shards examples/workers docs/site
 
 validate:
 	actionlint .github/workflows/*.yml
 	MOOT_ENCRYPT=key MOOT_TOKEN=token docker-compose --file deploy/container/compose.yaml config --quiet
 	uvx --quiet kubernetes-validate@1.37.0 --strict deploy/kubernetes/moot.yaml
 
-# regenerate the tables of keys, metrics, operations and checkers, the Python reference, and the output of simulated runs, in docs/
+# regenerate the tables of keys, metrics, operations and checkers, the references of commands and Python, and the output of simulated runs, in docs/
 docs: env
 	$(BIN)/python -m pytest -q tests/test_docs.py tests/deploy/test_deploy.py tests/cli/lab/test_swim_page.py \
 	    tests/gossip/library/test_pages.py -k "table_of_metrics or is_generated or simulated" --rewrite
 
-# resolve the versions that requirements.lock pins, for every supported Python at once
+$(VENV)/.stamp-site: $(VENV)/.stamp docs/site/requirements.lock
+	$(INSTALL) --requirement docs/site/requirements.lock
+	@touch $@
+
+# fails if a link or an anchor is broken, or if docs/index.md omits a page
+site: $(VENV)/.stamp-site
+	$(BIN)/python docs/site/prepare.py
+	$(BIN)/zensical build --strict --clean --config-file build/zensical.yml
+	@echo "To read it: $(BIN)/python -m http.server --bind 127.0.0.1 --directory build/site"
+
+# resolve the versions that the lock files pin, for every supported Python at once
+COMPILE = uv pip compile --universal --python-version 3.11 --no-emit-index-url --no-emit-find-links --no-annotate \
+    --custom-compile-command "make lock"
 lock:
-	uv pip compile pyproject.toml --group dev --universal --python-version 3.11 --no-emit-index-url \
-	    --no-emit-find-links --no-annotate --custom-compile-command "make lock" -o requirements.lock
+	$(COMPILE) pyproject.toml --group dev -o requirements.lock
+	$(COMPILE) --group site --constraint requirements.lock -o docs/site/requirements.lock
 
 clean:
 	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .import_linter_cache .pytest_cache .hypothesis

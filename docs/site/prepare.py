@@ -1,0 +1,86 @@
+"""Collects the pages, the files that they link to, and the navigation in build/, for `make site`.
+
+Files keep their paths, so that the same links work in the repository and on the site.
+"""
+
+import json
+import os
+import re
+import shutil
+import sys
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+DOCS = ROOT / "docs"
+INDEX = DOCS / "index.md"
+BUILD = ROOT / "build"
+PAGES = BUILD / "pages"
+
+CODE_OR_LINK = re.compile(r"(`+).*?\1|\]\((?P<target>[^):#\s]+)(?=[)#])", re.DOTALL)
+ENTRY = re.compile(r"^- \[(.+?)\]\((.+?)\)", re.MULTILINE)
+IMAGES = (".gif", ".png", ".svg")
+
+
+def site_path(source: Path) -> Path:
+    """The path of a file's copy, relative to PAGES. Everything except an image becomes a page."""
+    path = source.relative_to(ROOT)
+    return path if path.suffix in (".md", *IMAGES) else Path(f"{path}.md")
+
+
+def markdown(source: Path) -> str:
+    """The text of a page, or a page that shows a source file or lists a folder."""
+    if source.suffix == ".md":
+        return source.read_text()
+    if source.is_dir():
+        body = "".join(f"- [{file.name}]({source.name}/{file.name})\n" for file in sorted(source.glob("[!._]*")))
+    else:
+        body = f"````{source.suffix.lstrip('.')}\n{source.read_text().rstrip()}\n````\n"
+    return f"---\nsearch: {{exclude: true}}\n---\n# {source.relative_to(ROOT)}\n\n{body}"
+
+
+def collect(source: Path) -> Path:
+    """Copy a file and everything that it links to, and return the path of the copy."""
+    copy = PAGES / site_path(source)
+
+    def follow(found: re.Match[str]) -> str:
+        if found["target"] is None:
+            return found[0]
+        target = (source.parent / found["target"]).resolve()
+        if not (target.exists() and target.is_relative_to(ROOT)):
+            sys.exit(f"{source.relative_to(ROOT)}: broken link to {found['target']}")
+        return f"]({os.path.relpath(collect(target), copy.parent)}"
+
+    if not copy.exists():
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        copy.touch()  # pages link to each other in cycles
+        if source.suffix in IMAGES:
+            shutil.copyfile(source, copy)
+        else:
+            copy.write_text(CODE_OR_LINK.sub(follow, markdown(source)))
+    return copy
+
+
+def navigation() -> list[object]:
+    """The sections of the index, in Zensical's format. Exits if the index omits a page."""
+    items: list[object] = [{"Introduction": "README.md"}, {"All pages": str(site_path(INDEX))}]
+    missing = set(DOCS.rglob("*.md")) - {INDEX}
+    for section in INDEX.read_text().split("\n## ")[1:]:
+        heading, _, entries = section.partition("\n")
+        pages = {title: (DOCS / target).resolve() for title, target in ENTRY.findall(entries)}
+        items.append({heading: [{title: str(site_path(page))} for title, page in pages.items()]})
+        missing -= set(pages.values())
+    if missing:
+        sys.exit(f"docs/index.md does not list {', '.join(str(site_path(page)) for page in sorted(missing))}")
+    return items
+
+
+def main() -> None:
+    shutil.rmtree(PAGES, ignore_errors=True)
+    collect(INDEX)
+    settings = (HERE / "zensical.yml").read_text()
+    (BUILD / "zensical.yml").write_text(f"{settings}nav: {json.dumps(navigation())}\n")
+
+
+if __name__ == "__main__":
+    main()
