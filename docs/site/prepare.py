@@ -43,9 +43,10 @@ def collect(source: Path) -> Path:
     """Copy a file and everything that it links to, and return the path of the copy."""
     copy = PAGES / site_path(source)
 
-    def follow(found: re.Match[str]) -> str:
+    def convert(found: re.Match[str]) -> str:
         if found["target"] is None:
-            return found[0]
+            # in a table's inline code, GitHub needs a backslash before a pipe, but Zensical would show it
+            return found[0].replace(r"\|", "|") if found[1] == "`" else found[0]
         target = (source.parent / found["target"]).resolve()
         if not (target.exists() and target.is_relative_to(ROOT)):
             sys.exit(f"{source.relative_to(ROOT)}: broken link to {found['target']}")
@@ -57,7 +58,7 @@ def collect(source: Path) -> Path:
         if source.suffix in IMAGES:
             shutil.copyfile(source, copy)
         else:
-            copy.write_text(CODE_OR_LINK.sub(follow, markdown(source)))
+            copy.write_text(CODE_OR_LINK.sub(convert, markdown(source)))
     return copy
 
 

@@ -2,12 +2,14 @@
 
 import inspect
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 import click
 
 from moot.cli.main import COMMANDS, EPILOG, load_command
 from tests.lab.reference import table
+
+Row = tuple[str, str]
 
 INTRODUCTION = """\
 # Commands
@@ -24,25 +26,28 @@ def reference() -> str:
     return "\n\n".join(parts) + "\n"
 
 
-def sections(name: str, command: click.Command) -> Iterator[str]:
-    """The paragraphs about a command and its subcommands."""
+def sections(name: str, command: click.Command, explained: Collection[Row] = ()) -> Iterator[str]:
+    """The paragraphs about a command and its subcommands, without the options that its group has explained."""
     assert command.help, f"`{name}` has no help"
-    context = click.Context(command, info_name=name)
+    usage = " ".join([name, *command.collect_usage_pieces(click.Context(command))])
     yield f"{'#' * len(name.split())} {name}"
-    yield f"```\n{' '.join([name, *command.collect_usage_pieces(context)]).strip()}\n```"
+    yield f"```\n{usage.strip()}\n```"
     yield from paragraphs(command.help)
-    if rows := list(options(context)):
-        yield table(["option", "meaning"], rows)
+    if own := [row for row in options(command) if row not in explained]:
+        yield table(["option", "meaning"], own)
     if isinstance(command, click.Group):
-        for word, subcommand in command.commands.items():
-            yield from sections(f"{name} {word}", subcommand)
+        shared = sorted(set.intersection(*(set(options(each)) for each in command.commands.values())))
+        if shared:
+            yield table(["option of each subcommand", "meaning"], shared)
+        for word, subcommand in sorted(command.commands.items()):
+            yield from sections(f"{name} {word}", subcommand, shared)
 
 
-def options(context: click.Context) -> Iterator[tuple[str, str]]:
-    for option in context.command.params:
-        if isinstance(option, click.Option) and (record := option.get_help_record(context)):
+def options(command: click.Command) -> Iterator[Row]:
+    for option in command.params:
+        if isinstance(option, click.Option) and (record := option.get_help_record(click.Context(command))):
             usage, meaning = record
-            assert option.help, f"`{context.info_name} {usage}` has no help"
+            assert option.help, f"`{command.name} {usage}` has no help"
             yield f"`{usage}`", escaped(meaning)
 
 
