@@ -130,9 +130,14 @@ class NameCheck:
         if same and same[0].address.plain != me.address.plain:
             if joining:
                 self.is_in_doubt = True
-                self._context.swim.ping_member(same[0], partial(self._on_ping_end, same[0]))
+                self._ping(same[0])
         else:
             self._accepted = any(member.name != me.name for member in members)  # joining ourselves does not count
+
+    def _ping(self, other: Member) -> None:
+        swim = self._context.swim
+        on_end = partial(self._on_ping_end, other)
+        swim.ping_by_stream(other, swim.rng.getrandbits(32), swim.config.stream_timeout, on_end, is_probe=False)
 
     def _on_ping_end(self, other: Member, now: float, reply: StreamResult) -> None:
         """Report a conflict if the other member answered. Otherwise announce this member, replacing the old entry."""

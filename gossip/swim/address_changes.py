@@ -22,6 +22,8 @@ import enum
 from dataclasses import dataclass
 from functools import partial
 
+from msgspec.structs import replace
+
 from moot.gossip.address import Address
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, StreamResult, short_ping
@@ -192,7 +194,7 @@ class AddressChanges:
             # gets an incarnation that outranks the dead messages which other members are still gossiping.
             source = known.name if known.status is SwimStatus.LEFT else state.name
             state.send(address, short_ping(seq, known.name), Dead(known.incarnation, known.name, source))
-        state.open_stream(address, Ping(seq, known.name), check.timeout, on_end)
+        state.ping_by_stream(replace(known, address=address), seq, check.timeout, on_end, is_probe=False)
 
     def _end_later(self, change: AddressChange, check: Check, now: float) -> None:
         """End the check as soon as the UDP pings have timed out, too."""

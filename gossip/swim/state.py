@@ -96,6 +96,8 @@ class SwimState:
         """The highest incarnation that we have used."""
         self.origin: Origin | None = None
         """The sender of the message that is being handled. None during a timer or a command."""
+        self.own_ping_seq: int | None = None
+        """The sequence number of our last TCP ping for our own name. Only another process may answer it."""
         self._seq = 0
         self._ticket = 0
         self._streams: dict[Ticket, tuple[OnStreamEnd, Address, str]] = {}
@@ -142,8 +144,18 @@ class SwimState:
         self._streams[ticket] = on_end, to, name
         self.effects.open_stream(to, first, ticket, timeout)
 
-    def ping_by_stream(self, member: Member, seq: int, timeout: float, on_end: OnStreamEnd) -> None:
-        """Ping a member over TCP, if that is enabled and the member supports it."""
-        if self.config.stream_pings and member.protocol_max >= STREAM_PING_PROTOCOL_MIN:
+    def ping_by_stream(
+        self, member: Member, seq: int, timeout: float, on_end: OnStreamEnd, *, is_probe: bool = True
+    ) -> None:
+        """Ping a member over TCP, at the address in this record. `on_end` gets an Ack if the member answers.
+
+        A probe is memberlist's fallback for UDP. It updates `contacts`, and is skipped if it is disabled or the
+        member is too old for it. Any other ping tests a claim that the member is at this address, and is always sent.
+        """
+        if member.name == self.name:
+            self.own_ping_seq = seq
+        if not is_probe:
+            self.open_stream(member.address, Ping(seq, member.name), timeout, on_end)
+        elif self.config.stream_pings and member.protocol_max >= STREAM_PING_PROTOCOL_MIN:
             ping = Ping(seq, member.name, self.me.address, self.name)
             self.open_stream(member.address, ping, timeout, on_end, member.name)

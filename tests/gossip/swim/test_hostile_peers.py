@@ -154,7 +154,7 @@ def test_port_zero_stands_for_the_local_port() -> None:
 
 def test_a_ping_to_a_removed_member_leaves_no_contact() -> None:
     node = SwimDriver()
-    node.swim.ping_member(member("pruned"), lambda *result: None)
+    node.swim.ping_by_stream(member("pruned"), 1, 1.0, lambda *result: None)
     node.swim.pings.begin(node.now, member("pruned"), lambda *result: None)
     node.run(1.0)
     assert len(node.streams) == 2
