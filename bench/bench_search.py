@@ -14,7 +14,7 @@ import click
 
 from bench.sections import Table, write_option
 from moot.lab.checks.results import Result, Trial
-from moot.lab.programs.intended import intended_findings
+from moot.lab.programs.catalog import look_up
 from moot.lab.search import runners
 from moot.lab.search.cases import examine, generate
 from moot.lab.search.categories import Category, category_of
@@ -50,7 +50,7 @@ def busy_loops(count: int, seconds: float) -> Iterator[None]:
 def finished_runs(subject: Subject, jobs: int | None, seconds: float) -> Counter[Category]:
     """The categories of all runs that finish in time, including repeats and those for shrinking."""
     target = examine(subject.program)
-    intended = intended_findings(subject.program)
+    intended = look_up(subject.program).known_findings
     trials = (Trial(generate(target, seed), seed) for seed in itertools.count(1))
     futures: list[Future[Result]] = []
     with busy_loops(subject.busy_loops, seconds), runners.real_agents(jobs, None, subject.speed) as runner:

@@ -9,7 +9,7 @@ from bench.findings.runner import summary_of
 from bench.findings.symptoms import FINDINGS, SYMPTOMS, Finding, Symptom
 from moot.lab.checks.results import Conclusion, Result
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.programs.known_problems import known_problems
+from moot.lab.programs.catalog import look_up
 from moot.lab.runs import library
 
 INTRODUCTION: Final = """\
@@ -131,7 +131,7 @@ def _section(finding: Finding, sightings: Sequence[Sighting]) -> str:
 def _published(symptom: Symptom, cell: Cell) -> str:
     return ", ".join(
         _issue_link(problem.link)
-        for problem in known_problems(cell.job.program.name)
+        for problem in look_up(cell.job.program.name).published_problems
         if (problem.scenario, problem.check) == (symptom.scenario, symptom.check)
     )
 

@@ -1,7 +1,7 @@
 """The commands that search for failures, and shrink them: `moot lab explore` and `shrink`."""
 
 import itertools
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
 from math import inf
@@ -37,8 +37,8 @@ from moot.lab.checks.results import Trial
 from moot.lab.history.symptoms import TEMPORARILY
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.spec import program_name
-from moot.lab.programs.intended import intended_findings
-from moot.lab.programs.versions import version_of
+from moot.lab.programs.catalog import look_up
+from moot.lab.programs.known_findings import KnownFindings, parse_known_findings
 from moot.lab.runs import library
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.processes import check_speed
@@ -87,9 +87,13 @@ class _Setting(NamedTuple):
             return "moot, simulated"
         with usage_errors(), workers(1, self.dask) as executor:  # only the workers need to have the program
             list(executor.map(partial(check_speed, speed=self.speed), scenarios))
-            versions = zip(self.programs, executor.map(version_of, self.programs), strict=True)
+            versions = zip(self.programs, executor.map(_version_of, self.programs), strict=True)
             names = " and ".join(f"{program_name(program)} {version}".strip() for program, version in versions)
         return names if self.speed == 1 else f"{names}, at {self.speed:g} times its speed"
+
+
+def _version_of(program: str) -> str:
+    return look_up(program).ask_version()
 
 
 def _adapted(scenarios: dict[str, Scenario], program: str | None) -> list[Scenario]:
@@ -170,7 +174,7 @@ def explore(
     """
     scenarios = _adapted(scenarios_of(names, everything), program) if names or everything else []
     setting = _Setting(_real_programs(scenarios, program), speed, jobs, dask)
-    known_names = dict.fromkeys(_read_known(known or out / KNOWN_FILE), "")
+    known_findings = dict(_read_known(known or out / KNOWN_FILE))
     if seconds is None and seeds is None:
         seconds, seeds = (REAL_SECONDS, None) if setting.programs else (None, SIMULATED_SEEDS)
     numbers = itertools.count(first) if seeds is None else range(first, first + seeds)
@@ -183,7 +187,7 @@ def explore(
         target = _examine(program, dask) if program else cases.Target()
         if faults is not None:
             target = target.limited_to([kind.strip() for kind in faults.split(",")])
-        known_names |= intended_findings(target.program)
+        known_findings |= look_up(target.program).known_findings
         subject = setting.check([cases.generate(target, first)])
         source = _generated(target, numbers)
         echo(f"{subject}: drawing from {', '.join(target.kinds)}", err=True)
@@ -194,7 +198,7 @@ def explore(
     files = FindingFiles()
 
     def is_new(name: str) -> bool:
-        return name not in known_names
+        return name not in known_findings
 
     def file_of(finding: Finding) -> Path | None:
         wanted = out / f"{library.file_name(finding.name)}{library.SUFFIX}"
@@ -205,7 +209,7 @@ def explore(
         try:
             follow(search, inf if seconds is None else seconds, file_of)
         finally:
-            _conclude(search, subject, file_of, known_names, as_json=as_json)
+            _conclude(search, subject, file_of, known_findings, as_json=as_json)
     if any(is_new(finding.name) for finding in search.findings):
         return 1
     doubtful = search.categories[Category.INCONCLUSIVE] + search.categories[Category.INVALID]
@@ -219,15 +223,14 @@ def _examine(program: str, dask: str | None) -> cases.Target:
         return executor.submit(cases.examine, program).result()
 
 
-def _read_known(file: Path) -> set[str]:
-    """A `#` begins a comment. Raises UsageError."""
+def _read_known(file: Path) -> KnownFindings:
+    """A missing file has no entries. Raises UsageError."""
     try:
-        lines = file.read_text(encoding="utf-8", errors="replace").splitlines()
+        return parse_known_findings(file.read_text(encoding="utf-8", errors="replace"))
     except FileNotFoundError:
-        return set()
+        return {}
     except OSError as error:
         raise click.UsageError(f"{file}: {error.strerror}") from None
-    return {line.partition("#")[0].strip() for line in lines}
 
 
 def _variations(scenarios: Sequence[Scenario], seeds: Iterable[int]) -> Source:
@@ -244,11 +247,11 @@ def _conclude(
     search: Search,
     subject: str,
     file_of: Callable[[Finding], Path | None],
-    reasons: Mapping[str, str],
+    reasons: KnownFindings,
     *,
     as_json: bool,
 ) -> None:
-    """Save the findings that have a file, and print all. `reasons` say why known findings are intended."""
+    """Save the findings that have a file, and print all."""
     new = [(finding, file, save(finding, file)) for finding in search.findings if (file := file_of(finding))]
     known = {finding.name: finding.hits for finding in search.findings if file_of(finding) is None}
     runs = text.count(search.categories.total(), "run")
@@ -264,7 +267,9 @@ def _conclude(
     for category, reason in search.doubts.items():
         echo(f"  first {category} run: {reason}")
     for name, hits in known.items():
-        echo(f"  known: {name}, in {hits} of {runs}" + (f"; intended: {reasons[name]}" if reasons[name] else ""))
+        echo(
+            f"  known: {name}, in {hits} of {runs}" + (f"; {text.printable(reasons[name])}" if reasons[name] else "")
+        )
     for family in dict.fromkeys(finding.family for finding, _, _ in new):
         for index, (finding, file, report) in enumerate(each for each in new if each[0].family == family):
             print_finding(finding, file, report, [f"{finding.hits} of {runs}"], is_variant=index > 0)

@@ -342,7 +342,7 @@ def _run_json(result: Result) -> dict[str, Any]:
         "size": result.scenario.cluster.size,
         "result": headline.conclusion.value,
         "reason": headline.reason,
-        "known_problem": headline.link,
+        "published_problem": headline.link,
         **error,
         "driver": result.history.source,
         "digest": result.digest,

@@ -21,7 +21,7 @@ from moot.lab.page.commentary import notes_on
 from moot.lab.page.logs import log_records
 from moot.lab.report.summary import Reported, command_lines, setup_of, summary
 from moot.lab.report.violation import locate
-from moot.lab.runs.headlines import format_tally, headline_of, known_problem
+from moot.lab.runs.headlines import format_tally, headline_of, published_problem
 from moot.lab.runs.library import run_names
 from moot.lab.runs.scenario_file import dump
 
@@ -257,7 +257,7 @@ def _cases(result: Result, replay: str) -> Iterator[Xml.Element]:
             yield _case(name, "skipped", f"not applicable: {verdict.summary}", [])
         elif verdict.outcome in INCONCLUSIVE or result.is_failure(expect, verdict):
             lines = [f"expected: {expect.verdict}", *_evidence(verdict), f"replay: {replay}"]
-            if problem := known_problem(result, expect, verdict):
+            if problem := published_problem(result, expect, verdict):
                 lines.append(f"similar symptom: {problem.link}")
             yield _case(name, "error" if verdict.outcome in INCONCLUSIVE else "failure", verdict.summary, lines)
         elif verdict.outcome is Outcome.VIOLATED:  # as pytest reports an expected failure

@@ -10,7 +10,7 @@ from moot.lab.language import operations as op
 from moot.lab.language.selectors import ALL
 from moot.lab.language.spec import Group
 from moot.lab.language.views import host_of
-from moot.lab.programs.own_commands import own_command
+from moot.lab.programs.catalog import own_command
 from moot.lab.world.world import World
 
 NAMES_MAX: Final = 10

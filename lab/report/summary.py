@@ -22,7 +22,8 @@ from moot.lab.language.spec import Group
 from moot.lab.language.views import host_of
 from moot.lab.language.walk import final_roster
 from moot.lab.page.logs import LogLine, mentions, shortened
-from moot.lab.programs.own_commands import MEMBERS, own_command
+from moot.lab.programs.catalog import own_command
+from moot.lab.programs.recipe.own_commands import MEMBERS
 from moot.lab.report.generated_files import excerpts
 from moot.lab.report.redaction import Redaction
 from moot.lab.report.steps import instruction, listed

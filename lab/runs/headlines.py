@@ -4,12 +4,13 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from moot.common.errors import ConfigError
 from moot.lab.checks.results import INCONCLUSIVE, Conclusion, Result
 from moot.lab.checks.standing import ABOUT_STEPS
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.language.scenario import Expect
-from moot.lab.programs.known_problems import known_problems
-from moot.lab.programs.problems import KnownProblem
+from moot.lab.programs.catalog import look_up
+from moot.lab.programs.published import PublishedProblem
 
 
 class Headline(NamedTuple):
@@ -42,7 +43,7 @@ def headline_of(result: Result) -> Headline:
     decisive = decisive or [pair for pair in result.verdicts if pair[1].outcome is Outcome.VIOLATED]
     # the link must belong to the violation that the headline describes
     for expect, verdict in decisive:
-        if problem := known_problem(result, expect, verdict):
+        if problem := published_problem(result, expect, verdict):
             return _violation(conclusion, expect, verdict, problem.symptom)._replace(link=problem.link)
     # a missed goal is usually the effect of another violation
     return _violation(conclusion, *min(decisive, key=lambda pair: pair[0].check == "reached"))
@@ -60,13 +61,17 @@ def format_tally(results: Iterable[Result]) -> str:
     return ", ".join(f"{count} {conclusion}" for conclusion, count in tally(results).items())
 
 
-def known_problem(result: Result, expect: Expect, verdict: Verdict) -> KnownProblem | None:
-    """The program's known problem that explains a verdict, if any."""
+def published_problem(result: Result, expect: Expect, verdict: Verdict) -> PublishedProblem | None:
+    """The published problem that explains a verdict, if any."""
     program, *others = result.scenario.cluster.programs
     if others or verdict.outcome is not Outcome.VIOLATED:  # in a mixed pool, any program may be at fault
         return None
     symptoms = {piece.symptom.name for piece in verdict.evidence if piece.symptom}
-    for problem in known_problems(program):
+    try:
+        problems = look_up(program).published_problems
+    except ConfigError:  # the recipe of a saved run may be gone
+        return None
+    for problem in problems:
         is_same_check = (problem.scenario, problem.check) == (result.scenario.name, expect.name)
         if is_same_check and (not problem.symptom or problem.symptom in symptoms):
             return problem

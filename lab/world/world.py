@@ -7,7 +7,7 @@ and the checkers apply those of a history, so both arrive at the same world. It 
   active, and which requests were sent. A fact is something that happened, never something that was only intended.
 - **Claims**: what each process reported, in its member list and in its values. A claim can be wrong.
 
-Two more modules use only the facts:
+Two more modules draw conclusions from the facts:
 
 - `epochs` divides the run at each disturbance. Nothing that the lab controls changes during an epoch, so each epoch
   has its awake members, its working links, and its majorities.

@@ -25,7 +25,6 @@ from moot.lab.processes.fork_server import Execute
 from moot.lab.processes.processes import Launch
 from moot.lab.programs.builds import build_of, checked_binary
 from moot.lab.programs.files import ClusterFiles
-from moot.lab.programs.problems import KnownProblem
 from moot.lab.programs.program import Report, Traits
 from moot.lab.programs.serf.group_file import SerfFile
 from moot.lab.programs.serf.rpc import POLL_INTERVAL, observe_events, observe_members, send_request
@@ -34,20 +33,6 @@ from moot.lab.programs.threads import in_thread
 RETRY_INTERVAL: Final = "1s"
 READY_POLL_INTERVAL: Final = 0.02
 """Seconds between attempts to connect to an agent that is starting."""
-PROBLEMS: Final = (
-    KnownProblem(
-        scenario="snapshot-in-outage",
-        check="convergence",
-        symptom="running-as-unlisted",
-        link="https://github.com/hashicorp/serf/issues/333",
-    ),
-    KnownProblem(
-        scenario="missed-return",
-        check="convergence",
-        symptom="running-as-leaving",
-        link="https://github.com/hashicorp/serf/issues/662",
-    ),
-)
 
 
 class SerfProgram:

@@ -360,7 +360,7 @@ def test_generated_cases_find_a_planted_bug_which_is_then_known(monkeypatch: pyt
     assert finding["size"]["operations"] <= 3
     assert Path(finding["report"]).exists()
     Path("findings/known.txt").write_text("".join(f"{name}  # reported\n" for name in findings))
-    assert "known: running-as-failed" in lab_prints(0, *options)
+    assert re.search("known: running-as-failed.*; reported", lab_prints(0, *options))
 
 
 @pytest.mark.slow

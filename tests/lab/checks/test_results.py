@@ -13,7 +13,7 @@ from moot.lab.history.history import History
 from moot.lab.history.records import Ended, Life, LifeEvent
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.scenario import Expect, Scenario
-from moot.lab.programs.known_problems import known_problems
+from moot.lab.programs.catalog import look_up
 from moot.lab.programs.recipe.file import built_in_recipes
 from moot.lab.report.report import write_report
 from moot.lab.runs import library
@@ -92,9 +92,9 @@ def test_only_the_problem_that_a_report_describes_gets_its_link(
 
 
 @pytest.mark.parametrize("program", ["serf", *built_in_recipes()])
-def test_known_problems_name_what_exists(program: str) -> None:
+def test_published_problems_name_what_exists(program: str) -> None:
     symptoms = {Symptom("", "", truth, claim).name for truth in Truth for claim in Claim}
-    for problem in known_problems(program):
+    for problem in look_up(program).published_problems:
         example = Path(__file__).parents[3] / "examples" / program / f"{problem.scenario}.toml"
         scenario = library.scenario(str(example) if example.exists() else problem.scenario)
         assert scenario.name == problem.scenario

@@ -1,11 +1,11 @@
-"""Published reports of a program's problems."""
+"""Published reports of a program's problems. They add a link to a failure, and never excuse it."""
 
 from typing import Annotated
 
 from msgspec import Meta, Struct
 
 
-class KnownProblem(Struct, frozen=True, kw_only=True):
+class PublishedProblem(Struct, frozen=True, kw_only=True):
     """`link` describes why a program violates `check` in `scenario`.
 
     `symptom` is a name such as `running-as-leaving`. It tells the problem from other violations of that checker.
