@@ -135,9 +135,10 @@ def load_command(name: str) -> click.Command:
 )
 @click.version_option(__version__, prog_name="moot", message="%(prog)s %(version)s")
 def cli() -> None:
-    """moot is a lab for gossip pools: groups of processes that agree on which of them are alive, have failed or
-    have left. With it you can run a cluster locally, experiment with join and force-leave, and chaos-test
-    membership: of moot, of Serf, Nomad and Consul, or of your own system.
+    """moot is a gossip agent in Python, with a lab around it. Its agents form a gossip pool: a group of processes
+    that keep track of which of them are alive, without a leader. They speak the protocols of HashiCorp's memberlist
+    and Serf, and serve Nomad's agent API over HTTP. The lab runs whole clusters on a laptop, and breaks them on
+    purpose.
 
     Start with `moot demo`, or with `moot cluster up --detach` and `moot members`.
     """

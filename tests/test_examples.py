@@ -21,30 +21,57 @@ DOCS = Path(__file__).parents[1] / "docs"
 EXAMPLE_SERVICE = DOCS.parent / "examples" / "leader"
 EXAMPLE = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ |```).*\n)*)", re.MULTILINE)
 FILE = re.compile(r"^```\w+\n# ([\w-]+\.\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-VARIABLE = re.compile(r"\b[0-9a-f]{8}\b|\d[\d.]*|…")
-OMITTED = (". .venv/bin/activate", "moot lab explore", "moot cluster up 3 --program nomad")
-"""The environment is already active, a search of a real program takes minutes, and Nomad has its own tests."""
-TOOL_TEST = "import nomad\ndef test_pool(): assert len(nomad.Nomad().agent.get_members()['Members']) == 3"
-"""A test for the README's `moot cluster run 3 -- pytest` to find."""
+VARIABLE = re.compile(r"\b[0-9a-f]{8,}\b|\d[\d.]*|…")
+OMITTED = ("moot lab explore", "moot cluster up 3 --program nomad")
+"""A search of a real program takes minutes, and Nomad has its own tests."""
+END_OF_COMMAND = "exit code of the command:"
+
+
+def pattern_for(line: str) -> str:
+    """Matches a line of documented output, whatever its numbers are."""
+    return ".+".join(map(re.escape, VARIABLE.split(" ".join(line.split()))))
+
+
+def exit_code_for(documented: str) -> int:
+    return 1 if re.search(r"^moot: |\), \w+: failed$|and 1 problem", documented, re.MULTILINE) else 0
 
 
 def run(script: str, documented: str) -> str:
     """Run a command, and repeat it until the pool has settled and it prints the first line that the page shows."""
-    pattern = ".+".join(map(re.escape, VARIABLE.split(" ".join(documented.partition("\n")[0].split()))))
-    expected_code = 1 if re.search(r"^moot: |\), \w+: failed$|and 1 problem", documented, re.MULTILINE) else 0
+    pattern = pattern_for(documented.partition("\n")[0])
     deadline = time.monotonic() + TIMEOUT
     while True:
         code, output = subprocess.getstatusoutput(script)
-        if code == expected_code and re.search(pattern, re.sub("[ \t]+", " ", output)):
+        if code == exit_code_for(documented) and re.search(pattern, re.sub("[ \t]+", " ", output)):
             return output
         assert time.monotonic() < deadline, f"{script}\nexit code {code}\n{output}"
         time.sleep(0.3)
 
 
+@pytest.mark.usefixtures("user_namespaces")
+def test_the_readme_works_when_it_is_pasted(tmp_path: Path) -> None:
+    """One shell runs each command once, in a private network. Its processes end with it."""
+    for tool in ("curl", "jq", "nomad"):
+        require_tool(tool, tool)
+    text = (DOCS.parent / "README.md").read_text()
+    for file, content in FILE.findall(text):
+        (tmp_path / file).write_text(content)
+    (tmp_path / ".venv").symlink_to(sys.prefix)
+    examples = EXAMPLE.findall(text)
+    script = [f"{require_tool('ip', 'iproute2')} link set lo up", "exec 2>&1"]
+    script += [f"{command}\necho {END_OF_COMMAND} $?" for command, _ in examples]
+    unshare = ["unshare", "--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"]
+    printed = subprocess.check_output([*unshare, "bash", "-c", "\n".join(script)], cwd=tmp_path, text=True)
+    results = re.findall(rf"(.*?){END_OF_COMMAND} (\d+)\n", printed, re.DOTALL)
+    for (command, documented), (output, code) in zip(examples, results, strict=True):
+        assert int(code) == exit_code_for(documented), f"{command}\n{output}"
+        for line in documented.splitlines():
+            assert re.search(pattern_for(line), re.sub("[ \t]+", " ", output)), f"{command}\n{output}"
+
+
 @pytest.mark.parametrize(
     "name",
     [
-        "../README",
         "guides/agent",
         "guides/cluster",
         "reference/configuration",
@@ -88,7 +115,6 @@ def follow_page(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
         text = text.replace(address, net.host())
     for file, content in FILE.findall(text):
         Path(file).write_text(content)
-    Path("test_tool.py").write_text(TOOL_TEST)
     assert EXAMPLE.search(text)
     exports, subnet = "", "127.77.0."
     jobs: list[subprocess.Popen[bytes]] = []
