@@ -4,6 +4,7 @@
 #   make test       run the fast tests, in about two minutes (PYTEST_ARGS)
 #   make test-all   also run those with the marker `slow`, in about fifteen minutes (PYTEST_ARGS)
 #   make test-like-macos  on Linux, test the code for macOS in an imitation of it (PYTEST_ARGS)
+#   make dist       build the sdist, and from it the wheel, in dist/, and check their metadata
 #   make lint       check style, layers and types
 #   make validate   check the workflow and the files for containers; needs actionlint, docker-compose and uv
 #   make lab        run all scenarios on real agents (LAB_ARGS)
@@ -69,6 +70,12 @@ test-all: env
 test-like-macos: env
 	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m tests.support.like_macos $(BIN)/python -m pytest -n 3 --dist loadfile \
 	    -m macos $(PYTEST_ARGS)
+
+dist: runtime
+	$(INSTALL) --constraint requirements.lock build==1.6.1 twine==7.0.0
+	rm -f dist/moot-*
+	$(BIN)/python -m build
+	$(BIN)/twine check --strict dist/moot-*
 
 lab: runtime
 	$(BIN)/moot lab run --all $(LAB_ARGS)

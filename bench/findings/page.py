@@ -119,10 +119,12 @@ def _section(finding: Finding, sightings: Sequence[Sighting]) -> str:
         [symptom.text, cell.scenario_link, cell.program, cell.share(runs), _published(symptom, cell)]
         for symptom, cell, runs in sightings
     ]
+    needs_checkout = ["Run this in a checkout of moot, which has the folder `examples`:"] if quickest.file else []
     return "\n\n".join(
         [
             f"## {finding.title}",
             finding.case,
+            *needs_checkout,
             f"```sh\nmoot {' '.join(quickest.arguments)}\n```",
             _table(["symptom", "scenario", "program", "runs", "similar symptom"], rows),
         ]

@@ -143,7 +143,8 @@ def _without_remarks(scenario: Scenario) -> Scenario:
 def _definition(program: Program) -> list[str]:
     """The texts in this repository that define a program's behaviour."""
     if program.name == "moot":  # its version number stays the same between releases
-        files = sorted(file for package in ("agent", "gossip") for file in (ROOT / package).rglob("*.py"))
+        packages = ("agent", "gossip", "src/moot/common")
+        files = sorted(file for package in packages for file in (ROOT / package).rglob("*.py"))
         return [file.read_text() for file in files]
     if program.recipe_file is None:
         return []

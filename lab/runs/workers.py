@@ -105,7 +105,7 @@ def _dask_client(address: str) -> Iterator[Any]:
     try:
         distributed: Any = importlib.import_module("distributed")
     except ImportError:
-        raise ConfigError("--dask needs an extra package: pip install 'moot[dask]'") from None
+        raise ConfigError("--dask needs Dask's package `distributed`: pip install distributed") from None
     try:
         client = distributed.Client(address, timeout=30, set_as_default=False)
     except (OSError, ValueError) as error:

@@ -95,7 +95,7 @@ class LocalCluster:
 
 def _require_anyio() -> None:
     if find_spec("anyio") is None:
-        raise ModuleNotFoundError("LocalCluster needs anyio: pip install 'moot[testing]'", name="anyio")
+        raise ModuleNotFoundError("LocalCluster needs anyio: pip install anyio", name="anyio")
 
 
 async def _shielded(function: Callable[[], T]) -> T:

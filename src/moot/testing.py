@@ -1,6 +1,6 @@
 """Run clusters of real or simulated agents in your own tests, and judge what happened with the lab's checkers.
 
-`LocalCluster` requires the `testing` extra. See docs/guides/testing.md for examples.
+`LocalCluster` requires anyio. See docs/guides/testing.md for examples.
 """
 
 from moot.common.errors import ConfigError, MootError

@@ -81,7 +81,7 @@ async def test_the_traceback_ends_at_the_line_of_the_test(three: BlockingCluster
 def test_only_the_async_cluster_needs_anyio() -> None:
     code = "import sys; sys.modules['anyio'] = None; import moot.testing; moot.testing.LocalCluster()"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
-    assert "ModuleNotFoundError: LocalCluster needs anyio: pip install 'moot[testing]'" in done.stderr
+    assert "ModuleNotFoundError: LocalCluster needs anyio: pip install anyio" in done.stderr
 
 
 @pytest.mark.parametrize(
