@@ -1,14 +1,10 @@
 """Runs many simulations in parallel, on local cores or on Dask workers."""
 
 import importlib
-import multiprocessing
-import os
-import signal
 import sys
-import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
-from concurrent.futures import BrokenExecutor, Executor, Future, ProcessPoolExecutor
+from concurrent.futures import BrokenExecutor, Executor, Future
 from contextlib import contextmanager
 from math import ceil
 from typing import Any, Final, TypeVar
@@ -17,7 +13,7 @@ import click
 
 from moot.common.durations import go_duration
 from moot.common.errors import ConfigError, MootError
-from moot.lab.processes.orphans import die_with
+from moot.lab.runs.process_pool import process_pool
 
 R = TypeVar("R")
 PROGRESS_INTERVAL: Final = 10.0
@@ -38,24 +34,11 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
     elif jobs == 1:
         yield _InThisProcess()
     else:
-        # forking is unsafe, because this process may have threads
-        context = multiprocessing.get_context("spawn")
-        pool = ProcessPoolExecutor(jobs, mp_context=context, initializer=die_with, initargs=(os.getpid(),))
-        with _quiet_threads(), pool as executor:
-            try:
-                # start the workers with SIGINT blocked, so that Ctrl-C interrupts only this process
-                mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
-                for _ in range(jobs):
-                    executor.submit(os.getpid)
-                signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        try:
+            with process_pool(jobs) as executor:
                 yield executor
-                executor.shutdown(cancel_futures=True)  # a search that stops early leaves calls in the queue
-            except BaseException as error:  # this includes Ctrl-C
-                for worker in multiprocessing.active_children():
-                    worker.terminate()
-                if isinstance(error, BrokenExecutor):
-                    raise MootError("a worker process died; if memory ran out, try fewer --jobs") from None
-                raise
+        except BrokenExecutor:
+            raise MootError("a worker process died; if memory ran out, try fewer --jobs") from None
 
 
 def with_progress(results: Iterator[R], total: int, title: str) -> Iterator[R]:
@@ -115,14 +98,3 @@ def _dask_client(address: str) -> Iterator[Any]:
             yield client
         except distributed.KilledWorker as error:
             raise MootError(f"Dask abandoned a run that killed several workers: {error}") from None
-
-
-@contextmanager
-def _quiet_threads() -> Iterator[None]:
-    """Silence uncaught errors in threads. The executor's thread raises one if workers exit during cancellation."""
-    before = threading.excepthook
-    threading.excepthook = lambda _: None
-    try:
-        yield
-    finally:
-        threading.excepthook = before

@@ -1,0 +1,33 @@
+"""A worker process returns its result or its error, and its death never leaves the caller waiting."""
+
+import os
+import struct
+from multiprocessing.connection import Connection
+from unittest.mock import patch
+
+import pytest
+
+from moot.common.errors import MootError
+from moot.lab.runs.workers import workers
+
+pytestmark = pytest.mark.slow
+
+
+def die_while_sending_the_result() -> None:
+    def send_a_part(connection: Connection, message: bytes) -> None:
+        os.write(connection.fileno(), struct.pack("!i", len(message)) + message[:1])
+        os._exit(1)
+
+    patch.object(Connection, "_send_bytes", send_a_part).start()
+
+
+def test_results_and_errors_reach_the_caller() -> None:
+    with workers(2) as executor:
+        with pytest.raises(ValueError, match="invalid literal"):
+            executor.submit(int, "x").result()
+        assert list(executor.map(int, "12345")) == [1, 2, 3, 4, 5]
+
+
+def test_a_worker_can_die_in_the_middle_of_a_result() -> None:
+    with pytest.raises(MootError, match="a worker process died"), workers(2) as executor:
+        executor.submit(die_while_sending_the_result).result()
