@@ -1,7 +1,7 @@
 """An agent's host has its own IPC objects and `files`, one address, and one link that leads to the switch.
 
 The link is a pair of virtual Ethernet devices. Programs use `eth0`, and the switch reads and writes the other end,
-`wire`. All hosts have the same hardware address and no ARP, so the switch needs to look only at IP packets.
+`switch.wire`. All hosts have the same hardware address and no ARP, so the switch needs to look only at IP packets.
 """
 
 import errno

@@ -2,11 +2,9 @@
 
 import json
 import ssl
-import string
 from collections.abc import Mapping
 from urllib.parse import quote
 
-import h11
 import trio
 from msgspec.structs import replace
 
@@ -17,7 +15,7 @@ from moot.lab.network.commands import OUTPUT_MAX
 from moot.lab.network.network import Network
 from moot.lab.processes.fork_server import Execute
 from moot.lab.processes.secrets import Secrets
-from moot.lab.programs.recipe.connection import Connection, Request
+from moot.lab.programs.recipe.connection import Connection, InvalidHttp, Request
 from moot.lab.programs.recipe.model import Action, Recipe
 from moot.lab.programs.recipe.output import excerpt
 from moot.lab.programs.recipe.variables import TOKEN_VARIABLES, Variables, fill, fill_json, fill_words
@@ -93,7 +91,7 @@ class Caller:
                     return await self._send(self._request)
                 async with await self._network.connect(self._agent, self._port):
                     return b""
-        except (OSError, trio.BrokenResourceError) as error:
+        except (OSError, trio.BrokenResourceError, InvalidHttp) as error:
             raise ActionFailed(f"{self.description} failed: {error.__cause__ or error}") from None
         raise ActionFailed(f"{self.description} did not finish within {timeout:g} s")
 
@@ -119,12 +117,6 @@ class Caller:
         connection = self._connection
         try:
             status, body = await connection.send(request)
-        except h11.LocalProtocolError as error:  # its message can quote a header with a secret
-            problem = self._secrets.hide(str(error))
-            raise ActionFailed(f"{self.description} is not a valid HTTP request: {problem}") from None
-        except h11.RemoteProtocolError as error:
-            problem = self.excerpt(str(error).encode())
-            raise ActionFailed(f"{self.description} got no valid HTTP response: {problem}") from None
         finally:
             if not connection.is_reusable:
                 self.close()
@@ -154,5 +146,4 @@ def _request_for(action: Action, address: str, variables: Variables) -> Request:
     if body or method != "GET":
         headers["Content-Length"] = str(len(body))
     headers |= {name.title(): " ".join(fill(text, variables).split()) for name, text in action.headers.items()}
-    target = quote(fill(path, quoted), safe=string.punctuation)  # the recipe's own text need not be ASCII
-    return Request(method, target, headers, body)
+    return Request(method, fill(path, quoted), headers, body)

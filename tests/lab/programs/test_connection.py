@@ -1,10 +1,9 @@
 """A recipe's requests accept each way to end a response, and never take a part of one for the whole."""
 
-import h11
 import pytest
 import trio
 
-from moot.lab.programs.recipe.connection import Connection, Request
+from moot.lab.programs.recipe.connection import Connection, InvalidHttp, Request
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]"
 
@@ -36,7 +35,17 @@ async def test_a_complete_response_is_read(response: bytes, closes: bool, is_reu
     assert await answered_with(response, closes=closes) == (b"[]", is_reusable)
 
 
-@pytest.mark.parametrize("response", [b"", OK[:20], OK[:-1], b"-ERR unknown command\r\n"])
-async def test_anything_else_is_an_error(response: bytes) -> None:
-    with pytest.raises(h11.RemoteProtocolError):
-        await answered_with(response, closes=True)
+@pytest.mark.parametrize(
+    ("response", "closes"),
+    [
+        (b"", True),
+        (OK[:20], True),
+        (OK[:-1], True),
+        (b"-ERR secret\r\n", False),
+        (b"HTTP/1.1 200 OK\r\nsecret\r\n\r\n", False),
+    ],
+)
+async def test_anything_else_is_an_error_that_quotes_nothing(response: bytes, closes: bool) -> None:
+    with pytest.raises(InvalidHttp) as caught:
+        await answered_with(response, closes=closes)
+    assert "secret" not in str(caught.value)
