@@ -9,7 +9,7 @@ from bench.findings.runner import summary_of
 from bench.findings.symptoms import FINDINGS, SYMPTOMS, Finding, Symptom
 from moot.lab.checks.results import Conclusion, Result
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.programs.known_problems import known_problems
+from moot.lab.programs.catalog import look_up
 from moot.lab.runs import library
 
 INTRODUCTION: Final = """\
@@ -119,10 +119,12 @@ def _section(finding: Finding, sightings: Sequence[Sighting]) -> str:
         [symptom.text, cell.scenario_link, cell.program, cell.share(runs), _published(symptom, cell)]
         for symptom, cell, runs in sightings
     ]
+    needs_checkout = ["Run this in a checkout of moot, which has the folder `examples`:"] if quickest.file else []
     return "\n\n".join(
         [
             f"## {finding.title}",
             finding.case,
+            *needs_checkout,
             f"```sh\nmoot {' '.join(quickest.arguments)}\n```",
             _table(["symptom", "scenario", "program", "runs", "similar symptom"], rows),
         ]
@@ -132,7 +134,7 @@ def _section(finding: Finding, sightings: Sequence[Sighting]) -> str:
 def _published(symptom: Symptom, cell: Cell) -> str:
     return ", ".join(
         _issue_link(problem.link)
-        for problem in known_problems(cell.job.program.name)
+        for problem in look_up(cell.job.program.name).published_problems
         if (problem.scenario, problem.check) == (symptom.scenario, symptom.check)
     )
 
