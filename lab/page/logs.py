@@ -28,6 +28,10 @@ KINDS_MAX: Final = 2000
 NAMES_MAX: Final = 3
 SAME_TIME: Final = 1.0
 """Equal lines of several agents are shown as one if they are at most this many seconds apart."""
+NEARBY: Final = 3.0
+"""Lines within this many seconds belong to a moment. Views are polled, and some logs have only whole seconds."""
+NEARBY_MAX: Final = 10
+"""How many lines are quoted on each side of a moment."""
 STAMP_WITHIN: Final = 80
 """A time that comes after this many characters is part of the message."""
 CUT: Final = " ..."
@@ -88,6 +92,13 @@ def mentions(history: History, logs: Mapping[str, Path], evidence: Evidence | No
     changes = _changes_of(history, subject)
     nearest = sorted(alike.values(), key=lambda lines: _distance(min(lines).at, changes))[:MENTIONS_MAX]
     return sorted(map(_merged, nearest))
+
+
+def lines_around(moment: float, agent: str, path: Path, began: float) -> list[LogLine]:
+    """The lines that an agent wrote just before and after a moment, whichever members they name."""
+    lines = [line for line in _read(agent, path, began) if line.has_stamp and abs(line.at - moment) <= NEARBY]
+    middle = bisect(lines, moment, key=lambda line: line.at)
+    return lines[max(0, middle - NEARBY_MAX) : middle + NEARBY_MAX]
 
 
 def _read(agent: str, path: Path, began: float) -> Iterator[LogLine]:

@@ -20,7 +20,6 @@ from moot.lab.page.bundle import one_file
 from moot.lab.page.commentary import notes_on
 from moot.lab.page.logs import log_records
 from moot.lab.report.summary import Reported, command_lines, setup_of, summary
-from moot.lab.report.violation import locate
 from moot.lab.runs.headlines import format_tally, headline_of, known_problem
 from moot.lab.runs.library import run_names
 from moot.lab.runs.scenario_file import dump
@@ -98,7 +97,7 @@ def _lines(run: Reported) -> list[str]:
         "summary": headline.conclusion.capitalize(),
         "details": printable(headline.reason),
         "link": headline.link,
-        "violation": locate(headline.evidence, result.history)._asdict() if headline.evidence else None,
+        "violation": run.violation._asdict() if run.violation else None,
     }
     mentions = [line._asdict() | {"text": run.redaction.hide(line.text)} for line in run.mentions]
     additions = {"headline": shown, "mentions": mentions}

@@ -17,15 +17,18 @@ from moot.lab.history.history import History
 from moot.lab.history.records import Command, Life, LifeEvent, Seen
 from moot.lab.history.symptoms import Claim
 from moot.lab.language.keys import without_key
+from moot.lab.language.operations import LinkOperation, Partition
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.spec import Group
 from moot.lab.language.views import host_of
 from moot.lab.language.walk import final_roster
-from moot.lab.page.logs import LogLine, mentions, shortened
+from moot.lab.page.logs import LogLine, lines_around, mentions, shortened
 from moot.lab.programs.own_commands import MEMBERS, own_command
 from moot.lab.report.generated_files import excerpts
 from moot.lab.report.redaction import Redaction
+from moot.lab.report.status_codes import status_legend
 from moot.lab.report.steps import instruction, listed
+from moot.lab.report.violation import Violation, locate
 from moot.lab.report.wrong_view import WrongView, role_of
 from moot.lab.runs.headlines import format_tally, headline_of
 from moot.lab.world.world import World
@@ -39,24 +42,43 @@ TEXT_MAX: Final = 1000
 TITLE_MAX: Final = 160
 FILE_LINES_MAX: Final = 100
 _CODE_OR_MARKUP: Final = re.compile(r"(?P<code>(?<!`)`[^`]+`(?!`))|[\\`*\[\]<>&|~]|(?<![^\W_])_|_(?![^\W_])|^#")
+_OWN_HOSTS: Final = (
+    "Give each member a host, container or network namespace of its own, and use its address in place of any "
+    "loopback address below. On a shared host, connections can leave from another address, such as 127.0.0.1, "
+    "and so escape the network faults."
+)
 _VIOLATIONS: Final = (Conclusion.FAILED, Conclusion.VIOLATED_AS_EXPECTED)
 
 
 class Reported(NamedTuple):
-    """A run in a report. `replay` repeats it in the report's folder, and `mentions` are as from `logs.mentions`."""
+    """A run in a report. `replay` repeats it in the report's folder, and `mentions` are as from `logs.mentions`.
+
+    `observer_log` is what the observer of a wrong entry logged when that entry went wrong.
+    """
 
     result: Result
     replay: str
-    mentions: Sequence[LogLine]
+    violation: Violation | None
     redaction: Redaction
+    mentions: Sequence[LogLine] = ()
+    observer_log: Sequence[LogLine] = ()
 
     @classmethod
     def of(cls, result: Result, replay: str) -> "Reported":
+        evidence = headline_of(result).evidence
+        violation = locate(evidence, result.history) if evidence else None
         try:
             redaction = Redaction(result.scenario)
         except ConfigError:  # a recipe is gone, so its secrets could not be found in the logs
-            return cls(result, replay, [], Redaction())
-        return cls(result, replay, mentions(result.history, result.logs, headline_of(result).evidence), redaction)
+            return cls(result, replay, violation, Redaction())
+        mentioned = mentions(result.history, result.logs, evidence)
+        return cls(result, replay, violation, redaction, mentioned, _observer_log(result, violation))
+
+
+def _observer_log(result: Result, violation: Violation | None) -> list[LogLine]:
+    if violation is None or not violation.is_view or (observer := violation.members[0]) not in result.logs:
+        return []
+    return lines_around(violation.since, observer, result.logs[observer], result.history.began)
 
 
 def setup_of(history: History) -> list[tuple[str, str]]:
@@ -174,6 +196,8 @@ class _BugReport:
         yield "\n".join(f"- {self._prose(f'{label}: {value}')}" for label, value in self._facts(frequency))
         if self._world.latest:
             yield "## Steps"
+            if any(isinstance(fault, LinkOperation | Partition) for _, fault in self._world.faults):
+                yield _OWN_HOSTS
             yield "\n".join(f"{number}. {self._prose(step)}" for number, step in enumerate(self._steps(), start=1))
         yield "## Result"
         yield from self._result()
@@ -230,7 +254,9 @@ class _BugReport:
         if (view := self._wrong_view) is not None:
             observer = view.symptom.observer
             request = own_command(self._groups[observer], MEMBERS, {}) if observer in self._groups else ""
-            yield f"At {view.at:.1f} s: Ask {observer} for its members" + (f": `{request}`." if request else ".")
+            ask = "Ask every member for its member list" + (f": `{request}`" if request else "")
+            legend = status_legend(self._groups[observer]) if request else ""
+            yield f"At {view.at:.1f} s: {ask}. Any of the lists can be the wrong one. {legend}"
 
     def _result(self) -> Iterator[str]:
         if (view := self._wrong_view) is None:
@@ -242,10 +268,22 @@ class _BugReport:
             yield self._prose(f"{when}, {view.sentence}. {view.outcome}")
             heading, *rows = ([self._prose(cell) for cell in row] for row in view.table())
             yield "\n".join(f"| {' | '.join(row)} |" for row in (heading, ["---"] * len(heading), *rows))
+            yield from self._onset(view.symptom.observer)
         exits = [(life, life.output.lines) for life in self._history.of(Life) if life.output]
         for life, lines in exits[:EXITS_MAX]:
             yield self._prose(f"From the log of {life.agent}, which exited at {life.at:.1f} s:")
             yield self._block(lines)
+
+    def _onset(self, observer: str) -> Iterator[str]:
+        """When the observer's entry went wrong, and what it logged then."""
+        if self._run.violation is None:
+            return
+        when = f"The entry went wrong at {self._run.violation.since:.1f} s."
+        if lines := self._run.observer_log:
+            yield self._prose(f"{when} Around that time, {observer} logged:")
+            yield self._block(f"{line.at:6.1f} s  {line.text}" for line in lines)
+        else:
+            yield when
 
     def _events(self) -> list[str]:
         """The changes of view and the log lines that led up to the evidence, among the numbers of the steps."""

@@ -1,12 +1,16 @@
 """The place of a run's violation in its report: when it happened, and between which members."""
 
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.history import History
-from moot.lab.history.records import FaultBegan, FaultEnded, Life, Seen
-from moot.lab.history.symptoms import Claim, Symptom
+from moot.lab.history.records import Command, Life, Seen
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.operations import Prune
 from moot.lab.language.views import Status
+from moot.lab.world.epochs import Epoch, Epochs
+from moot.lab.world.world import World
 
 _VIEW_CLAIMS: Final = frozenset({*map(Claim.of, Status), Claim.SUSPECT, Claim.OLD_ADDRESS, Claim.WRONG_ADDRESS})
 
@@ -14,8 +18,8 @@ _VIEW_CLAIMS: Final = frozenset({*map(Claim.of, Status), Claim.SUSPECT, Claim.OL
 class Violation(NamedTuple):
     """The checker found the violation at time `at`. `members` are the names in its symptom, with the observer first.
 
-    If a view is wrong, `since` and `until` enclose the period in which neither that view, nor the two members'
-    processes, nor the faults changed. Otherwise both equal `at`.
+    If an entry is wrong, it went wrong at `since`. From then to `until`, nothing changed in that entry, in the two
+    members' processes, or in whether they can reach each other. For other violations, both times equal `at`.
     """
 
     at: float
@@ -51,6 +55,18 @@ def _changes(history: History, symptom: Symptom) -> list[float]:
                 last_view = view
             case Life() if record.agent in members:
                 times.append(record.at)
-            case FaultBegan() | FaultEnded():
-                times.append(record.at)
+            case Command(operation=Prune(member), error="") if (
+                symptom.truth is Truth.PRUNED and symptom.subject in member
+            ):
+                times.append(record.began)
+    for before, after in pairwise(Epochs(World.of(history))):
+        if _is_reachable(before, symptom) != _is_reachable(after, symptom):
+            times.append(after.began)
     return times
+
+
+def _is_reachable(epoch: Epoch, symptom: Symptom) -> bool:
+    observer = symptom.observer
+    if observer not in epoch.awake:
+        return False
+    return symptom.subject in epoch.links.connected_to([observer], epoch.awake & epoch.pool_of(observer))

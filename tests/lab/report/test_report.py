@@ -5,6 +5,7 @@ from pathlib import Path
 from random import Random
 from xml.etree import ElementTree as Xml
 
+import pytest
 from click.testing import CliRunner
 from msgspec.structs import replace
 
@@ -12,7 +13,7 @@ from moot.cli.main import cli
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Crash, Result
 from moot.lab.history.history import History
-from moot.lab.history.records import Ended, EventSent, Life
+from moot.lab.history.records import Ended, EventSent, Life, Record
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.spec import build_spec
 from moot.lab.report.report import write_report
@@ -68,6 +69,7 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     write_report([with_logs(result, tmp_path, a=both + secrets + others, b=both)], tmp_path)
     text = (tmp_path / "summary.md").read_text()
     assert text.startswith("# moot 1.2.3: a server sees a dead server as alive\n")
+    assert "At 40.0 s: Ask every member for its member list" in text
     assert "- OS: Plan 9\n" in text
     assert "| Member | Wrong: the list of b | Right: the list of a |\n" in text
     assert "| c (server) | alive (wrong) | failed |\n" in text
@@ -112,6 +114,38 @@ def test_the_summary_says_when_the_wrong_view_began(tmp_path: Path) -> None:
     write_report([ran(run, Expect(check="convergence", bounds={"within": 30.0}))], tmp_path)
     lines = re.findall(r"1[2-9]\.0 s  (a .*)", (tmp_path / "summary.md").read_text())
     assert lines == ["a sees c as failed", "a sees c as leaving"]
+
+
+@pytest.mark.parametrize(
+    ("operation", "needs_hosts"), [("partition c", True), ("loss 1% c", True), ("slow c 1ms", False)]
+)
+def test_network_faults_need_a_host_for_each_member(tmp_path: Path, operation: str, needs_hosts: bool) -> None:
+    run = history(fault(2, 4, operation), crash(10, "c"))
+    write_report([ran(run, Expect(check="detection", bounds={"within": 30.0}))], tmp_path)
+    assert ("network namespace of its own" in (tmp_path / "summary.md").read_text()) == needs_hosts
+
+
+@pytest.mark.parametrize(
+    ("records", "check", "since"),
+    [
+        ([*fault(5, 15, "cut c"), saw(12, "a", "c", "failed")], "convergence", 15),
+        ([saw(12, "a", "c", "leaving"), *fault(20, 25, "delay 1ms b")], "convergence", 12),
+        ([crash(10, "c"), saw(12, "a", "c", "failed"), saw(12, "b", "c", "failed"), prune(20, "c")], "zombie", 20),
+    ],
+)
+def test_an_entry_goes_wrong_when_it_or_the_truth_changes(
+    tmp_path: Path, records: list[Record], check: str, since: int
+) -> None:
+    write_report([ran(history(records), Expect(check=check, bounds={"within": 30.0}))], tmp_path)
+    assert f"The entry went wrong at {since}.0 s." in (tmp_path / "summary.md").read_text()
+
+
+def test_the_summary_quotes_the_observer_s_log_from_when_its_entry_went_wrong(tmp_path: Path) -> None:
+    lines = {2: "too early", 9: "login with pwd=hunter22", 11: "timeout", 40: "at the deadline"}
+    log = "".join(f"1970-01-01T00:00:{at:02}Z {line}\n" for at, line in lines.items())
+    write_report([with_logs(violated(), tmp_path, a="1970-01-01T00:00:10Z a bystander", b=log)], tmp_path)
+    quote = "b logged:\n\n       9.0 s  login with pwd=***\n      11.0 s  timeout\n\n"
+    assert quote in (tmp_path / "summary.md").read_text()
 
 
 def test_a_log_line_is_not_given_to_another_member_or_time(tmp_path: Path) -> None:

@@ -6,6 +6,7 @@ from moot.lab.history.records import GeneratedFile, Life, LifeEvent
 from moot.lab.language.spec import Group
 from moot.lab.language.syntax import parse_operation
 from moot.lab.report.generated_files import excerpts
+from moot.lab.report.status_codes import status_legend
 from moot.lab.report.steps import instruction
 from moot.lab.world.world import World
 from tests.support.runs import history
@@ -27,6 +28,11 @@ from tests.support.runs import history
 def test_a_step_is_a_sentence_with_the_program_s_own_command(program: str, operation: str, words: str) -> None:
     groups = dict.fromkeys("abc", Group(name="ring", program=program))
     assert instruction(parse_operation(operation), World.of(history()), groups) == words
+
+
+def test_status_codes_are_explained() -> None:
+    assert "`1` means alive, `2` means leaving" in status_legend(Group(name="ring", program="consul"))
+    assert status_legend(Group(name="ring", program="serf")) == ""
 
 
 def test_a_file_is_shown_once_for_the_members_with_the_same_settings() -> None:
