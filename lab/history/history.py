@@ -14,6 +14,7 @@ page neither parses nor formats operations. It is ignored when a file is read.
 """
 
 import json
+import re
 from collections.abc import Iterable, Iterator
 from hashlib import blake2b
 from typing import Annotated, Final, Literal, TypeAlias, TypeVar
@@ -38,8 +39,6 @@ from moot.lab.language.selectors import Selector, format_selector
 from moot.lab.language.syntax import format_operation
 
 FORMAT: Final = 3
-_LONG_LIST: Final = 3
-"""The live page abbreviates lists with at least this many names."""
 Source: TypeAlias = Literal["simulator", "processes"]
 R = TypeVar("R", bound=Record)
 
@@ -104,8 +103,8 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
 class Display(Struct, omit_defaults=True):
     """An operation or goal as the live page shows it.
 
-    `parts` is `text` in pieces, in which each long list of names is a tuple, so that the page can abbreviate it. It
-    is empty if there is no such list. `names` are the agents that an operation mentions, `undo` is the text of its
+    If an operation mentions several agents, `parts` is `text` in pieces, in which each list of names is a tuple, so
+    that the page can abbreviate it. `names` are the agents that an operation mentions, `undo` is the text of its
     inverse, and `reply` is its result. `changes_processes` says whether it can start, pause, resume or end agents.
     """
 
@@ -133,13 +132,16 @@ def _display(record: Record) -> Display | None:
 
 
 def _parts(operation: Operation) -> list[str | Selector]:
+    if len(names_in(operation)) <= 1:
+        return []
     parts: list[str | Selector] = []
     rest = format_operation(operation)
     for selector in selectors_in(operation):
-        if len(selector) >= _LONG_LIST:
-            before, _, rest = rest.partition(format_selector(selector))
-            parts += [before, selector]
-    return [*parts, rest] if parts else []
+        # A short name can also be a part of another word, such as the verb.
+        if found := re.search(rf"(?<=[ >]){re.escape(format_selector(selector))}(?![^ <>])", rest):
+            parts += [rest[: found.start()], selector]
+            rest = rest[found.end() :]
+    return [*parts, rest]
 
 
 def encode_record(record: Record) -> str:

@@ -56,6 +56,7 @@ class Page {
       error: "",
       details: {},
       log: null,
+      logFilter: "",
     });
     this.connected = true;
     document.title = `${header.scenario || "A pool"} · moot`;
@@ -215,7 +216,7 @@ class Page {
     this.selected = this.violation.members;
     this.showTab(firstTab(this));
     this.player.toEnd();
-    this.seek(this.violation.at);
+    this.seek(this.violation.since);
   }
 
   sortByGroup() {

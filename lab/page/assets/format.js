@@ -1,6 +1,7 @@
 // Formatting of times and names.
 
 const INVISIBLE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu; // control characters, and those that reorder or hide text
+const NAMES_MAX = 8; // in the text of an operation
 
 // Text from the network, with invisible characters escaped as on the command line.
 export function printable(text) {
@@ -85,13 +86,12 @@ export function ranges(model, members) {
   return runs.map(([first, last]) => (first === last ? first : `${first}-${last}`)).join();
 }
 
-// A list of names as ranges of numbers, if all of them are known.
-function shortList(model, names) {
+// The text of a record's operation. Several members are given by number if their names end in it, as in a verdict
+// (see `World.name_of`), or if they are too many to name.
+export function shortText(model, { text, parts = [text], names = [] }) {
   const agents = model.named(names);
-  return agents.length === names.length ? ranges(model, agents) : names.join();
-}
-
-// The text of a record's operation, with long lists of names as ranges.
-export function shortText(model, { text, parts = [text] }) {
-  return printable(parts.map((part) => (Array.isArray(part) ? shortList(model, part) : part)).join(""));
+  const isNumbered = (agent) => model.names[agent].endsWith(`-${model.agents.indexOf(agent) + 1}`);
+  const byNumber = agents.length === names.length && (agents.length > NAMES_MAX || agents.every(isNumbered));
+  if (!byNumber) return printable(text);
+  return printable(parts.map((part) => (Array.isArray(part) ? ranges(model, model.named(part)) : part)).join(""));
 }

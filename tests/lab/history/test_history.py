@@ -108,12 +108,13 @@ def test_keys_are_recorded_as_hashes_and_only_when_they_change() -> None:
 @pytest.mark.parametrize(
     ("text", "parts"),
     [
-        ("kill a,b", None),
-        ("partition a,b,c d e,f,g", ["partition ", ["a", "b", "c"], " d ", ["e", "f", "g"], ""]),
+        ("kill a", None),
+        ("cut c<>t", ["cut ", ["c"], "<>", ["t"], ""]),
+        ("partition a,b,c d e,f,g", ["partition ", ["a", "b", "c"], " ", ["d"], " ", ["e", "f", "g"], ""]),
         ("loss 5% a,b,c>a,b,c udp", ["loss 5% ", ["a", "b", "c"], ">", ["a", "b", "c"], " udp"]),
     ],
 )
-def test_long_lists_of_names_are_separate_parts_for_the_page(text: str, parts: list[object] | None) -> None:
+def test_lists_of_names_are_separate_parts_for_the_page(text: str, parts: list[object] | None) -> None:
     display = json.loads(encode_record(Command(1.0, parse_operation(text))))["display"]
     assert display["text"] == text
     assert display.get("parts") == parts

@@ -11,7 +11,7 @@ from moot.http.client.nomad import Member
 from moot.http.situations import DESCRIPTIONS, Situation
 from moot.lab.history.coverage import Coverage, Observable
 from moot.lab.history.history import History
-from moot.lab.history.records import Command, FaultBegan, Life, LifeEvent, Record, Refuted, Seen, Value
+from moot.lab.history.records import Command, FaultBegan, Life, LifeEvent, Overload, Record, Refuted, Seen, Value
 from moot.lab.language.operations import Fault, Responded
 from moot.lab.language.scenario import Expect
 from moot.lab.language.syntax import parse_operation
@@ -19,9 +19,10 @@ from moot.lab.language.views import Status
 from moot.lab.page.bundle import asset_files
 from moot.lab.report.report import write_report
 from moot.lab.runs import library, simulated
+from moot.lab.world.world import World
 from tests.cli.responses import event
 from tests.lab.page.pages import ERROR_EVENTS, recorded, shows, text, until
-from tests.lab.report.test_report import violated, with_logs
+from tests.lab.report.test_report import ran, violated, with_logs
 from tests.support.chromium import Chromium
 from tests.support.runs import POLLED, covered, crash, fault, history, life, saw
 
@@ -83,7 +84,7 @@ async def test_the_verdict_is_the_headline_even_if_the_members_agree(browser: Ch
     assert "✓" not in header
 
 
-async def test_a_report_opens_at_the_violation(browser: Chromium, tmp_path: Path) -> None:
+async def test_a_report_opens_where_the_entry_went_wrong(browser: Chromium, tmp_path: Path) -> None:
     result = violated()
     records = [
         replace(record, role="client" if record.agent == "c" else "server") if isinstance(record, Life) else record
@@ -93,7 +94,7 @@ async def test_a_report_opens_at_the_violation(browser: Chromium, tmp_path: Path
     panes = "return [...document.querySelectorAll('main > section')].filter((s) => s.offsetHeight).map((s) => s.id)"
     await browser.open(write_report([result], tmp_path).as_uri())
     await shows(browser, "#cell", "✗ b sees c as alive.")
-    assert await browser.run("return [page.now, page.selected]") == [40, [1, 2]]
+    assert await browser.run("return [page.now, page.selected]") == [10, [1, 2]]
     assert await browser.run("return [page.violation.since, page.violation.at]") == [10, 40]
     assert await browser.run("return page.matrix.grid.names") == ["a (server)", "b (server)", "c (client)"]
     assert await browser.run(panes) == ["tools", "views", "time"]
@@ -135,7 +136,7 @@ async def test_commands_are_shown_with_their_effects(browser: Chromium, tmp_path
         names=NAMES,
     )
     async with recorded(browser, tmp_path, run=run):
-        await shows(browser, ".faults", "loss 7% 1-2,4>c")
+        await shows(browser, ".faults", "loss 7% a,b,d>c")
         news = await text(browser, "#news")
         assert "kill 7,8,9 there is no member 7" in news
         assert "0 responses: no member handles this query" in news
@@ -225,16 +226,46 @@ async def test_no_force_leave_is_advised_for_a_client_with_heartbeats(browser: C
 
 
 @pytest.mark.slow
-async def test_log_lines_follow_the_cursor_and_appear_in_the_story(browser: Chromium, tmp_path: Path) -> None:
+async def test_log_lines_follow_the_cursor_and_the_filter_and_appear_in_the_story(
+    browser: Chromium, tmp_path: Path
+) -> None:
     log = "1970-01-01T00:00:21Z <img src=x> removing c\nno time\n1970-01-01T00:00:25Z compacting\n"
+    await browser.size(1440, 900)
     await browser.open(write_report([with_logs(violated(), tmp_path, a=log)], tmp_path).as_uri())
     await until(browser, "page.state")
-    await browser.run("page.select(null); page.showTab('logs')")
+    await browser.run("page.select(null)")
     await shows(browser, "#logs", "compacting")
     assert await text(browser, ".mention") == "0:21.0 a <img src=x> removing c"
     await browser.run("page.seek(22)")
     await shows(browser, "#logs h2", "0:22")
-    assert await text(browser, "#logs ol") == "a no time 0:21.0 a <img src=x> removing c"
+    assert await text(browser, "#logs ol") == "0:25.0 a compacting a no time 0:21.0 a <img src=x> removing c"
+    assert await text(browser, "#logs .later") == "0:25.0 a compacting"
+    await browser.run("document.querySelector('#logs input').focus()")
+    await browser.call("Input.insertText", text="Removing")
+    await until(browser, "document.querySelectorAll('#logs li').length === 1")
+    assert await text(browser, "#logs ol") == "0:21.0 a <img src=x> removing c"
+
+
+@pytest.mark.slow
+async def test_the_page_writes_an_operation_as_a_verdict_does(browser: Chromium, tmp_path: Path) -> None:
+    operations = ["partition m-1,m-2 m-3,m-4,m-5", "cut m-1>m-2", "cut m-3", "partition m-1,m-2,m-3 other"]
+    commands = [did(at, operation) for at, operation in enumerate(operations, 10)]
+    run = history(commands, names=["m-1", "m-2", "m-3", "m-4", "m-5", "other"])
+    async with recorded(browser, tmp_path, run=run):
+        await shows(browser, "#news", "partition 1-2 3-5")
+        shown = await browser.run("return [...document.querySelectorAll('h3 code')].map((code) => code.innerText)")
+        assert shown == [World.of(run).name_of(command.operation) for command in reversed(commands)]
+
+
+@pytest.mark.slow
+async def test_a_report_lists_only_the_stalls_that_may_explain_a_change(browser: Chromium, tmp_path: Path) -> None:
+    doubt = [Overload(5, 2, "machine"), saw(6, "a", "b", "suspect"), saw(7, "a", "b", "alive")]
+    run = history(doubt, crash(50, "c"), Overload(60, 0.4, "machine"))
+    await browser.open(
+        write_report([ran(run, Expect(check="detection", bounds={"within": 30.0}))], tmp_path).as_uri()
+    )
+    await shows(browser, "#news", "stood still for 2.0s")
+    assert "400ms" not in await text(browser, "#news")
 
 
 @pytest.mark.slow

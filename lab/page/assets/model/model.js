@@ -12,7 +12,8 @@ const NOTES = ["agreement", "leader", "named", "effects"];
 const SAME_TIME = 0.0001; // seconds; closer changes are merged
 
 export class Model {
-  constructor({ names, remote = false }) {
+  constructor({ names, remote = false, headline }) {
+    this.isDecided = ["good", "bad"].includes(headline?.mark); // whether the run has passed or failed
     this.isRemote = remote; // the process states of remote agents are unknown
     this.names = [];
     this.numbers = new Map(); // by name

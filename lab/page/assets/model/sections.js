@@ -6,6 +6,7 @@ import { Triggers } from "moot/model/triggers.js";
 const TIME_SHARE = 0.2; // of the page's time, at most
 const MERGE_WINDOW = 60; // seconds; after a longer gap, the same change gets a new row
 const SERIES_GAP = 5; // seconds; after a longer gap, the same overload gets a new section
+const AFTERMATH = 10; // seconds after an overload in which it may explain a change
 const VARIANTS_MAX = 8;
 
 const computed = new WeakMap(); // by `model.records`: the last result, and when it may be computed again
@@ -35,7 +36,10 @@ export function sectionsOf(model) {
     if (!cause && !unexplained.has(period)) unexplained.set(period, { began: change.at, rows: [] });
     addChange(cause ? byCause.get(cause) : unexplained.get(period), change);
   }
-  const sections = [...byCause.values(), ...unexplained.values(), ...overloadSections(model)];
+  // If an overload could explain a run's result, the checkers would not have decided it.
+  const rows = [...unexplained.values()].flatMap((section) => section.rows);
+  const overloads = overloadSections(model).filter((overload) => !model.isDecided || mayExplain(overload, rows));
+  const sections = [...byCause.values(), ...unexplained.values(), ...overloads];
   return sections.filter(isWorthShowing).sort((a, b) => a.began - b.began);
 }
 
@@ -57,6 +61,10 @@ function overloadSections({ overloads }) {
     cause.dropped += dropped;
   }
   return sections;
+}
+
+function mayExplain({ began, cause: { ended } }, rows) {
+  return rows.some((row) => began <= row.last && row.began <= ended + AFTERMATH);
 }
 
 // The refutations that do not already show as a member that is alive again.

@@ -1,21 +1,41 @@
-// The logs of a recorded run, up to the displayed time: those of the selected members, or else of all.
+// The logs of a recorded run, around the displayed time: those of the selected members, or else of all.
 import { clock, printable, someNames } from "moot/format.js";
 import { html, nothing } from "moot/lit.js";
 import { lastBefore } from "moot/model/state.js";
 
-const LINES_MAX = 200;
+const EARLIER_MAX = 200;
+const LATER_MAX = 3; // more would push the lines of the displayed time out of sight
 
-export function logPanel({ source, model, selected, now }) {
+export function logPanel(page) {
+  const { source, model, selected, now, logFilter } = page;
   if (!source.logs.length) return nothing;
   const names = new Set(selected.map((agent) => model.names[agent]));
   const chosen = names.size ? source.logs.filter(({ agent }) => names.has(agent)) : source.logs;
-  const end = lastBefore(chosen, now) + 1;
-  const time = (at) => html`<time>${clock(Math.max(0, at))}</time>`;
-  const item = ({ at, agent, text, has_stamp: hasStamp }) =>
-    html`<li>${hasStamp ? time(at) : nothing} <b>${printable(agent)}</b> ${printable(text)}</li>`;
-  const lines = chosen.slice(Math.max(0, end - LINES_MAX), end).reverse(); // the style sheet turns them back
-  return html`<h2>${names.size ? `Log of ${someNames(model, selected)}` : "Logs"} until ${clock(now)}</h2>
+  const wanted = logFilter.toLowerCase();
+  const matches = wanted ? chosen.filter(({ text }) => text.toLowerCase().includes(wanted)) : chosen;
+  const next = lastBefore(matches, now) + 1;
+  // the style sheet turns the lines back
+  const lines = matches.slice(Math.max(0, next - EARLIER_MAX), next + LATER_MAX).reverse();
+  const setFilter = ({ target }) => {
+    page.logFilter = target.value;
+    page.change();
+  };
+  return html`<div class="bar">
+      <h2>${names.size ? `Log of ${someNames(model, selected)}` : "Logs"} at ${clock(now)}</h2>
+      <input
+        type="search"
+        placeholder="Filter"
+        aria-label="Filter the log lines"
+        .value=${logFilter}
+        @input=${setFilter}
+      />
+    </div>
     <ol tabindex="0" aria-label="Log lines">
-      ${lines.map(item)}
+      ${lines.length ? lines.map((line) => logLine(page, line)) : html`<li class="empty">No lines match.</li>`}
     </ol>`;
+}
+
+function logLine(page, { at, agent, text, has_stamp: hasStamp }) {
+  const time = hasStamp ? html`<time>${clock(Math.max(0, at))}</time>` : nothing;
+  return html`<li class=${at > page.now ? "later" : ""}>${time} <b>${printable(agent)}</b> ${printable(text)}</li>`;
 }

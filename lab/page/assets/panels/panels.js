@@ -166,7 +166,9 @@ function playerBar(page) {
   const figures = html`<button class="link" aria-pressed=${page.showsFigures} @click=${() => page.toggleFigures()}>
     Metrics
   </button>`;
-  const toViolation = html`<button class="button" @click=${() => page.showViolation()}>To the violation</button>`;
+  const toViolation = html`<button class="button" @click=${() => page.showViolation()}>
+    To where it went wrong
+  </button>`;
   const end = player.live ? (player.isAtEnd ? "Live" : "Back to live") : "To the end";
   return html`<div class="bar">
       <h2 id="time-title">${title}</h2>
