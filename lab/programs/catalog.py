@@ -44,6 +44,8 @@ class ProgramFacts:
     """Read the user's configuration at a path. Returns None if the program gets it unread."""
     own_commands: Mapping[str, str] = field(default_factory=dict)
     """How the program's users list the MEMBERS and carry out each operation, without moot. These are templates."""
+    statuses: Mapping[str, str] = field(default_factory=dict)
+    """What the program's own words or numbers in a member list mean."""
     known_findings: KnownFindings = field(default_factory=dict)
     published_problems: Sequence[PublishedProblem] = ()
 
@@ -78,6 +80,7 @@ def _from_recipe(recipe: Recipe) -> ProgramFacts:
         ask_version=lambda: _version(executable_of(recipe), recipe.version_argument),
         read_config=read_config,
         own_commands=command_templates(recipe),
+        statuses=recipe.members.statuses if recipe.members else {},
         known_findings=KNOWN_OF_SERF if recipe.speaks_serf else KNOWN_OF_ANY_RECIPE,
         published_problems=list(recipe.problems.values()),
     )
