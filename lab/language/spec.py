@@ -244,7 +244,8 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     @property
     def start_timeout(self) -> float:
         """The seconds in which the agents must start and agree, in `moot cluster up` and `moot.testing`."""
-        return 30.0 + self.size + self.clients
+        # A client can come too early for a new leader. Nomad's clients then wait for up to 30 s before they retry.
+        return 60.0 + self.size + self.clients
 
     def agents(self) -> list[AgentSpec]:
         """The initial agents: the members in order, and then the client-only moot agents."""
