@@ -26,7 +26,7 @@ EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
 PROGRAMS ?= nomad consul alertmanager serf moot
 
-.PHONY: demo test test-all test-like-macos lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs site
+.PHONY: demo test test-all test-like-macos lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs site dist
 
 ifeq ($(UV),)
 CREATE  = $(PYTHON) -m venv

@@ -264,6 +264,8 @@ def _conclude(
         return
     categories = f" ({format_categories(search.categories.elements())})" if search.categories else ""
     echo(f"{subject}: {runs}{categories}, {text.count(len(new), 'new finding' if known else 'finding')}")
+    if not search.categories:
+        echo("  no run has finished; a run on real members can take several minutes")
     for category, reason in search.doubts.items():
         echo(f"  first {category} run: {reason}")
     for name, hits in known.items():

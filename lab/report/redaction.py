@@ -32,7 +32,7 @@ _LIKE_A_KEY: Final = re.compile(
 )
 _PATH: Final = re.compile(
     r"""
-    (?: (?<![\w/.:*~-]) | (?<=\w:)(?!//) | (?<=file://) | (?<=\s-\w) )  # not within a URL or a relative path
+    (?: (?<![\w/.:*~-]) | (?<=\w:)(?!//) | (?<=://) | (?<=\s-\w) )  # not within a URL or a relative path
     (?<!GET\ ) (?<!PUT\ ) (?<!POST\ ) (?<!PATCH\ ) (?<!HEAD\ ) (?<!DELETE\ ) (?!/v\d+/)  # nor a request's path
     ~? (?: /+ [^\s/"'`:;,=()<>\[\]]+ )+ (?=/[^\s/"'`:;,=()<>\[\]]) /
     """,
@@ -75,7 +75,7 @@ class Redaction:
         return _PATH.sub("", line)
 
     def hide(self, line: str) -> str:
-        named = Secrets([line], {}).values
+        named = Secrets([line, line.replace('\\"', '"')], {}).values  # a log can quote JSON within a string
         line = hide_values(line, self._values | named)
         if CUT in line:  # perhaps within a secret
             for value in self._values:
@@ -96,6 +96,7 @@ def _long_strings_in(config: str) -> list[str]:
 def _forms_of(value: str) -> set[str]:
     """A value as it is, within a shell's quotes and in JSON, each also with its control characters escaped."""
     forms = {value, value.replace("'", "'\"'\"'"), json.dumps(value, ensure_ascii=False)[1:-1]}
+    forms.add(value.replace("\t", " "))  # as in a quoted log
     return forms | set(map(printable, forms))
 
 

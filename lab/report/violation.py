@@ -13,13 +13,15 @@ from moot.lab.world.epochs import Epoch, Epochs
 from moot.lab.world.world import World
 
 _VIEW_CLAIMS: Final = frozenset({*map(Claim.of, Status), Claim.SUSPECT, Claim.OLD_ADDRESS, Claim.WRONG_ADDRESS})
+_WRONG_ON_ANY_NETWORK: Final = frozenset({Claim.of(Status.LEAVING), Claim.WRONG_ADDRESS})
+"""No fault makes these claims right, so the end of a fault is not when they went wrong."""
 
 
 class Violation(NamedTuple):
     """The checker found the violation at time `at`. `members` are the names in its symptom, with the observer first.
 
     If an entry is wrong, it went wrong at `since`. From then to `until`, nothing changed in that entry, in the two
-    members' processes, or in whether they can reach each other. For other violations, both times equal `at`.
+    members' processes, or in the links on which it depends. For other violations, both times equal `at`.
     """
 
     at: float
@@ -59,9 +61,10 @@ def _changes(history: History, symptom: Symptom) -> list[float]:
                 symptom.truth is Truth.PRUNED and symptom.subject in member
             ):
                 times.append(record.began)
-    for before, after in pairwise(Epochs(World.of(history))):
-        if _is_reachable(before, symptom) != _is_reachable(after, symptom):
-            times.append(after.began)
+    if symptom.claim not in _WRONG_ON_ANY_NETWORK:
+        for before, after in pairwise(Epochs(World.of(history))):
+            if _is_reachable(before, symptom) != _is_reachable(after, symptom):
+                times.append(after.began)
     return times
 
 

@@ -9,6 +9,7 @@ import msgspec
 
 from moot.common.decoding import decode_json
 from moot.common.errors import MootError
+from moot.common.text import without_colours
 from moot.lab.language.views import IP_ADDRESS
 from moot.lab.programs.recipe.model import JsonPath, ListedStatus, MemberList, ValueSource
 
@@ -17,7 +18,6 @@ TEXT_MAX: Final = 200
 LINE_MAX: Final = 1000
 """Patterns see this many characters of each line of a member list."""
 EXCERPT_MAX: Final = 400
-_COLOUR: Final = re.compile(r"\x1b\[[\d;]*m")
 MEMBERS_MAX: Final = 1000
 COMMON_STATUSES: Final[Mapping[ListedStatus, tuple[str, ...]]] = {
     "alive": ("alive", "up", "ok", "healthy", "active", "online", "connected", "running", "true"),
@@ -47,7 +47,7 @@ def excerpt(output: bytes) -> str:
     if len(output) > EXCERPT_MAX:
         half = EXCERPT_MAX // 2
         output = output[:half] + b" ... " + output[-half:]
-    text = " ".join(_COLOUR.sub("", output.decode(errors="replace")).split())
+    text = " ".join(without_colours(output.decode(errors="replace")).split())
     return "".join(character if character.isprintable() else "?" for character in text) or "(nothing)"
 
 

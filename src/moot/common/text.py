@@ -41,3 +41,8 @@ def natural(name: str) -> list[tuple[int, str]]:
     """A sort key that puts node-2 before node-10."""
     parts = re.findall(r"([0-9]{1,100})|([^0-9]+)", name)  # `int` refuses very long numbers
     return [(int(digits or -1), text) for digits, text in parts]
+
+
+def without_colours(text: str) -> str:
+    """Remove a terminal's codes for colours and styles."""
+    return re.sub(r"\x1b\[[\d;]*m", "", text)

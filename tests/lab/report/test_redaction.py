@@ -61,6 +61,8 @@ def test_a_long_command_line_is_not_cut_within_a_key(redaction: Redaction) -> No
         ("/opt/ring/bin/ring -config=/srv/ann/ring.hcl", "ring -config=ring.hcl"),
         ('File "/home/Ann Lee/src/ring.py", line 3', 'File "ring.py", line 3'),
         ("\t/build/ann/ring.go:12 +0x1d", "\tring.go:12 +0x1d"),
+        ("unix:///srv/ann/a.sock", "unix://a.sock"),
+        (r'/srv/a msg="{\"password\":\"hunter22\"}"', r'a msg="{\"password\":\"***\"}"'),
         ("HOME=/home/Ann Lee", "HOME=."),
         ("file:///srv/ann/a.db -cp /srv/a.jar:/srv/b.jar ~/work/c", "file://a.db -cp a.jar:b.jar c"),
         *((line, line) for line in ("GET /ring/members", "url=/v1/agent/self", "https://a.org/b/c tcp/10.0.0.1/8")),

@@ -130,6 +130,7 @@ def test_network_faults_need_a_host_for_each_member(tmp_path: Path, operation: s
     [
         ([*fault(5, 15, "cut c"), saw(12, "a", "c", "failed")], "convergence", 15),
         ([saw(12, "a", "c", "leaving"), *fault(20, 25, "delay 1ms b")], "convergence", 12),
+        ([saw(12, "a", "c", "leaving"), *fault(20, 25, "cut c")], "convergence", 12),
         ([crash(10, "c"), saw(12, "a", "c", "failed"), saw(12, "b", "c", "failed"), prune(20, "c")], "zombie", 20),
     ],
 )
@@ -141,10 +142,15 @@ def test_an_entry_goes_wrong_when_it_or_the_truth_changes(
 
 
 def test_the_summary_quotes_the_observer_s_log_from_when_its_entry_went_wrong(tmp_path: Path) -> None:
-    lines = {2: "too early", 9: "login with pwd=hunter22", 11: "timeout", 40: "at the deadline"}
+    lines = {
+        2: "too early",
+        9: "login with \x1b[2mpwd\x1b[0m=hunter22",
+        11: "in\t/srv/ann/a.go",
+        40: "at the deadline",
+    }
     log = "".join(f"1970-01-01T00:00:{at:02}Z {line}\n" for at, line in lines.items())
     write_report([with_logs(violated(), tmp_path, a="1970-01-01T00:00:10Z a bystander", b=log)], tmp_path)
-    quote = "b logged:\n\n       9.0 s  login with pwd=***\n      11.0 s  timeout\n\n"
+    quote = "b logged:\n\n       9.0 s  login with pwd=***\n      11.0 s  in a.go\n\n"
     assert quote in (tmp_path / "summary.md").read_text()
 
 
