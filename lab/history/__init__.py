@@ -1,4 +1,4 @@
-"""What is recorded about a run: what the lab did, and what it observed.
+"""The records of a run: what the lab did, and what it observed.
 
 Conclusions from the records belong in `moot.lab.world`. Start with `records`.
 """

@@ -1,5 +1,5 @@
 """The programs that can run in a cluster: moot, Serf, and any program with a recipe.
 
-Whatever is true of only one program belongs in its recipe, or else here. Start with `program`, the interface that
+Facts about only one program belong in its recipe, or else here. Start with `program`, the interface that
 the supervisor uses; `catalog` has what the lab knows about a program without starting a member.
 """

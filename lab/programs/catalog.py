@@ -45,7 +45,7 @@ class ProgramFacts:
     own_commands: Mapping[str, str] = field(default_factory=dict)
     """How the program's users list the MEMBERS and carry out each operation, without moot. These are templates."""
     statuses: Mapping[str, str] = field(default_factory=dict)
-    """What the program's own words or numbers in a member list mean."""
+    """The meaning of the program's own words or numbers in a member list."""
     known_findings: KnownFindings = field(default_factory=dict)
     published_problems: Sequence[PublishedProblem] = ()
 

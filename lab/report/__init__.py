@@ -1,5 +1,5 @@
 """The files that describe finished runs: `summary.md`, the index of pages, and JUnit XML.
 
-Whatever is written for the reader of a bug report belongs here, and so does the filter for secrets. Start with
+All text for the reader of a bug report belongs here, and so does the filter for secrets. Start with
 `report`.
 """
