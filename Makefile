@@ -3,6 +3,7 @@
 #   make demo       run a real pool and watch a member fail and leave
 #   make test       run the fast tests, in about two minutes (PYTEST_ARGS)
 #   make test-all   also run those with the marker `slow`, in about fifteen minutes (PYTEST_ARGS)
+#   make test-flood run the one test that needs an idle machine, and that test-all leaves out
 #   make test-like-macos  on Linux, test the code for macOS in an imitation of it (PYTEST_ARGS)
 #   make dist       build the sdist, and from it the wheel, in dist/, and check their metadata
 #   make lint       check style, layers and types
@@ -21,12 +22,13 @@ UV     ?= $(shell command -v uv)
 BIN    := $(VENV)/bin
 # bytecode is cached even if the environment forbids that, because every worker and agent would compile it again
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --dist loadfile --no-loadscope-reorder
+FLOOD_TEST := tests/gossip/net/test_flood.py
 EXPLORE_SEEDS ?= 450
 EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
 PROGRAMS ?= nomad consul alertmanager serf moot
 
-.PHONY: demo test test-all test-like-macos lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs site dist
+.PHONY: demo test test-all test-flood test-like-macos lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs site dist
 
 ifeq ($(UV),)
 CREATE  = $(PYTHON) -m venv
@@ -66,7 +68,11 @@ test: env
 
 # most slow tests wait for real processes, so use more workers than cores
 test-all: env
-	$(PYTEST) -n 5 $(PYTEST_ARGS)
+	$(PYTEST) -n 5 --ignore $(FLOOD_TEST) $(PYTEST_ARGS)
+
+# the flooded agent needs a quarter of a core, which it may not get beside other tests
+test-flood: env
+	$(PYTEST) $(FLOOD_TEST)
 
 test-like-macos: env
 	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m tests.support.like_macos $(BIN)/python -m pytest -n 3 --dist loadfile \
