@@ -29,7 +29,7 @@ def process_pool(size: int) -> Iterator[Executor]:
     pool = _Pool(size)
     with ExitStack() as stack:
         pipes = [tuple(map(stack.enter_context, context.Pipe())) for _ in range(size)]
-        stack.callback(pool.shutdown, cancel_futures=True)
+        stack.enter_context(pool)
         for ours, theirs in pipes:
             worker = context.Process(target=_serve, args=(theirs, os.getpid()))
             with _blocking_sigint():
@@ -38,7 +38,11 @@ def process_pool(size: int) -> Iterator[Executor]:
                 stack.callback(worker.kill)
             theirs.close()
             pool.idle.put(ours)
-        yield pool
+        try:
+            yield pool
+        finally:
+            # Cancel the waiting calls while the workers live; otherwise those calls would start, and fail.
+            pool.shutdown(wait=False, cancel_futures=True)
 
 
 class _Pool(ThreadPoolExecutor):
