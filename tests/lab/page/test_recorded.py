@@ -259,7 +259,7 @@ async def test_the_page_writes_an_operation_as_a_verdict_does(browser: Chromium,
 
 @pytest.mark.slow
 async def test_a_report_lists_only_the_stalls_that_may_explain_a_change(browser: Chromium, tmp_path: Path) -> None:
-    doubt = [Overload(5, 2, "machine"), saw(6, "a", "b", "suspect"), saw(7, "a", "b", "alive")]
+    doubt: list[Record] = [Overload(5, 2, "machine"), saw(6, "a", "b", "suspect"), saw(7, "a", "b", "alive")]
     run = history(doubt, crash(50, "c"), Overload(60, 0.4, "machine"))
     await browser.open(
         write_report([ran(run, Expect(check="detection", bounds={"within": 30.0}))], tmp_path).as_uri()
