@@ -102,12 +102,15 @@ def test_the_table_has_a_row_for_each_member_clone_and_client() -> None:
     ("seen_as", "cells"),
     [
         ("alive alive alive", ["down", "0/3"]),
+        ("alive alive leaving", ["down", "0/3"]),
+        ("alive unknown unknown", ["down", "0/3"]),
         ("alive alive failed", ["down", "1/3"]),
         ("alive failed failed", ["failed", "2/3"]),
     ],
 )
 def test_a_killed_member_is_down_until_most_others_have_noticed(seen_as: str, cells: list[str]) -> None:
-    views = {f"a-{number}": {"a-1": word} for number, word in enumerate(seen_as.split(), 2)}
+    words = enumerate(seen_as.split(), 2)
+    views = {f"a-{number}": {} if word == "unknown" else {"a-1": word} for number, word in words}
     _, rows = table(cluster(views, agent("a-1", state="ended"), *map(agent, views)))
     assert rows[0][1:3] == cells
 
