@@ -1,7 +1,7 @@
 """The verdicts of a simulated run survive if the run is seen less well, or if a negligible fault is added to it."""
 
 from collections.abc import Iterator
-from itertools import groupby, product
+from itertools import product
 from math import floor, inf
 from random import Random
 
@@ -67,22 +67,6 @@ def lasts_several_polls(world: World, evidence: Evidence) -> bool:
     return evidence.at + SEVERAL_POLLS < world.end and all(later.status is seen.status for _, later in course)
 
 
-def is_unseen_relapse(world: World, polled_world: World, evidence: Evidence) -> bool:
-    """Whether a view shows `leaving` again, and polling has missed an earlier time.
-
-    A force-leave excuses that status once, so the second time is evidence only for those who have seen the first.
-    """
-    seen = evidence.record
-    if not isinstance(seen, Seen) or seen.status is not Status.LEAVING:
-        return False
-
-    def times_leaving(known: World) -> int:
-        course = known.claims.course(seen.observer, seen.subject, Span(0.0, evidence.at + SEVERAL_POLLS))
-        return sum(status is Status.LEAVING for status, _ in groupby(each.status for _, each in course))
-
-    return 0 < times_leaving(polled_world) < times_leaving(world)
-
-
 def with_blips(history: History, moments: list[float]) -> Iterator[History]:
     """Yield copies with a brief pause or cut of a running member, around these moments and at random ones."""
     review = Review(history)
@@ -115,13 +99,8 @@ def check_same_run(result: Result) -> None:
         if verdict.outcome is not Outcome.VIOLATED:
             continue
         checker = checker_for(expect)
-        visible = [evidence for evidence in verdict.evidence if lasts_several_polls(world, evidence)]
-        tolerated = 0
-        if isinstance(checker, Accuracy):
-            polled_world = World.of(reduced)
-            visible = [evidence for evidence in visible if not is_unseen_relapse(world, polled_world, evidence)]
-            tolerated = checker.most
-        if len(visible) > tolerated:
+        tolerated = checker.most if isinstance(checker, Accuracy) else 0
+        if sum(lasts_several_polls(world, evidence) for evidence in verdict.evidence) > tolerated:
             assert less.outcome is not Outcome.HOLDS or less.figures.get("second_hand"), (expect, verdict, less)
         first = verdict.evidence[0].at
         for seen_as, before in ((history, verdict), (reduced, less)):
