@@ -6,6 +6,7 @@ from several sources are combined.
 
 import functools
 import json
+import re
 import socket
 import stat
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -254,6 +255,11 @@ def _hint(name: str, known: Iterable[str]) -> str:
     return f" (did you mean {close[0]}?)" if close else ""
 
 
+def _is_json(text: str) -> bool:
+    """Whether a variable is meant as JSON. `[::1]:4648` and `{{ GetPrivateIP }}` only begin as JSON does."""
+    return text.startswith(("[", "{")) and not re.match(r"\[[0-9A-Fa-f]*:|\{\{", text)
+
+
 def _split_variable(key: str, text: str) -> object:
     """Split an environment variable into a list or a map if the key needs one. It may be JSON or comma-separated."""
     syntax = KEYS[key].syntax
@@ -261,7 +267,7 @@ def _split_variable(key: str, text: str) -> object:
         return text
     parts = [part.strip() for part in text.split(",") if part.strip()]
     try:
-        if text.startswith(("[", "{")):
+        if _is_json(text):
             return json.loads(text)
         if key in ADDRESS_LISTS:
             return split_addresses(text)

@@ -142,6 +142,19 @@ def test_a_directory_is_read_without_backup_files(tmp_path: Path) -> None:
     assert [file.name for file in config_files(tmp_path)] == ["a.toml", "b.json"]
 
 
+@pytest.mark.parametrize(
+    ("text", "addresses"),
+    [
+        ("[::1]:4648,a", ["[::1]:4648", "a"]),
+        ("[2001:db8::1]", ["[2001:db8::1]"]),
+        ('{{ GetInterfaceIP "^lo" }}:4648', ["127.0.0.1:4648"]),
+        ('["[::1]:4648"]', ["[::1]:4648"]),
+    ],
+)
+def test_an_address_in_a_variable_may_begin_as_json_does(text: str, addresses: list[str]) -> None:
+    assert load(environment={"MOOT_SERVER_RETRY_JOIN": text}).server.retry_join == addresses
+
+
 def test_every_key_has_a_variable() -> None:
     assert set(VARIABLES.values()) == set(KEYS)
     environment = {
