@@ -135,7 +135,8 @@ class RequestParser:
                 body=bytes(self._body),
                 client=self._client,
                 secure=self._secure,
-                keep_alive=self._parser.should_keep_alive(),
+                # An HTTP/1.0 client waits for the connection to close, unless the response confirms keep-alive.
+                keep_alive=self._parser.should_keep_alive() and self.version != "1.0",
             )
             self.requests.append(request)
         self._reset()

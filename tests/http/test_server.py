@@ -54,6 +54,12 @@ async def test_pipelined_requests_are_served_in_order() -> None:
         assert b"\r\n\r\nmore than 64 requests at once" in await read_to_end(stream)
 
 
+async def test_an_http_1_0_connection_is_closed_even_if_the_client_asks_for_keep_alive() -> None:
+    async with serving(echo) as live, await live.connect() as stream:
+        await stream.send_all(b"GET /old HTTP/1.0\r\nConnection: Keep-Alive\r\n\r\n")
+        assert b"\r\nconnection: close\r\n" in (await read_to_end(stream)).lower()
+
+
 @pytest.mark.parametrize(
     ("sent", "responses"),
     [
