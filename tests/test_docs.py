@@ -5,6 +5,7 @@ import itertools
 import re
 import tomllib
 from collections.abc import Iterator
+from ipaddress import IPv4Address
 from pathlib import Path
 from pkgutil import resolve_name
 
@@ -163,7 +164,8 @@ def test_a_reference_of_the_lab_is_generated_from_the_code(name: str, request: p
     assert page.read_text() == text, "run `make docs`"
 
 
-def test_every_sample_file_loads(tmp_path: Path) -> None:
+def test_every_sample_file_loads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("moot.agent.config.templates.usable_addresses", lambda: [IPv4Address("10.0.0.2")])
     samples = list(blocks("hcl", "toml", "json"))
     assert {page for page, _, _ in samples} >= {CONFIGURATION, LAB}
     secret = tmp_path / "secret"
