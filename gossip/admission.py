@@ -133,11 +133,9 @@ class Admission:
     def _consul_namesake(self, members: Collection[Member]) -> Refusal | None:
         """Consul would take this node for its own agent of the same name, and lock that agent out."""
         for member in members:
-            if member.name == self._swim.name:
-                tags = decode_tags(member.meta)
-                if is_consul_agent(tags) and "vsn" in tags:  # a role alone may be ours, from before a restart
-                    detail = f"the name {member.name} belongs to a Consul agent in that pool; choose another name"
-                    return Refusal(FailureKind.CONSUL, detail)
+            if member.name == self._swim.name and is_consul_agent(decode_tags(member.meta)):
+                detail = f"the name {member.name} belongs to a Consul agent in that pool; choose another name"
+                return Refusal(FailureKind.CONSUL, detail)
         return None
 
     def _loopback_conflict(self, addresses: Iterable[Address]) -> Refusal | None:

@@ -73,8 +73,11 @@ def is_nomad_server(tags: Mapping[str, str]) -> bool:
 
 
 def is_consul_agent(tags: Mapping[str, str]) -> bool:
-    """Whether these are the tags of a Consul server (`role=consul`) or a Consul client (`role=node`)."""
-    return tags.get("role") in ("consul", "node")
+    """Whether these are the tags of a Consul server (`role=consul`) or a Consul client (`role=node`).
+
+    Other programs use these roles too, so the tag with Consul's protocol version must be present as well.
+    """
+    return tags.get("role") in ("consul", "node") and "vsn" in tags
 
 
 def _is_in_consul_wan(name: str, tags: Mapping[str, str]) -> bool:

@@ -72,9 +72,17 @@ def test_a_serf_pool_refuses_pools_of_servers(name: str, tags: dict[str, str], i
     assert (serf_guard([member("plain"), member(name, meta=encode_tags(tags))]) is None) is is_admitted
 
 
-@pytest.mark.parametrize(("role", "is_proven"), [("web", True), ("consul", False), ("node", False)])
-def test_closed_ports_prove_no_crash_of_a_consul_agent(role: str, is_proven: bool) -> None:
-    node, meta = SerfDriver(), encode_tags({"role": role})
+@pytest.mark.parametrize(
+    ("tags", "is_proven"),
+    [
+        ({"role": "web", "vsn": "2"}, True),
+        ({"role": "node"}, True),
+        ({"role": "consul", "vsn": "2"}, False),
+        ({"role": "node", "vsn": "2"}, False),
+    ],
+)
+def test_closed_ports_prove_no_crash_of_a_consul_agent(tags: dict[str, str], is_proven: bool) -> None:
+    node, meta = SerfDriver(), encode_tags(tags)
     node.receive(alive("b", at=address(2), meta=meta))
     for _ in range(LAN.crash_evidence_intervals + 1):
         node.serf.on_refused(node.now, address(2), "packet")
