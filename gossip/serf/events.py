@@ -6,6 +6,7 @@ from math import inf
 from typing import TypeAlias
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from moot.gossip.address import Address
 from moot.gossip.messages.serf import KeyOperation, KeyResponse, Query, UserEvent
@@ -189,8 +190,7 @@ def _difference(reported: SerfMember | None, current: SerfMember) -> MemberChang
         return None if gone is before else gone
     if reported is None or before:
         return MemberChange.JOIN
-    same = reported.address == current.address and reported.record.meta == current.record.meta
-    return None if same else MemberChange.UPDATE
+    return None if reported.record.meta == current.record.meta else MemberChange.UPDATE
 
 
 class _Window:
@@ -216,7 +216,8 @@ class Coalescer:
     If user events with `coalesce` set share a name, only those with the highest Lamport time are returned.
 
     Deviation: Serf compares only the kinds of member events. It therefore misses a join that is quickly followed by a
-    tag update, and misses the new tags of a member that failed and came back.
+    tag update, and misses the new tags of a member that failed and came back. It also reports no leave for a member
+    that is pruned before its failure is detected.
     """
 
     def __init__(self, period: float = PERIOD, quiescence: float = QUIESCENCE) -> None:
@@ -238,10 +239,7 @@ class Coalescer:
     def add(self, now: float, event: object) -> Sequence[object]:
         """Add an event. Returns the events to deliver immediately, in order."""
         if isinstance(event, MemberEvent):
-            self._members.pop(event.member.name, None)
-            self._members[event.member.name] = event
-            self._members_window.extend(now)
-            return self._take_members() if len(self._members) > WAITING_MAX else ()
+            return self._add_member_event(now, event)
         if isinstance(event, UserEventReceived) and event.event.coalesce:
             waiting = self._user_events.get(event.event.name, [])
             if not waiting or waiting[0].event.ltime < event.event.ltime:
@@ -265,6 +263,19 @@ class Coalescer:
 
     def check_invariants(self) -> None:
         assert self._user_event_count == sum(map(len, self._user_events.values())), "the count of events is wrong"
+
+    def _add_member_event(self, now: float, event: MemberEvent) -> Sequence[object]:
+        member = event.member
+        if event.change is MemberChange.REAP and member.status not in _GONE:
+            event = replace(event, member=replace(member, status=MemberStatus.LEFT))
+        # A member fails or leaves before it moves. Handlers need that event, in order to drop the old address.
+        pending = self._members.get(member.name)
+        has_moved = pending is not None and pending.member.address != member.address
+        earlier = self._take_members() if has_moved else ()
+        self._members.pop(member.name, None)
+        self._members[member.name] = event
+        self._members_window.extend(now)
+        return self._take_members() if len(self._members) > WAITING_MAX else earlier
 
     def _take_members(self) -> list[object]:
         """Remove the pending member events and return them grouped by kind of change, with reaped members last."""

@@ -1,13 +1,15 @@
 """Coalescing reports how each member differs from the last report, and delays and loses no other event."""
 
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
+from moot.gossip.address import Address
 from moot.gossip.messages.serf import UserEvent
 from moot.gossip.serf.events import PERIOD, Coalescer, MemberChange, MemberEvent, MemberEvents, UserEventReceived
 from moot.gossip.serf.members import MemberStatus, SerfMember
-from tests.support.serf import member_event
-from tests.support.swim import address, member
+from moot.gossip.swim.effects import Timer
+from tests.support.serf import SerfDriver, member_event
+from tests.support.swim import alive, member
 
 changes = st.builds(member_event, st.sampled_from(MemberChange), st.sampled_from("abc"))
 user_events = st.builds(
@@ -40,9 +42,8 @@ def play(history: list[tuple[float, object]]) -> tuple[list[Delivery], list[Deli
 
 
 members = st.builds(
-    lambda name, host, meta, status: SerfMember(member(name, at=address(host), meta=meta), status),
+    lambda name, meta, status: SerfMember(member(name, meta=meta), status),
     st.sampled_from("ab"),
-    st.integers(1, 2),
     st.sampled_from((b"1", b"2")),
     st.sampled_from((MemberStatus.ALIVE, MemberStatus.LEAVING, MemberStatus.FAILED, MemberStatus.LEFT)),
 )
@@ -81,6 +82,50 @@ def test_member_events_report_the_difference_from_the_last_report(
             current[changed.name] = changed
             change = expected(before, changed) or MemberChange.UPDATE
             coalescer.add(now, MemberEvent(change, changed))
+
+
+def apply_change(node: SerfDriver, change: str, name: str) -> None:
+    """Send a core the messages of one change. A member that moves has crashed first, unless it is already gone."""
+    known = node.serf.swim.members[name]
+    if change in ("fails", "moves"):
+        node.dies(name)
+    if change in ("returns", "moves"):
+        at = Address(known.address.ip, known.address.port + 1) if change == "moves" else known.address
+        node.serf.swim.member_states.apply_alive(node.now, alive(name, known.incarnation + 1, at=at), vacated=True)
+        node.answers(name)
+    elif change == "leaves":
+        node.leaves(name)
+    elif change in ("is forced out", "is pruned"):
+        node.leave_intent(name, node.clock(), prune=change == "is pruned")
+        node.run(10.0, Timer.SERF_DELAY)
+
+
+CHANGES = ("fails", "leaves", "returns", "moves", "is forced out", "is pruned")
+
+
+@given(st.lists(st.tuples(st.floats(0.0, 1.5), st.sampled_from(CHANGES), st.sampled_from("ab")), max_size=12))
+@example([(1.5, "moves", "a")])
+@example([(1.5, "is pruned", "a"), (0.0, "fails", "a")])
+def test_joins_leaves_and_failures_add_up_to_the_live_addresses(history: list[tuple[float, str, str]]) -> None:
+    node = SerfDriver()
+    node.timers.clear()
+    node.alive("a", "b")
+    events: list[Delivery] = [(0.0, event) for event in node.take(MemberEvent)]
+    for after, change, name in history:
+        apply_change(node, change, name)
+        events += [(after, None), *((0.0, event) for event in node.take(MemberEvent))]
+    live = {listed.address for listed in node.serf.members() if listed.status not in GONE and listed.name != "me"}
+    one_by_one: list[Delivery] = [(PERIOD, event) for _, event in events]
+    for timing in (events, one_by_one):
+        backends: set[Address] = set()
+        for _, batch in play(timing)[1]:
+            assert isinstance(batch, MemberEvents)
+            addresses = {changed.address for changed in batch.members}
+            if batch.change is MemberChange.JOIN:
+                backends |= addresses
+            elif batch.change in GONE.values():
+                backends -= addresses
+        assert backends == live
 
 
 @given(histories)
