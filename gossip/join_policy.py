@@ -4,12 +4,23 @@ This module has no clock and performs no I/O. `net.joining` applies a policy to 
 to a simulated member.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from math import inf
+from random import Random
 from typing import Final
+
+from moot.gossip.address import Address
+from moot.gossip.serf.members import SerfTable
 
 RETRY_FIRST: Final = 1.0
 """Delay in seconds before the first retry."""
+DEPARTURE_RETRIES: Final = (1.0, 2.0, 3.0, 5.0, 8.0, 12.0, 18.0, 27.0)
+"""When to join again after a member at a join address has left or failed, in seconds since then."""
+DEPARTURE_JOINERS: Final = 4
+"""About how many members make each of those attempts, however large the pool is."""
+DEPARTURE_CHECK_INTERVAL: Final = 1.0
+"""How often a driver calls `DepartureRetries.is_due`, in seconds."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -89,3 +100,45 @@ class JoinSchedule:
         pause = self._pause
         self._pause = min(2 * pause, self._policy.retry_interval)
         return pause
+
+
+class DepartureRetries:
+    """Schedules extra attempts after a member at a join address has left or failed.
+
+    That member may restart, and know no address but its own. It is then alone until another member joins it. The
+    extra attempts do not count towards `retry_max`.
+    """
+
+    def __init__(self, table: SerfTable, rng: Random) -> None:
+        self._table = table
+        self._rng = rng
+        self._addresses: set[Address] = set()
+        self._alive: set[Address] = set()
+        """The join addresses that had a live member at the last check."""
+        self._departed: set[Address] = set()
+        self._retry_at: list[float] = []
+        self._checked_version = table.version
+
+    def watch(self, addresses: Iterable[Address]) -> None:
+        """Set the join addresses. Call this after each attempt, because the addresses of a host name can change."""
+        self._addresses = set(addresses)
+        self._alive |= self._addresses & self._table.alive_addresses()
+
+    def is_due(self, now: float) -> bool:
+        """Whether to join the targets that are not live members now."""
+        if self._checked_version != self._table.version:
+            self._checked_version = self._table.version
+            self._find_departures(now)
+        if not self._departed or not self._retry_at or now < self._retry_at[0]:
+            return False
+        self._retry_at = [at for at in self._retry_at if at > now]
+        return self._rng.random() * self._table.alive_count < DEPARTURE_JOINERS
+
+    def _find_departures(self, now: float) -> None:
+        alive = self._table.alive_addresses()
+        if not self._retry_at:
+            self._departed.clear()
+        if self._alive - alive:
+            self._retry_at = [now + delay for delay in DEPARTURE_RETRIES]
+        self._departed = (self._departed | self._alive) - alive
+        self._alive = self._addresses & alive

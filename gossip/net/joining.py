@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 import trio
 from msgspec import Struct
 
-from moot.gossip.join_policy import JoinPolicy, JoinSchedule
+from moot.gossip.join_policy import DEPARTURE_CHECK_INTERVAL, DepartureRetries, JoinPolicy, JoinSchedule
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
 
@@ -30,17 +30,31 @@ async def keep_joining(
 ) -> JoinSchedule:
     """Join `targets` for as long as the policy says. Returns the final schedule, which tells whether it gave up.
 
-    `report` receives each attempt, except those that only serve to merge a split pool. The task counts as started
-    after the first attempt. Raises CommandError when the node leaves or stops.
+    `report` receives each attempt, except those that only serve to merge a split pool, or to find a target that has
+    restarted. The task counts as started after the first attempt. Raises CommandError when the node leaves or stops.
     """
     schedule = JoinSchedule(policy)
+    departures = DepartureRetries(node.serf.table, node.serf.swim.rng)
+
+    async def join() -> list[JoinOutcome]:
+        outcomes = await node.join(targets, skip_live=True)
+        departures.watch(outcome.address for outcome in outcomes if outcome.address is not None)
+        return outcomes
+
+    async def wait(seconds: float) -> None:
+        """Wait for the next step, and meanwhile retry the targets that have left or failed."""
+        deadline = trio.current_time() + seconds
+        while (now := trio.current_time()) < deadline:
+            await trio.sleep_until(min(deadline, now + DEPARTURE_CHECK_INTERVAL))
+            if policy.rejoin and departures.is_due(trio.current_time()):
+                await join()
 
     async def step() -> float:
         """Make an attempt if one is due, and return the seconds until the next step."""
         if not schedule.is_due(trio.current_time(), is_alone=node.is_alone):
             return schedule.next_pause()
         is_merge = not schedule.must_join(is_alone=node.is_alone)
-        outcomes = await node.join(targets, skip_live=True)
+        outcomes = await join()
         has_reached_target = any(outcome.error is None for outcome in outcomes)
         schedule.record(has_reached_target=has_reached_target, is_alone=node.is_alone)
         pause = schedule.next_pause()
@@ -52,6 +66,6 @@ async def keep_joining(
     pause = await step()
     task_status.started()
     while not schedule.is_over:
-        await trio.sleep(pause)
+        await wait(pause)
         pause = await step()
     return schedule

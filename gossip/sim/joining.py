@@ -3,12 +3,11 @@
 from collections.abc import Callable, Sequence
 
 from moot.gossip.address import Address
-from moot.gossip.join_policy import JoinPolicy, JoinSchedule
+from moot.gossip.join_policy import DEPARTURE_CHECK_INTERVAL, DepartureRetries, JoinPolicy, JoinSchedule
 from moot.gossip.serf.context import SerfState
-from moot.gossip.serf.members import MemberStatus
 from moot.gossip.sim.event_queue import EventQueue
 from moot.gossip.sim.host import Done, Host
-from moot.gossip.swim.events import JoinDone
+from moot.gossip.swim.events import JoinDone, Ticket
 
 
 class Joiner:
@@ -29,7 +28,9 @@ class Joiner:
         self._host = host
         self._queue = queue
         self._targets = targets
+        self._policy = policy
         self._schedule = JoinSchedule(policy)
+        self._departures = DepartureRetries(host.serf.table, host.swim.rng)
         self._give_up = give_up
         self._has_live_target = False
         """Whether the current attempt has skipped a target that is a live member, which counts as reaching it."""
@@ -41,6 +42,9 @@ class Joiner:
 
     def start(self) -> None:
         self._host.process(self._step)
+        if self._policy.rejoin:
+            self._departures.watch(self._targets)
+            self._host.process(self._retry_departed)
 
     def _may_join(self) -> bool:
         return self._host.alive and self._host.serf.state is SerfState.ALIVE and not self._schedule.is_over
@@ -53,10 +57,20 @@ class Joiner:
         if not self._schedule.is_due(self._queue.now, is_alone=serf.is_alone):
             self._wait()
             return
-        live = {member.address for member in serf.table if member.status is MemberStatus.ALIVE}
-        self._has_live_target = not live.isdisjoint(self._targets)
-        ticket = serf.join(now, [target for target in self._targets if target not in live])
-        self._host.when_done(ticket, self._on_done)
+        self._has_live_target = not serf.table.alive_addresses().isdisjoint(self._targets)
+        self._host.when_done(self._join(now), self._on_done)
+
+    def _retry_departed(self, now: float) -> None:
+        if not self._may_join():
+            return
+        if self._departures.is_due(self._queue.now):
+            self._join(now)
+        self._queue.after(DEPARTURE_CHECK_INTERVAL, self._host.process, self._retry_departed)
+
+    def _join(self, now: float) -> Ticket:
+        serf = self._host.serf
+        live = serf.table.alive_addresses()
+        return serf.join(now, [target for target in self._targets if target not in live])
 
     def _on_done(self, now: float, done: Done) -> None:
         assert isinstance(done, JoinDone)

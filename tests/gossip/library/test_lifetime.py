@@ -16,6 +16,7 @@ import anyio
 import pytest
 
 import moot
+from moot.gossip.join_policy import JoinPolicy
 from moot.gossip.library.view import View
 from moot.gossip.serf.events import UserEventReceived
 from moot.testing import BlockingCluster
@@ -57,6 +58,15 @@ def test_joins_are_retried_until_another_member_responds(caplog: pytest.LogCaptu
         with moot.member("first", bind=host):
             read_until(late.watch(), "joined", "first")
     assert "connection refused" in caplog.text
+
+
+def test_the_member_at_the_join_address_is_found_after_its_restart(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("moot.gossip.library.runner.JOIN_POLICY", JoinPolicy(merge_interval=None))
+    host = Net().host()
+    with moot.member("first", bind=host, join=[host]) as first, local_member("b", first), local_member("c", first):
+        first.leave()
+        with moot.member("first", bind=host, join=[host]) as restarted:
+            read_until(restarted.watch(), "joined", "c")
 
 
 def test_a_name_that_does_not_resolve_is_no_refusal(
