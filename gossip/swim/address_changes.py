@@ -31,6 +31,7 @@ from moot.gossip.swim.effects import Action, Timer
 from moot.gossip.swim.events import NameConflict
 from moot.gossip.swim.member_state import MemberStates
 from moot.gossip.swim.state import SwimState
+from moot.gossip.swim.validation import Validation
 
 CHANGES_MAX = 1024
 """Maximum number of pending changes. Further ones are ignored, and later push/pulls repeat them."""
@@ -85,9 +86,10 @@ class AddressChange:
 class AddressChanges:
     """Checks alive messages that `MemberStates` cannot apply because of their address."""
 
-    def __init__(self, state: SwimState, member_states: MemberStates) -> None:
+    def __init__(self, state: SwimState, member_states: MemberStates, validation: Validation) -> None:
         self._state = state
         self._member_states = member_states
+        self._validation = validation
         self._changes: dict[str, AddressChange] = {}
         """Pending changes by name; nearly always empty."""
         self._checks: dict[int, Check] = {}
@@ -160,31 +162,43 @@ class AddressChanges:
         if known is None or known.address == change.claim.address:  # there is no longer anything to decide
             self._accept(change, now)
             return
-        if len(self._checks) >= 2 * CHECKS_MAX:
+        # Only TCP shows whether the old process is paused, and that does not matter once it has left.
+        may_stall = known.name != state.name and known.status is not SwimStatus.LEFT
+        if len(self._checks) >= 2 * CHECKS_MAX or (
+            may_stall and not self._validation.allow_stream_ping(now, known.address)
+        ):
             self._after(timeout, change, partial(self._begin, change))
             return
         old_seq = state.rng.getrandbits(32)
         new_seq = state.rng.getrandbits(32)
         check = change.check = Check(known, change.claim.address, old_seq, new_seq, timeout, now + timeout)
         self._checks[old_seq] = self._checks[new_seq] = check
-        self._ping(check, check.new_address, new_seq)
-        if known.name == state.name:
+        self._ping(now, check, check.new_address, new_seq)
+        if may_stall:
+            self._ping_by_packet(check, known.address, old_seq)
+            self._ping_by_stream(check, known.address, old_seq, partial(self._end_later, change, check))
+        elif known.name == state.name:
             check.old = Response.ACK
             self._end_later(change, check, now)
-        elif known.status is SwimStatus.LEFT:
-            self._ping(check, known.address, old_seq)
-            self._end_later(change, check, now)
         else:
-            self._ping(check, known.address, old_seq, partial(self._end_later, change, check))
+            self._ping(now, check, known.address, old_seq)
+            self._end_later(change, check, now)
 
-    def _ping(self, check: Check, address: Address, seq: int, done: Action = lambda now: None) -> None:
-        """Ping an address over both transports, and call `done` when the TCP ping has ended."""
+    def _ping(self, now: float, check: Check, address: Address, seq: int) -> None:
+        """Ping an address over UDP, and also over TCP if the limit for hosts that have never answered allows it."""
+        self._ping_by_packet(check, address, seq)
+        if self._validation.allow_stream_ping(now, address):
+            self._ping_by_stream(check, address, seq)
 
+    def _ping_by_stream(self, check: Check, address: Address, seq: int, done: Action = lambda now: None) -> None:
         def on_end(now: float, reply: StreamResult) -> None:
             if reply == Ack(seq):
                 self.on_ack(Ack(seq))
             done(now)
 
+        self._state.ping_by_stream(replace(check.known, address=address), seq, check.timeout, on_end, is_probe=False)
+
+    def _ping_by_packet(self, check: Check, address: Address, seq: int) -> None:
         state = self._state
         known = check.known
         if known.is_live:
@@ -194,7 +208,6 @@ class AddressChanges:
             # gets an incarnation that outranks the dead messages which other members are still gossiping.
             source = known.name if known.status is SwimStatus.LEFT else state.name
             state.send(address, short_ping(seq, known.name), Dead(known.incarnation, known.name, source))
-        state.ping_by_stream(replace(known, address=address), seq, check.timeout, on_end, is_probe=False)
 
     def _end_later(self, change: AddressChange, check: Check, now: float) -> None:
         """End the check as soon as the UDP pings have timed out, too."""

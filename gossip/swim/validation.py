@@ -26,7 +26,7 @@ HOSTS_MAX = 65_536
 WAITING_MAX = 256
 """Maximum number of messages and push/pulls held back until their destination hosts have answered."""
 STREAM_PINGS_MAX = 16
-"""Maximum number of TCP pings per second to hosts that have not answered over UDP."""
+"""Maximum number of TCP pings per second to hosts that have not answered, besides those of probes."""
 
 
 class Validation:
@@ -57,6 +57,10 @@ class Validation:
             return True
         ip = address.plain.ip
         return ip in self._assumed or self._retry_at.get(ip) == inf or ip == self._state.me.address.plain.ip
+
+    def allow_stream_ping(self, now: float, address: Address) -> bool:
+        """Whether we may ping this address over TCP now. Hosts that have not answered share a rate limit."""
+        return self.has_answered(address) or self._stream_pings.allow(now)
 
     def check(self, now: float, member: Member) -> bool:
         """Whether the member's host has answered. If not, ping it."""

@@ -5,10 +5,10 @@ import pytest
 from moot.gossip.address import Address
 from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, PushPull, User
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.member_state import UNENCRYPTED_NAME_MAX
+from moot.gossip.swim.member_state import OLD_LEAVES_PER_SECOND, UNENCRYPTED_NAME_MAX
 from moot.gossip.swim.validation import STREAM_PINGS_MAX
 from moot.gossip.wire.codec import size_of
-from tests.support.swim import PEER, SwimDriver, alive, member
+from tests.support.swim import PEER, SwimDriver, address, alive, member
 
 THIRD_PARTY = Address(bytes((10, 0, 0, 9)), 80)
 B = member("b", at=THIRD_PARTY)
@@ -57,6 +57,35 @@ def test_forged_hosts_cause_few_connections() -> None:
         node.swim.send_user(0.0, member("b", at=Address(bytes((10, 1, 0, number)), 80)), User("answer"))
     node.run(3.0)
     assert len(node.opened(Ping)) == STREAM_PINGS_MAX
+
+
+def test_pings_to_forged_members_open_few_connections_and_all_end() -> None:
+    node = SwimDriver(validate_addresses=True)
+    results: list[bool] = []
+    for number in range(100):
+        node.swim.pings.begin(0.0, member(f"m{number}", at=THIRD_PARTY), lambda _, answered: results.append(answered))
+    node.run(5.0)
+    assert len(node.opened(Ping)) == STREAM_PINGS_MAX
+    node.fail(*node.streams)
+    assert results == [False] * 100
+
+
+@pytest.mark.parametrize(("old", "new"), [(address(1, 1), THIRD_PARTY), (THIRD_PARTY, address(1, 1))])
+def test_forged_address_changes_open_few_connections(old: Address, new: Address) -> None:
+    node = SwimDriver(validate_addresses=True)
+    node.receive(*(alive(f"m{number}", at=at) for at in (old, new) for number in range(100)))
+    assert [stream.to for stream in node.streams].count(THIRD_PARTY) == STREAM_PINGS_MAX
+
+
+@pytest.mark.parametrize(("has_answered", "expected"), [(True, OLD_LEAVES_PER_SECOND), (False, 0)])
+def test_only_a_host_that_has_answered_is_sent_the_old_leave_of_its_member(has_answered: bool, expected: int) -> None:
+    node = SwimDriver(validate_addresses=True, gossip_nodes=0)
+    if has_answered:
+        node.swim.gossip.validation.mark_valid(0.0, B.address)
+    leave = Dead(5, "b", "b")
+    node.receive(Alive(B), leave)
+    node.receive(*[Alive(B)] * 50)
+    assert node.sent(Dead) == [(B.address, leave)] * expected
 
 
 @pytest.mark.parametrize(("after", "valid"), [(0.1, True), (0.6, False)])

@@ -45,7 +45,9 @@ def test_convergence_notices_a_push_pull_that_ignores_the_dead(monkeypatch: pyte
     """In the library's scenarios, gossip and later push/pulls hide this bug. Here only the join can repair a view."""
     scenario = scenario_of(
         do("leave 2"),
-        do("start 2 via 1", after=4.0),
+        do("drop dead", after=4.0),
+        do("start 2 via 1"),
+        do("heal", after=4.0),
         size=2,
         settings={"push_pull_interval": 600.0, "extra_push_pulls_max": 0},
         settle=30.0,

@@ -1,0 +1,153 @@
+"""On a perfect network, a member that restarts is soon back in every view, and is not reported as gone again."""
+
+from itertools import product
+from typing import Literal, NamedTuple, TypeAlias, get_args
+
+import pytest
+
+from moot.gossip.join_policy import DEPARTURE_JOINERS, DEPARTURE_RETRIES, JoinPolicy
+from moot.gossip.serf.events import MemberChange, MemberEvent
+from moot.gossip.sim import VirtualPool, cluster
+from moot.gossip.swim.events import JoinDone
+
+Stop: TypeAlias = Literal["leave", "kill", "power off"]
+Removal: TypeAlias = Literal["none", "early force-leave", "early prune", "late force-leave", "late prune"]
+Start: TypeAlias = Literal["without data", "with its snapshot", "at a new address"]
+
+MEMBER = "n4"
+DOWNTIMES = (0.1, 2, 5, 7, 12, 30, 31, 32, 35, 37, 39, 50)
+"""Seconds around each timer: detection, the delay of a prune, and the moment when peers forget a dead member."""
+BACK_WITHIN = 15
+
+
+class Case(NamedTuple):
+    stop: Stop
+    removal: Removal
+    start: Start
+    downtime: float
+    tag_changes: int
+    """Each raises the incarnation of the old process."""
+
+
+CASES = [Case(*values) for values in product(get_args(Stop), get_args(Removal), get_args(Start), DOWNTIMES, (0, 3))]
+BRIEF_FALSE_LEAVE = Case("leave", "late prune", "with its snapshot", 31, 3)
+"""A known limit. Some peers have just forgotten the leave, and accept the new process with its low incarnation. The
+old leave then reaches them before its refutation does. To prevent that, they would have to remember incarnations."""
+
+
+def restart(case: Case, seed: int) -> VirtualPool:
+    """A pool in which the member has just started again. Its history begins at that moment."""
+    pool = VirtualPool(5, seed=seed, snapshots=True)
+    pool.boot_converged()
+    for number in range(case.tag_changes):
+        pool.serf(MEMBER).set_tags(pool.now, {"n": str(number)})
+    pool.run_for(2 + seed % 50 / 10)
+    if case.stop == "leave":
+        pool.leave(MEMBER)
+    else:
+        pool.crash(MEMBER, host_down=case.stop == "power off")
+    if case.removal in ("early force-leave", "early prune"):
+        pool.serf("n1").force_leave(pool.now, MEMBER, prune=case.removal == "early prune")
+    pool.run_for(case.downtime)
+    if case.removal in ("late force-leave", "late prune"):
+        pool.serf("n1").force_leave(pool.now, MEMBER, prune=case.removal == "late prune")
+    pool.run_for(0.3)
+    if case.start != "with its snapshot":
+        del pool.disks[MEMBER]
+    if case.start == "at a new address":
+        pool.assign_address(MEMBER)
+    pool.history.clear()
+    knows_its_peers = case.start == "with its snapshot" and case.stop != "leave"
+    pool.start(MEMBER, [] if knows_its_peers else ["n0"])
+    return pool
+
+
+def is_back(pool: VirtualPool) -> bool:
+    """Whether every view has the new process, with its address, tags and incarnation."""
+    record = pool.hosts[MEMBER].swim.me
+    has_record = all(host.swim.members.get(MEMBER) == record for host in pool.hosts.values())
+    return has_record and pool.all_see({MEMBER: "alive"})
+
+
+def comes_back(pool: VirtualPool) -> bool:
+    """Whether the member is back in time, and stays for longer than a prune is delayed."""
+    wrong_at = started_at = pool.now
+    while pool.now - wrong_at < 7 and wrong_at - started_at <= BACK_WITHIN:
+        pool.run_for(1)
+        if not is_back(pool):
+            wrong_at = pool.now
+    return is_back(pool)
+
+
+def false_events(pool: VirtualPool) -> set[MemberChange]:
+    """The events that report the member as gone, in views that it has already joined again."""
+    rejoined: set[str] = set()
+    found: set[MemberChange] = set()
+    for _, observer, event in pool.events_of(MemberEvent):
+        if event.member.name != MEMBER or event.change is MemberChange.UPDATE:
+            continue
+        if event.change is MemberChange.JOIN:
+            rejoined.add(observer)
+        elif observer in rejoined:
+            found.add(event.change)
+    return found
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stop", get_args(Stop))
+@pytest.mark.parametrize("removal", get_args(Removal))
+def test_a_restart_causes_no_false_event(stop: Stop, removal: Removal, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cluster, "COORDINATES_MAX", 0)  # they only cost time
+    for seed, case in enumerate(CASES):
+        if (case.stop, case.removal) == (stop, removal):
+            pool = restart(case, seed)
+            assert comes_back(pool), case
+            assert false_events(pool) <= ({MemberChange.LEAVE} if case == BRIEF_FALSE_LEAVE else set()), case
+
+
+# the member at the only join address
+
+POLICY = JoinPolicy(retry_max=1, check_interval=600.0)
+"""Regular attempts are too rare to help, and a member would give up if the extra ones counted."""
+
+
+def joined_through_first(size: int) -> tuple[VirtualPool, str]:
+    pool = VirtualPool(size, seed=1)
+    first = pool.names[0]
+    for name in pool.names:
+        pool.start(name, [first], POLICY)
+    pool.run_for(10)
+    assert pool.converged()
+    pool.history.clear()
+    return pool, first
+
+
+@pytest.mark.parametrize("size", [2, 3])
+@pytest.mark.parametrize(("stop", "downtime"), [("leave", 0), ("leave", 2), ("leave", 8), ("kill", 8)])
+def test_the_others_soon_find_the_member_at_their_join_address(size: int, stop: Stop, downtime: float) -> None:
+    pool, first = joined_through_first(size)
+    for _ in range(2):
+        if stop == "leave":
+            pool.leave(first)
+        else:
+            pool.crash(first)
+        pool.run_for(downtime)
+        pool.start(first, [first], POLICY)
+        pool.run_for(5)
+        assert pool.converged()
+        assert len(pool.hosts) == size
+
+
+def test_a_member_at_another_address_is_not_looked_for() -> None:
+    pool, _ = joined_through_first(3)
+    pool.leave("n2")
+    pool.run_for(30)
+    assert pool.events_of(JoinDone) == []
+
+
+@pytest.mark.slow
+def test_a_large_pool_does_not_flood_its_join_address() -> None:
+    pool, first = joined_through_first(100)
+    pool.leave(first)
+    pool.run_for(60)
+    assert len(pool.events_of(JoinDone)) == pytest.approx(DEPARTURE_JOINERS * len(DEPARTURE_RETRIES), rel=0.5)
