@@ -97,6 +97,17 @@ def test_a_name_says_what_happened_to_the_member_before_the_entry_went_wrong(bef
     assert found == {f"running-as-leaving-after-{fate}"}
 
 
+@pytest.mark.parametrize(("corrected_at", "ending"), [([], ""), ([60], "-temporarily")])
+def test_an_old_address_is_temporary_only_if_it_is_corrected(corrected_at: list[float], ending: str) -> None:
+    move = [crash(10, "c"), started(11, "c", address="c:2", peers=("a", "b"))]
+    views = [saw(12, "c", name, "alive") for name in "ab"]
+    views += [saw(12, name, "c", "alive", address="c:2") for name in "bc"]
+    views += [saw(at, "a", "c", "alive", address="c:2") for at in corrected_at]
+    scenario = Scenario(name="moved", expects=(Expect(check="convergence", bounds={"within": 20}),))
+    (failure,) = failures_of(judge(scenario, history(move, views, end=400), promised_by_recipes))
+    assert failure.name == f"running-as-old-address-after-move{ending}"
+
+
 def test_a_symptom_that_also_hits_an_untouched_member_is_one_failure() -> None:
     assert names(pause(10, 20, "c"), saw(90, "a", "b", "none"), saw(90, "a", "c", "none")) == {"running-as-unlisted"}
 
