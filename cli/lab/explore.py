@@ -257,7 +257,11 @@ def _conclude(
     runs = text.count(search.categories.total(), "run")
     if as_json:
         counts = {category.value: search.categories[category] for category in Category}
-        findings = list(itertools.starmap(finding_json, new))
+        findings = [
+            finding_json(finding, file, report)
+            | {"other_symptoms": {other.name: other.description for other in search.seen_with(finding)}}
+            for finding, file, report in new
+        ]
         print_json(
             {"subject": subject, "runs": counts, "findings": findings, "known": known, "doubts": search.doubts}
         )
@@ -275,6 +279,8 @@ def _conclude(
     for family in dict.fromkeys(finding.family for finding, _, _ in new):
         for index, (finding, file, report) in enumerate(each for each in new if each[0].family == family):
             print_finding(finding, file, report, [f"{finding.hits} of {runs}"], is_variant=index > 0)
+            for other in search.seen_with(finding):
+                echo(f"  seen with {other.name}: {other.description}")
 
 
 @click.command("shrink")
@@ -311,9 +317,9 @@ def shrink(
 ) -> None:
     """Make a failing scenario as small as possible, and measure how often it fails.
 
-    Removes steps, operations and members, as long as the same symptom shows. Each smaller scenario is saved at once,
-    so that Ctrl-C keeps the smallest one so far. A scenario for moot's own agents runs in the simulator, unless you
-    give --program.
+    Removes steps, operations and members, as long as the same symptom shows. A smaller scenario is saved once it has
+    failed again, so that Ctrl-C loses little. A scenario for moot's own agents runs in the simulator, unless you give
+    --program.
     """
     if out and (taken := earlier_result(out)):
         raise click.UsageError(f"{taken} already exists; remove it, or choose another --out")

@@ -71,7 +71,7 @@ def _create(file: Path) -> bool:
 
 
 def follow(search: Search, seconds: float, file_of: Callable[[Finding], Path | None]) -> None:
-    """Run a search with progress on stderr. Each smaller scenario is saved at once, if its finding has a file."""
+    """Run a search with progress on stderr. The file of a finding, if it has one, is kept up to date."""
     progress = _Progress(seconds)
     saved: dict[str, Example] = {}
     has_warned = False
@@ -83,7 +83,7 @@ def follow(search: Search, seconds: float, file_of: Callable[[Finding], Path | N
                     _write(file, dump(_renamed(finding).scenario))
                     if finding.name not in saved:
                         progress.announce(
-                            f"found {finding.name}: {describe_size(Size.of(finding.smallest.scenario))}"
+                            f"found {finding.name}: {describe_size(Size.of(finding.reported.scenario))}"
                         )
                     saved[finding.name] = finding.example
             if not has_warned and Category.INVALID in search.doubts:
@@ -184,7 +184,7 @@ def print_finding(
 
     A variant goes under the heading of the finding before it, without a story.
     """
-    case = finding.smallest
+    case = finding.reported
     rate = (
         f"this case in {case.failed_repeats} of {case.repeats} repeats"
         if case.repeats
@@ -206,7 +206,7 @@ def print_finding(
 
 
 def finding_json(finding: Finding, file: Path, report: Path) -> dict[str, object]:
-    case = finding.smallest
+    case = finding.reported
     return {
         "name": finding.name,
         "family": finding.family,

@@ -17,6 +17,8 @@ from moot.lab.language.scenario import Expect, Scenario, Step
 from moot.lab.runs.recipes import promised_by_recipes
 from moot.lab.search.cases import Target, generate
 from moot.lab.search.categories import Category
+from moot.lab.search.failures import failures_of
+from moot.lab.search.findings import Example, Finding
 from moot.lab.search.runners import Runner
 from moot.lab.search.search import Search
 from moot.lab.search.shrink import Size
@@ -73,17 +75,50 @@ def test_a_rare_failure_is_measured_but_not_shrunk_blindly() -> None:
     assert search.shrinking_runs <= 4 + 3
 
 
-def test_a_failure_that_does_not_repeat_gets_few_of_the_runs() -> None:
+def test_a_failure_that_does_not_repeat_gets_its_repeats_while_the_search_goes_on() -> None:
     case = long_case()
-    seen: list[Trial] = []
+    seen: list[Scenario] = []
 
     def run(trial: Trial) -> Result:
-        seen.append(trial)
+        seen.append(trial.scenario)
         return result_of(trial, fails=trial == (case, 0))
 
-    others = [generate(Target(), seed) for seed in range(1000, 1010)]
+    others = [generate(Target(), seed) for seed in range(1000, 1015)]
     searched(run, case, *others)
-    assert sum(trial.scenario in others for trial in seen[:11]) >= 7
+    assert sum(scenario in others for scenario in seen[:11]) >= 5
+    assert seen[:16].count(case) == 1 + 4
+
+
+def example_of(trial: Trial) -> Example:
+    result = result_of(trial, fails=True)
+    return Example(result, *failures_of(result))
+
+
+def run_next(finding: Finding, *, fails: bool) -> bool:
+    """Returns False if the finding wants no more runs."""
+    if planned := finding.next_run():
+        case, trial = planned
+        result = result_of(trial, fails=fails)
+        finding.record(case, result, failures_of(result))
+    return planned is not None
+
+
+def test_a_variant_is_repeated_too() -> None:
+    finding = Finding(example_of(Trial(long_case(), 0)), shrinks=True, is_variant=True)
+    while run_next(finding, fails=False):
+        pass
+    assert finding.reported.is_rare
+
+
+@pytest.mark.parametrize("fails_again", [False, True])
+def test_a_smaller_case_is_reported_only_once_it_has_failed_again(fails_again: bool) -> None:
+    large = long_case()
+    small = replace(large, steps=large.steps[:1])
+    finding = Finding(example_of(Trial(large, 0)), shrinks=True, is_variant=False)
+    run_next(finding, fails=True)
+    finding.add(example_of(Trial(small, 0)))
+    run_next(finding, fails=fails_again)
+    assert finding.example.result.scenario == (small if fails_again else large)
 
 
 def test_an_invalid_run_is_not_a_repeat() -> None:
@@ -144,6 +179,8 @@ def test_a_run_gives_its_worst_new_finding_and_its_crashes() -> None:
     split = [saw(50, "a", "b", "failed"), saw(51, "b", "a", "none")]
     search = searched(lambda trial: failed_with(trial, *FLAP, *split, crash), Scenario(name="case"))
     assert [finding.name for finding in search.findings] == ["crash-signal-11", "running-as-failed"]
+    others = [failure.name for failure in search.seen_with(search.findings[1])]
+    assert others == ["running-as-unlisted", "running-as-left"]
 
 
 @pytest.mark.parametrize(
