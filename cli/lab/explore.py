@@ -20,11 +20,12 @@ from moot.cli.console import (
     usage_errors,
 )
 from moot.cli.lab.findings import FindingFiles, earlier_result, finding_json, follow, print_finding, save
-from moot.cli.lab.options import program_option, speed_option
+from moot.cli.lab.options import binary_option, program_option, speed_option
 from moot.cli.lab.run_options import (
     CORES,
     all_option,
     dask_option,
+    print_executables,
     runnable_scenario,
     scenario_argument,
     scenarios_argument,
@@ -36,12 +37,11 @@ from moot.common.errors import ConfigError
 from moot.lab.checks.results import Trial
 from moot.lab.history.symptoms import TEMPORARILY
 from moot.lab.language.scenario import Scenario
-from moot.lab.language.spec import program_name
 from moot.lab.programs.catalog import look_up
 from moot.lab.programs.known_findings import KnownFindings, parse_known_findings
 from moot.lab.runs import library
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.processes import check_speed
+from moot.lab.runs.processes import check_speed, executables_of
 from moot.lab.runs.workers import workers
 from moot.lab.search import cases, runners
 from moot.lab.search.categories import Category, format_categories
@@ -78,7 +78,7 @@ class _Setting(NamedTuple):
         return runners.simulator(self.jobs or CORES, self.dask)
 
     def check(self, scenarios: Sequence[Scenario]) -> str:
-        """Returns a text such as `nomad 1.11.3, at 10 times its speed`. Raises UsageError before anything starts."""
+        """Print the executables, and return a text such as `nomad 1.11.3, at 10 times its speed`. Raises UsageError."""
         if self.dask and self.jobs:
             raise click.UsageError("with --dask, each thread of a worker takes one run at a time; leave out --jobs")
         if not self.programs:
@@ -87,21 +87,19 @@ class _Setting(NamedTuple):
             return "moot, simulated"
         with usage_errors(), workers(1, self.dask) as executor:  # only the workers need to have the program
             list(executor.map(partial(check_speed, speed=self.speed), scenarios))
-            versions = zip(self.programs, executor.map(_version_of, self.programs), strict=True)
-            names = " and ".join(f"{program_name(program)} {version}".strip() for program, version in versions)
+            executables = executor.submit(executables_of, scenarios).result()
+        print_executables(executables)
+        names = " and ".join(executable.title for executable in executables)
         return names if self.speed == 1 else f"{names}, at {self.speed:g} times its speed"
 
 
-def _version_of(program: str) -> str:
-    return look_up(program).ask_version()
-
-
-def _adapted(scenarios: dict[str, Scenario], program: str | None) -> list[Scenario]:
+def _adapted(scenarios: dict[str, Scenario], program: str | None, binary: str | None) -> list[Scenario]:
     with usage_errors():
-        return [
+        adapted = [
             library.for_program(scenario, program, built_in=library.is_built_in(name)) if program else scenario
             for name, scenario in scenarios.items()
         ]
+        return [library.with_binary(scenario, binary) for scenario in adapted] if binary else adapted
 
 
 def _real_programs(scenarios: Sequence[Scenario], program: str | None) -> list[str]:
@@ -117,6 +115,7 @@ def _real_programs(scenarios: Sequence[Scenario], program: str | None) -> list[s
 @scenarios_argument
 @all_option
 @program_option
+@binary_option
 @speed_option
 @click.option(
     "--for", "seconds", type=DURATION, metavar="TIME", help="Stop after this time.  [default: 10m on real members]"
@@ -151,6 +150,7 @@ def explore(
     names: tuple[str, ...],
     everything: bool,
     program: str | None,
+    binary: str | None,
     speed: float,
     seconds: float | None,
     seeds: int | None,
@@ -172,7 +172,7 @@ def explore(
     keeps the findings so far. The exit code is 1 if a finding is not known. It is 2 after an error, and if half of
     the runs, or any simulated run of a scenario that you have named, had no verdict.
     """
-    scenarios = _adapted(scenarios_of(names, everything), program) if names or everything else []
+    scenarios = _adapted(scenarios_of(names, everything), program, binary) if names or everything else []
     setting = _Setting(_real_programs(scenarios, program), speed, jobs, dask)
     known_findings = dict(_read_known(known or out / KNOWN_FILE))
     if seconds is None and seeds is None:
@@ -180,17 +180,19 @@ def explore(
     numbers = itertools.count(first) if seeds is None else range(first, first + seeds)
     if scenarios and faults is not None:
         raise click.UsageError("--faults limits generated cases; leave out the scenario or the option")
+    if binary and not setting.programs:
+        raise click.UsageError("--binary needs a real program; add --program")
     if scenarios:
         subject = setting.check(scenarios)
         source = _variations(scenarios, numbers)
     else:
-        target = _examine(program, dask) if program else cases.Target()
+        target = _examine(program, binary, dask) if program else cases.Target()
         if faults is not None:
             target = target.limited_to([kind.strip() for kind in faults.split(",")])
         known_findings |= look_up(target.program).known_findings
         subject = setting.check([cases.generate(target, first)])
         source = _generated(target, numbers)
-        echo(f"{subject}: drawing from {', '.join(target.kinds)}", err=True)
+        echo(f"drawing from {', '.join(target.kinds)}", err=True)
     try:
         out.mkdir(parents=True, exist_ok=True)
     except OSError as error:
@@ -218,9 +220,9 @@ def explore(
     return 2 if 2 * doubtful >= search.categories.total() or (is_strict and doubtful) else 0
 
 
-def _examine(program: str, dask: str | None) -> cases.Target:
+def _examine(program: str, binary: str | None, dask: str | None) -> cases.Target:
     with usage_errors(), workers(1, dask) as executor:
-        return executor.submit(cases.examine, program).result()
+        return executor.submit(cases.examine, program, binary).result()
 
 
 def _read_known(file: Path) -> KnownFindings:
@@ -286,6 +288,7 @@ def _conclude(
 @click.command("shrink")
 @scenario_argument
 @program_option
+@binary_option
 @speed_option
 @seed_option
 @click.option(
@@ -306,6 +309,7 @@ def _conclude(
 def shrink(
     name: str,
     program: str | None,
+    binary: str | None,
     speed: float,
     seed: int,
     symptom: str | None,
@@ -323,7 +327,7 @@ def shrink(
     """
     if out and (taken := earlier_result(out)):
         raise click.UsageError(f"{taken} already exists; remove it, or choose another --out")
-    (scenario,) = _adapted({name: runnable_scenario(name)}, program)
+    (scenario,) = _adapted({name: runnable_scenario(name)}, program, binary)
     setting = _Setting(_real_programs([scenario], program), speed, jobs, dask)
     subject = setting.check([scenario])
     file = out or Path(f"{library.file_name(scenario.name)}-small{library.SUFFIX}")

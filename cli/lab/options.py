@@ -3,6 +3,7 @@
 import contextlib
 import ipaddress
 from collections.abc import Callable
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import click
@@ -46,6 +47,13 @@ program_option = click.option(
     type=parsed_by(locate_program),
     shell_complete=_complete_program,
     help="The program to run: moot, serf, nomad, consul, alertmanager, etcd, valkey, or a recipe (FILE.toml).",
+)
+binary_option = click.option(
+    "--binary",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    callback=lambda _ctx, _param, path: path and str(path.absolute()),
+    metavar="FILE",
+    help="The program's executable, if it is not the one in PATH.",
 )
 serf_option = click.option(
     "--serf", type=click.IntRange(0, PROCESSES_MAX), default=0, metavar="K", help="Let the last K members run serf."

@@ -1,6 +1,7 @@
 """The arguments and options of the commands that run scenarios."""
 
 import os
+from collections.abc import Iterable
 from glob import escape, glob
 from typing import Final
 
@@ -9,6 +10,7 @@ import click
 from moot.cli.console import echo, usage_errors
 from moot.common.system import usable_cores
 from moot.lab.language.scenario import Scenario
+from moot.lab.programs.builds import Executable
 from moot.lab.runs import library
 from moot.lab.runs.recipes import promised_by_recipes
 
@@ -78,6 +80,12 @@ def scenario_of(name: str) -> Scenario:
     note_hidden_file(name)
     with usage_errors():
         return library.scenario(name)
+
+
+def print_executables(executables: Iterable[Executable]) -> None:
+    for executable in executables:
+        if executable.path:
+            echo(f"testing {executable.title} ({executable.path})", err=True)
 
 
 def note_hidden_file(name: str) -> None:

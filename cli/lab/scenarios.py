@@ -24,13 +24,14 @@ from moot.cli.console import (
 )
 from moot.cli.lab.explore import explore, shrink
 from moot.cli.lab.findings import describe_size
-from moot.cli.lab.options import network_option, program_option, serf_option, speed_option
+from moot.cli.lab.options import binary_option, network_option, program_option, serf_option, speed_option
 from moot.cli.lab.run_options import (
     CORES,
     FIRST_SEED,
     all_option,
     dask_option,
     note_hidden_file,
+    print_executables,
     scenario_argument,
     scenarios_argument,
     scenarios_of,
@@ -52,7 +53,7 @@ from moot.lab.runs import library
 from moot.lab.runs.applicability import skip_reasons
 from moot.lab.runs.dask import run_on_workers
 from moot.lab.runs.headlines import format_tally, headline_of, tally
-from moot.lab.runs.processes import RunOptions, check_on_agents, check_speed, run_on_agents
+from moot.lab.runs.processes import RunOptions, check_on_agents, check_speed, executables_of, run_on_agents
 from moot.lab.runs.recipes import recipes_of
 from moot.lab.runs.resize import resized
 from moot.lab.runs.simulated import check_in_simulator, run_trial
@@ -110,6 +111,7 @@ def lab() -> None:
 @sim_option
 @serf_option
 @program_option
+@binary_option
 @network_option
 @speed_option
 @click.option("--capture", is_flag=True, help="Save all packets in the report, for `moot lab trace` and Wireshark.")
@@ -141,6 +143,7 @@ def run(
     simulated: bool,
     serf: int,
     program: str | None,
+    binary: str | None,
     network: NetworkKind | None,
     speed: float,
     capture: bool,
@@ -159,9 +162,9 @@ def run(
     The report then shows what happened so far.
     """
     scenarios = scenarios_of(names, everything)
-    if simulated and (serf or program or network or capture or keep):
+    if simulated and (serf or program or binary or network or capture or keep):
         raise click.UsageError(
-            "--serf, --program, --network, --capture and --keep need real members; leave out --sim"
+            "--serf, --program, --binary, --network, --capture and --keep need real members; leave out --sim"
         )
     if simulated and speed != 1:
         raise click.UsageError("--speed needs real members; the simulator already runs as fast as it can")
@@ -179,10 +182,15 @@ def run(
             adapted.append(
                 _adapt(library.quick(sized) if quick else sized, library.is_built_in(name), program, serf, network)
             )
+        if binary:
+            adapted = [library.with_binary(scenario, binary) for scenario in adapted]
         options = RunOptions(keep=keep, report=report, capture=capture, timeout=timeout, speed=speed)
         if not dask:  # each worker checks its own machine
             for scenario in adapted:
                 check_speed(scenario, speed)
+    if not (simulated or all(scenario.cluster.is_native for scenario in adapted)):
+        with workers(1, dask) as executor, suppress(ConfigError):  # each run reports a missing program
+            print_executables(executor.submit(executables_of, adapted).result())
     trials = [Trial(scenario, seed) for scenario in adapted for seed in seeds]
     results = _simulate(trials, jobs or CORES, dask) if simulated else _run_real(trials, jobs, dask, options)
     source: Source = "simulator" if simulated else "processes"
@@ -339,6 +347,7 @@ def _run_json(result: Result) -> dict[str, Any]:
         "scenario": result.scenario.name,
         "seed": result.history.seed,
         "speed": result.history.speed,
+        "versions": result.history.versions,
         "size": result.scenario.cluster.size,
         "result": headline.conclusion.value,
         "reason": headline.reason,

@@ -6,7 +6,7 @@ import re
 import subprocess
 import threading
 from functools import cache
-from typing import Final
+from typing import Final, NamedTuple
 
 from moot.common.errors import ConfigError
 from moot.lab.history.builds import Build
@@ -14,6 +14,19 @@ from moot.lab.history.builds import Build
 TIMEOUT: Final = 10.0
 DIGEST_LENGTH: Final = 8
 _ASKING: Final = threading.Lock()
+
+
+class Executable(NamedTuple):
+    """The file that members run. `path` is empty for moot's own agents, and if it depends on the member."""
+
+    program: str
+    version: str = ""
+    path: str = ""
+
+    @property
+    def title(self) -> str:
+        """A text such as `nomad 1.11.3`."""
+        return f"{self.program} {self.version}".strip()
 
 
 def checked_binary(path: str) -> str:

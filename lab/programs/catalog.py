@@ -7,7 +7,7 @@ from typing import Final, NoReturn, Protocol
 from moot import __version__
 from moot.common.errors import ConfigError
 from moot.lab.language.spec import ClusterSpec, Group, Role
-from moot.lab.programs.builds import build_of
+from moot.lab.programs.builds import Executable, build_of
 from moot.lab.programs.known_findings import KNOWN_OF_ANY_RECIPE, KNOWN_OF_SERF, KnownFindings
 from moot.lab.programs.moot.group_file import MootFile
 from moot.lab.programs.published import PublishedProblem
@@ -38,8 +38,8 @@ class ProgramFacts:
 
     find_executable: Callable[[str | None], str]
     """The path of the file that members run. The argument is their group's `binary`."""
-    ask_version: Callable[[], str]
-    """A text such as `1.11.3`, or an empty one if the program does not tell."""
+    describe_executable: Callable[[str | None], Executable]
+    """Like `find_executable`, but also asks for the version, and works for every program."""
     read_config: Callable[[ClusterSpec, str], GroupFile | None]
     """Read the user's configuration at a path. Returns None if the program gets it unread."""
     own_commands: Mapping[str, str] = field(default_factory=dict)
@@ -77,7 +77,9 @@ def _from_recipe(recipe: Recipe) -> ProgramFacts:
 
     return ProgramFacts(
         find_executable=find_executable,
-        ask_version=lambda: _version(executable_of(recipe), recipe.version_argument),
+        describe_executable=lambda binary: _describe(
+            recipe.name, executable_of(recipe, binary), recipe.version_argument
+        ),
         read_config=read_config,
         own_commands=command_templates(recipe),
         statuses=recipe.members.statuses if recipe.members else {},
@@ -86,9 +88,11 @@ def _from_recipe(recipe: Recipe) -> ProgramFacts:
     )
 
 
-def _version(executable: str | None, argument: str) -> str:
-    build = build_of(executable, argument) if executable else None
-    return build.version if build else ""
+def _describe(program: str, path: str | None, version_argument: str) -> Executable:
+    if path is None:
+        return Executable(program)
+    build = build_of(path, version_argument)
+    return Executable(program, build.version if build else "", path)
 
 
 def _no_executable(_binary: str | None) -> NoReturn:
@@ -97,12 +101,12 @@ def _no_executable(_binary: str | None) -> NoReturn:
 
 _MOOT: Final = ProgramFacts(
     find_executable=_no_executable,
-    ask_version=lambda: __version__,
+    describe_executable=lambda _binary: Executable("moot", __version__),
     read_config=lambda _spec, path: MootFile(path),
 )
 _SERF: Final = ProgramFacts(
     find_executable=serf_path,
-    ask_version=lambda: _version(serf_path(), "version"),
+    describe_executable=lambda binary: _describe("serf", serf_path(binary), "version"),
     read_config=SerfFile,
     own_commands={
         MEMBERS: "serf members",

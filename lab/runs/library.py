@@ -114,6 +114,18 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
     return _stretched(changed, recipe.pace) if recipe.pace != 1.0 else changed
 
 
+def with_binary(scenario: Scenario, binary: str) -> Scenario:
+    """A copy in which all members but moot's own agents run another executable. Raises ConfigError."""
+    cluster = scenario.cluster
+    replaced = {(group.program, group.binary) for group in cluster.groups if not group.abilities.is_native}
+    if not replaced:
+        raise ConfigError(f"{scenario.name} runs moot's own agents, which have no binary; name another --program")
+    if len(replaced) > 1:
+        raise ConfigError(f"{scenario.name} runs several executables; set each group's `binary` in the file")
+    cluster = cluster.map_groups(lambda group: group if group.abilities.is_native else replace(group, binary=binary))
+    return replace(scenario, cluster=cluster)
+
+
 def _without_incidental_via(step: AnyStep) -> AnyStep:
     """In a single pool, a `via` that names one member only picks one of several that would do."""
     if not isinstance(step, Step):

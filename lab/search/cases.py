@@ -136,11 +136,12 @@ class Target(Struct, frozen=True):
     has_leader: bool = False
     promised: tuple[Expect, ...] = ()
     """The `[[expect]]` tables of its recipe."""
+    binary: str | None = None
 
     def cluster(self, size: int, *, snapshots: bool = False) -> ClusterSpec:
         if not abilities_of(self.program).has_recipe:
-            return build_spec(size=size, program=self.program, profile="lan", snapshots=snapshots)
-        return build_spec(size=size, program=self.program)
+            return build_spec(size=size, program=self.program, binary=self.binary, profile="lan", snapshots=snapshots)
+        return build_spec(size=size, program=self.program, binary=self.binary)
 
     def keeping_voters(self) -> "Target":
         """A target without the `REPLACING_KINDS`, after which the leader could not be judged."""
@@ -154,9 +155,9 @@ class Target(Struct, frozen=True):
         return replace(self, kinds=tuple(kind for kind in self.kinds if kind in kinds))
 
 
-def examine(program: str) -> Target:
+def examine(program: str, binary: str | None = None) -> Target:
     """Find out what a real program supports. This starts a supervisor, but no member. Raises MootError."""
-    target = Target(program, sizes=possible_sizes(program, SIZE_MIN))
+    target = Target(program, sizes=possible_sizes(program, SIZE_MIN), binary=binary)
     if abilities_of(program).has_recipe:
         recipe = load_recipe(program)
         has_members = recipe.members is not None

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from moot.cli.console import pairs_of, parsed_by, usage_errors
 from moot.cli.lab.cluster.tables import print_warnings
-from moot.cli.lab.options import network_option, program_option, serf_option
+from moot.cli.lab.options import binary_option, network_option, program_option, serf_option
 from moot.common.errors import ConfigError
 from moot.gossip.serf.pools import PoolKind
 from moot.lab.language.selectors import check_name
@@ -90,13 +90,7 @@ agent_options = _together(
 
 cluster_options = _together(
     agent_options,
-    click.option(
-        "--binary",
-        type=click.Path(exists=True, dir_okay=False, path_type=Path),
-        callback=lambda _ctx, _param, path: path and str(path.absolute()),
-        metavar="FILE",
-        help="The program's executable, if it is not the one in PATH.",
-    ),
+    binary_option,
     network_option,
     click.option(
         "--start",

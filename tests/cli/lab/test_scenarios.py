@@ -26,7 +26,7 @@ from moot.lab.history.records import FaultBegan, Seen
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.errors import ClusterError
 from moot.lab.language.scenario import RandomFaults
-from moot.lab.language.spec import PROCESSES_MAX
+from moot.lab.language.spec import PROCESSES_MAX, ClusterSpec
 from moot.lab.runs import library
 from moot.lab.runs.library import run_names
 from moot.lab.runs.scenario_file import load
@@ -376,6 +376,24 @@ def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
     assert printed == "moot, simulated: 4 runs (4 passed), 0 findings\n"
     Path("expected.toml").write_text(HASTY + 'verdict = "violated"')
     lab_prints(0, "explore", "expected.toml", "--seeds", "2", "--jobs", "1")
+
+
+@pytest.mark.parametrize("command", ["run", "explore --seeds=1", "shrink"])
+def test_a_command_names_and_runs_the_given_binary(command: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    def start(spec: ClusterSpec, *_: object, **__: object) -> NoReturn:
+        started.update(group.binary for group in spec.groups)
+        raise ClusterError("no members are needed")
+
+    started: set[str | None] = set()
+    monkeypatch.setattr(Cluster, "start", start)
+    monkeypatch.setattr("moot.lab.search.runners.START_TIME", 0.0)
+    binary = Path("my-serf").absolute()
+    binary.write_text("#!/bin/sh\necho Serf v7.7.7")
+    binary.chmod(0o755)
+    arguments = ["lab", *command.split(), "sound.toml", "--jobs=1", "--binary=my-serf"]
+    assert "have no binary" in moot(*arguments).stderr
+    assert moot(*arguments, "--program=serf").stderr.count(f"testing serf 7.7.7 ({binary})") == 1
+    assert started == {str(binary)}
 
 
 def test_an_exploration_with_inconclusive_runs_does_not_succeed() -> None:
