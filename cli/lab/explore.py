@@ -169,8 +169,9 @@ def explore(
     simulator.
 
     Failures are grouped by their symptom and by what last happened to the member, and each finding is shrunk. Ctrl-C
-    keeps the findings so far. The exit code is 1 if a finding is not known. It is 2 after an error, and if half of
-    the runs, or any simulated run of a scenario that you have named, had no verdict.
+    keeps the findings so far. The exit code is 1 if a finding is not known. It is 2 after an error, if a kind of
+    request always failed, and if half of the runs, or any simulated run of a scenario that you have named, had no
+    verdict.
     """
     scenarios = _adapted(scenarios_of(names, everything), program, binary) if names or everything else []
     setting = _Setting(_real_programs(scenarios, program), speed, jobs, dask)
@@ -214,6 +215,8 @@ def explore(
             _conclude(search, subject, file_of, known_findings, as_json=as_json)
     if any(is_new(finding.name) for finding in search.findings):
         return 1
+    if search.broken_requests:
+        return 2
     doubtful = search.categories[Category.INCONCLUSIVE] + search.categories[Category.INVALID]
     # some generated cases leave a checker nothing to judge, and some real runs are disturbed
     is_strict = bool(scenarios) and not setting.programs
@@ -265,7 +268,14 @@ def _conclude(
             for finding, file, report in new
         ]
         print_json(
-            {"subject": subject, "runs": counts, "findings": findings, "known": known, "doubts": search.doubts}
+            {
+                "subject": subject,
+                "runs": counts,
+                "findings": findings,
+                "known": known,
+                "doubts": search.doubts,
+                "failed_requests": [failed._asdict() for failed in search.broken_requests],
+            }
         )
         return
     categories = f" ({format_categories(search.categories.elements())})" if search.categories else ""
@@ -274,6 +284,8 @@ def _conclude(
         echo("  no run has finished; a run on real members can take several minutes")
     for category, reason in search.doubts.items():
         echo(f"  first {category} run: {reason}")
+    for failed in search.broken_requests:
+        echo(f"  {failed}")
     for name, hits in known.items():
         echo(
             f"  known: {name}, in {hits} of {runs}" + (f"; {text.printable(reasons[name])}" if reasons[name] else "")

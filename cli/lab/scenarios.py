@@ -55,6 +55,7 @@ from moot.lab.runs.dask import run_on_workers
 from moot.lab.runs.headlines import format_tally, headline_of, tally
 from moot.lab.runs.processes import RunOptions, check_on_agents, check_speed, executables_of, run_on_agents
 from moot.lab.runs.recipes import recipes_of
+from moot.lab.runs.requests import never_succeeded, sent_requests, unproven_passes
 from moot.lab.runs.resize import resized
 from moot.lab.runs.simulated import check_in_simulator, run_trial
 from moot.lab.runs.workers import workers
@@ -268,6 +269,8 @@ def _print_result(result: Result, *, verbose: bool) -> None:
     print_wrapped("  ", text.printable(headline.reason))
     if headline.conclusion is Conclusion.INCONCLUSIVE:
         _print_rest_of_error(result)
+    for failed in never_succeeded(sent_requests(result.history)):
+        echo(f"  {failed}")
     if headline.link:
         echo(f"  a similar symptom is reported in {headline.link}")
     if verbose:
@@ -318,11 +321,14 @@ def _print_line(label: str, colour: str | None, detail: str) -> None:
 
 def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool) -> int:
     """Print the summary, write a report if a folder is given, and return the exit code."""
-    code = exit_code(finished)
+    unproven = list(unproven_passes(finished))
+    code = exit_code(finished) or (2 if unproven else 0)
     if as_json:
         print_json({"as_expected": code == 0, "counts": tally(finished), "runs": list(map(_run_json, finished))})
     elif len(finished) > 1:
         _print_summary(finished)
+    for name, failed in unproven:
+        echo(f"inconclusive: {name} may have passed only because `{failed.kind}` never succeeded", err=as_json)
     if folder is not None:
         echo(f"report: {write_report(finished, folder)}", err=True)
         if code == 1:
@@ -359,6 +365,7 @@ def _run_json(result: Result) -> dict[str, Any]:
         "as_expected": result.as_expected,
         "seconds": round(max((record.at for record in result.history.records), default=0.0), 3),
         "omitted": result.omitted,
+        "failed_requests": [failed._asdict() for failed in never_succeeded(sent_requests(result.history))],
         "properties": [
             {
                 "check": expect.name,

@@ -396,6 +396,18 @@ def test_a_command_names_and_runs_the_given_binary(command: str, monkeypatch: py
     assert started == {str(binary)}
 
 
+@pytest.mark.parametrize("command", ["run --sim --repeat=3", "explore --seeds=3"])
+def test_a_broken_request_is_not_a_fix(command: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    def broken(*_: object, **__: object) -> NoReturn:
+        raise ClusterError("out of order")
+
+    Path("finding.toml").write_text('name = "finding"\nstep = [{ do = "force-leave 3 by 1", lenient = true }]')
+    arguments = [*command.split(), "finding.toml", "--jobs=1"]
+    lab_prints(0, *arguments)
+    monkeypatch.setattr(Membership, "force_leave", broken)
+    assert re.search("`force-leave` never succeeded .*out of order", lab_prints(2, *arguments))
+
+
 def test_an_exploration_with_inconclusive_runs_does_not_succeed() -> None:
     printed = lab_prints(2, "explore", "idle.toml", "--seeds", "2", "--jobs", "1")
     assert "first inconclusive run: idle (seed 1): there was no crash to judge" in printed

@@ -1,0 +1,88 @@
+"""Finds the kinds of requests that never succeed.
+
+A lenient step may fail, so a build whose force-leave is broken passes every case that needs a force-leave to go wrong.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from moot.common.text import count
+from moot.lab.checks.results import Conclusion, Result
+from moot.lab.history.history import History
+from moot.lab.history.records import Command
+from moot.lab.language import operations as op
+from moot.lab.language.scenario import Scenario, Step
+from moot.lab.world.connectivity import Connectivity
+from moot.lab.world.world import World
+
+
+class FailedRequest(NamedTuple):
+    """A kind of request, such as `force-leave`, that has failed in all attempts. `error` is that of the first."""
+
+    kind: str
+    attempts: int
+    error: str
+
+    def __str__(self) -> str:
+        return f"`{self.kind}` never succeeded in {count(self.attempts, 'attempt')}: {self.error}"
+
+
+def sent_requests(history: History) -> Iterator[Command]:
+    """The requests that have succeeded, and the excused failures that the lab has not caused itself.
+
+    The checker `commands` judges the other failures, which include all refusals that a history has.
+    """
+    for command in history.of(Command):
+        request = command.operation
+        if not isinstance(request, op.Request) or command.is_direct:
+            continue
+        if not command.error or (command.is_excused and not _was_prevented(request, command, World.of(history))):
+            yield command
+
+
+def _was_prevented(request: op.Request, command: Command, world: World) -> bool:
+    """Whether a member was stopped during its request, or was cut off from all members that it should join."""
+    asked = request.by if isinstance(request, op.PoolRequest) else request.members
+    began, ended = command.began, command.at
+    for process in (process for name in asked for process in world.by_agent.get(name, ())):
+        if began <= process.ended <= ended or process.is_paused(ended):
+            return True
+    if not isinstance(request, op.Join):
+        return False
+    links = Connectivity([*world.faults_at(began), *world.faults_at(ended)], world.by_agent, {}, any_block=True)
+    return any(links.cuts(name).either_way.issuperset(request.targets) for name in asked)
+
+
+def never_succeeded(requests: Iterable[Command]) -> list[FailedRequest]:
+    errors: defaultdict[str, list[str]] = defaultdict(list)
+    for request in requests:
+        errors[_kind_of(request.operation)].append(request.error)
+    return [
+        FailedRequest(kind, len(texts), texts[0].partition("\n")[0]) for kind, texts in errors.items() if all(texts)
+    ]
+
+
+def _kind_of(request: op.Operation) -> str:
+    match request:
+        case op.Custom(name=detail) | op.KeyRequest(action=detail):
+            return f"{request.verb} {detail}"
+        case _:
+            return request.verb
+
+
+def is_all_lenient(scenario: Scenario) -> bool:
+    """True for generated cases. In other scenarios, a lenient step marks a request that the program may refuse."""
+    return all(isinstance(step, Step) and step.lenient for step in scenario.steps)
+
+
+def unproven_passes(results: Iterable[Result]) -> Iterator[tuple[str, FailedRequest]]:
+    """The name of each all-lenient scenario that has passed although a request never succeeded, and that request."""
+    repeats: dict[str, list[Result]] = defaultdict(list)
+    for result in results:
+        if is_all_lenient(result.scenario):
+            repeats[result.scenario.name].append(result)
+    for name, runs in repeats.items():
+        if all(run.conclusion is Conclusion.PASSED for run in runs):
+            for failed in never_succeeded(request for run in runs for request in sent_requests(run.history)):
+                yield name, failed

@@ -1,0 +1,35 @@
+"""A request that never succeeds is named, unless the lab is the reason."""
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab.history.records import Command, Record
+from moot.lab.language.operations import Custom, Join
+from moot.lab.runs import library
+from moot.lab.runs.requests import is_all_lenient, never_succeeded, sent_requests
+from tests.support.runs import crash, fault, history, pause
+
+JOIN = Command(20, Join(("a",), ("b",)), seconds=5, error="broken", is_excused=True)
+WRITE = replace(JOIN, operation=Custom("write", by=("a",)))
+
+
+@pytest.mark.parametrize(
+    ("records", "kinds"),
+    [
+        pytest.param([JOIN], ["join"], id="broken"),
+        pytest.param([JOIN, Command(30, JOIN.operation)], [], id="succeeds once"),
+        pytest.param([WRITE, Command(30, Custom("read", by=("a",)))], ["call write"], id="another call succeeds"),
+        pytest.param([Command(20, JOIN.operation, error="a is paused")], [], id="refused by the lab"),
+        pytest.param([JOIN, crash(18, "a")], [], id="killed meanwhile"),
+        pytest.param([JOIN, crash(21, "a")], ["join"], id="killed later"),
+        pytest.param([JOIN, *pause(18, 30, "a")], [], id="paused meanwhile"),
+        pytest.param([JOIN, *fault(10, 18, "partition b")], [], id="cut off"),
+        pytest.param([JOIN, *fault(10, 30, "partition c")], ["join"], id="another member is cut off"),
+    ],
+)
+def test_requests_that_never_succeeded(records: list[Record], kinds: list[str]) -> None:
+    assert [failed.kind for failed in never_succeeded(sent_requests(history(records)))] == kinds
+
+
+def test_a_program_may_refuse_the_lenient_requests_of_built_in_scenarios() -> None:
+    assert not [name for name in library.names() if is_all_lenient(library.scenario(name))]
