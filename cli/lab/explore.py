@@ -20,11 +20,12 @@ from moot.cli.console import (
     usage_errors,
 )
 from moot.cli.lab.findings import FindingFiles, earlier_result, finding_json, follow, print_finding, save
-from moot.cli.lab.options import program_option, speed_option
+from moot.cli.lab.options import binary_option, program_option, speed_option
 from moot.cli.lab.run_options import (
     CORES,
     all_option,
     dask_option,
+    print_executables,
     runnable_scenario,
     scenario_argument,
     scenarios_argument,
@@ -35,13 +36,13 @@ from moot.common import text
 from moot.common.errors import ConfigError
 from moot.lab.checks.results import Trial
 from moot.lab.history.symptoms import TEMPORARILY
+from moot.lab.language.abilities import abilities_of
 from moot.lab.language.scenario import Scenario
-from moot.lab.language.spec import program_name
 from moot.lab.programs.catalog import look_up
 from moot.lab.programs.known_findings import KnownFindings, parse_known_findings
 from moot.lab.runs import library
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.processes import check_speed
+from moot.lab.runs.processes import check_speed, executables_of
 from moot.lab.runs.workers import workers
 from moot.lab.search import cases, runners
 from moot.lab.search.categories import Category, format_categories
@@ -54,6 +55,8 @@ REAL_SECONDS: Final = 600.0
 """The limits of a search that has neither --seeds nor --for."""
 FIRST_ATTEMPTS: Final = 12
 """How often `shrink` runs a scenario on real agents until it fails for the first time."""
+FEW_CASES: Final = 10
+"""A search that runs out of time with fewer cases says so."""
 KNOWN_FILE: Final = "known.txt"
 
 jobs_option = click.option(
@@ -78,7 +81,7 @@ class _Setting(NamedTuple):
         return runners.simulator(self.jobs or CORES, self.dask)
 
     def check(self, scenarios: Sequence[Scenario]) -> str:
-        """Returns a text such as `nomad 1.11.3, at 10 times its speed`. Raises UsageError before anything starts."""
+        """Print the executables. Returns a text like `nomad 1.11.3, at 10 times its speed`. Raises UsageError."""
         if self.dask and self.jobs:
             raise click.UsageError("with --dask, each thread of a worker takes one run at a time; leave out --jobs")
         if not self.programs:
@@ -87,21 +90,19 @@ class _Setting(NamedTuple):
             return "moot, simulated"
         with usage_errors(), workers(1, self.dask) as executor:  # only the workers need to have the program
             list(executor.map(partial(check_speed, speed=self.speed), scenarios))
-            versions = zip(self.programs, executor.map(_version_of, self.programs), strict=True)
-            names = " and ".join(f"{program_name(program)} {version}".strip() for program, version in versions)
+            executables = executor.submit(executables_of, scenarios).result()
+        print_executables(executables)
+        names = " and ".join(executable.title for executable in executables)
         return names if self.speed == 1 else f"{names}, at {self.speed:g} times its speed"
 
 
-def _version_of(program: str) -> str:
-    return look_up(program).ask_version()
-
-
-def _adapted(scenarios: dict[str, Scenario], program: str | None) -> list[Scenario]:
+def _adapted(scenarios: dict[str, Scenario], program: str | None, binary: str | None) -> list[Scenario]:
     with usage_errors():
-        return [
+        adapted = [
             library.for_program(scenario, program, built_in=library.is_built_in(name)) if program else scenario
             for name, scenario in scenarios.items()
         ]
+        return [library.with_binary(scenario, binary) for scenario in adapted] if binary else adapted
 
 
 def _real_programs(scenarios: Sequence[Scenario], program: str | None) -> list[str]:
@@ -117,6 +118,7 @@ def _real_programs(scenarios: Sequence[Scenario], program: str | None) -> list[s
 @scenarios_argument
 @all_option
 @program_option
+@binary_option
 @speed_option
 @click.option(
     "--for", "seconds", type=DURATION, metavar="TIME", help="Stop after this time.  [default: 10m on real members]"
@@ -151,6 +153,7 @@ def explore(
     names: tuple[str, ...],
     everything: bool,
     program: str | None,
+    binary: str | None,
     speed: float,
     seconds: float | None,
     seeds: int | None,
@@ -169,10 +172,11 @@ def explore(
     simulator.
 
     Failures are grouped by their symptom and by what last happened to the member, and each finding is shrunk. Ctrl-C
-    keeps the findings so far. The exit code is 1 if a finding is not known. It is 2 after an error, and if half of
-    the runs, or any simulated run of a scenario that you have named, had no verdict.
+    keeps the findings so far. The exit code is 1 if a finding is not known. It is 2 after an error, if a kind of
+    request always failed, and if half of the runs, or any simulated run of a scenario that you have named, had no
+    verdict.
     """
-    scenarios = _adapted(scenarios_of(names, everything), program) if names or everything else []
+    scenarios = _adapted(scenarios_of(names, everything), program, binary) if names or everything else []
     setting = _Setting(_real_programs(scenarios, program), speed, jobs, dask)
     known_findings = dict(_read_known(known or out / KNOWN_FILE))
     if seconds is None and seeds is None:
@@ -180,17 +184,19 @@ def explore(
     numbers = itertools.count(first) if seeds is None else range(first, first + seeds)
     if scenarios and faults is not None:
         raise click.UsageError("--faults limits generated cases; leave out the scenario or the option")
+    if binary and not setting.programs:
+        raise click.UsageError("--binary needs a real program; add --program")
     if scenarios:
         subject = setting.check(scenarios)
         source = _variations(scenarios, numbers)
     else:
-        target = _examine(program, dask) if program else cases.Target()
+        target = _examine(program, binary, dask) if program else cases.Target()
         if faults is not None:
             target = target.limited_to([kind.strip() for kind in faults.split(",")])
         known_findings |= look_up(target.program).known_findings
         subject = setting.check([cases.generate(target, first)])
         source = _generated(target, numbers)
-        echo(f"{subject}: drawing from {', '.join(target.kinds)}", err=True)
+        echo(f"drawing from {', '.join(target.kinds)}", err=True)
     try:
         out.mkdir(parents=True, exist_ok=True)
     except OSError as error:
@@ -209,18 +215,20 @@ def explore(
         try:
             follow(search, inf if seconds is None else seconds, file_of)
         finally:
-            _conclude(search, subject, file_of, known_findings, as_json=as_json)
+            _conclude(search, subject, file_of, known_findings, _few_cases_warning(search, setting), as_json=as_json)
     if any(is_new(finding.name) for finding in search.findings):
         return 1
+    if search.broken_requests:
+        return 2
     doubtful = search.categories[Category.INCONCLUSIVE] + search.categories[Category.INVALID]
     # some generated cases leave a checker nothing to judge, and some real runs are disturbed
     is_strict = bool(scenarios) and not setting.programs
     return 2 if 2 * doubtful >= search.categories.total() or (is_strict and doubtful) else 0
 
 
-def _examine(program: str, dask: str | None) -> cases.Target:
+def _examine(program: str, binary: str | None, dask: str | None) -> cases.Target:
     with usage_errors(), workers(1, dask) as executor:
-        return executor.submit(cases.examine, program).result()
+        return executor.submit(cases.examine, program, binary).result()
 
 
 def _read_known(file: Path) -> KnownFindings:
@@ -243,11 +251,32 @@ def _generated(target: cases.Target, seeds: Iterable[int]) -> Source:
     return lambda findings: next(trials, None)
 
 
+def _few_cases_warning(search: Search, setting: _Setting) -> str:
+    """Why a search has finished few cases in its time, and what would help. Empty if it has finished enough."""
+    if not search.is_out_of_time or search.categories.total() >= FEW_CASES:
+        return ""
+    reason, cures = "the time ran out", ["a longer --for"]
+    if setting.programs:
+        at_once = f"{text.count(search.most_running, 'run')} at a time"
+        if not search.categories:
+            reason = "a run on real members can take several minutes"
+        elif setting.jobs or setting.dask:
+            reason += f" with at most {at_once}"
+            cures.append("more workers" if setting.dask else "more --jobs")
+        else:
+            reason += f", and this machine had room for at most {at_once}"
+            cures.append(f"--jobs {2 * search.most_running}")
+        if setting.speed == 1 and not any(abilities_of(program).is_native for program in setting.programs):
+            cures.insert(0, "--speed 5")
+    return f"too few cases to rely on: {reason}; try {' or '.join(cures)}"
+
+
 def _conclude(
     search: Search,
     subject: str,
     file_of: Callable[[Finding], Path | None],
     reasons: KnownFindings,
+    warning: str,
     *,
     as_json: bool,
 ) -> None:
@@ -257,17 +286,31 @@ def _conclude(
     runs = text.count(search.categories.total(), "run")
     if as_json:
         counts = {category.value: search.categories[category] for category in Category}
-        findings = list(itertools.starmap(finding_json, new))
+        findings = [
+            finding_json(finding, file, report)
+            | {"other_symptoms": {other.name: other.description for other in search.seen_with(finding)}}
+            for finding, file, report in new
+        ]
         print_json(
-            {"subject": subject, "runs": counts, "findings": findings, "known": known, "doubts": search.doubts}
+            {
+                "subject": subject,
+                "runs": counts,
+                "findings": findings,
+                "known": known,
+                "doubts": search.doubts,
+                "warning": warning,
+                "failed_requests": [failed._asdict() for failed in search.broken_requests],
+            }
         )
         return
     categories = f" ({format_categories(search.categories.elements())})" if search.categories else ""
     echo(f"{subject}: {runs}{categories}, {text.count(len(new), 'new finding' if known else 'finding')}")
-    if not search.categories:
-        echo("  no run has finished; a run on real members can take several minutes")
+    if warning:
+        echo(f"  {warning}")
     for category, reason in search.doubts.items():
         echo(f"  first {category} run: {reason}")
+    for failed in search.broken_requests:
+        echo(f"  {failed}")
     for name, hits in known.items():
         echo(
             f"  known: {name}, in {hits} of {runs}" + (f"; {text.printable(reasons[name])}" if reasons[name] else "")
@@ -275,11 +318,14 @@ def _conclude(
     for family in dict.fromkeys(finding.family for finding, _, _ in new):
         for index, (finding, file, report) in enumerate(each for each in new if each[0].family == family):
             print_finding(finding, file, report, [f"{finding.hits} of {runs}"], is_variant=index > 0)
+            for other in search.seen_with(finding):
+                echo(f"  seen with {other.name}: {other.description}")
 
 
 @click.command("shrink")
 @scenario_argument
 @program_option
+@binary_option
 @speed_option
 @seed_option
 @click.option(
@@ -300,6 +346,7 @@ def _conclude(
 def shrink(
     name: str,
     program: str | None,
+    binary: str | None,
     speed: float,
     seed: int,
     symptom: str | None,
@@ -311,13 +358,13 @@ def shrink(
 ) -> None:
     """Make a failing scenario as small as possible, and measure how often it fails.
 
-    Removes steps, operations and members, as long as the same symptom shows. Each smaller scenario is saved at once,
-    so that Ctrl-C keeps the smallest one so far. A scenario for moot's own agents runs in the simulator, unless you
-    give --program.
+    Removes steps, operations and members, as long as the same symptom shows. A smaller scenario is saved once it has
+    failed again, so that Ctrl-C loses little. A scenario for moot's own agents runs in the simulator, unless you give
+    --program.
     """
     if out and (taken := earlier_result(out)):
         raise click.UsageError(f"{taken} already exists; remove it, or choose another --out")
-    (scenario,) = _adapted({name: runnable_scenario(name)}, program)
+    (scenario,) = _adapted({name: runnable_scenario(name)}, program, binary)
     setting = _Setting(_real_programs([scenario], program), speed, jobs, dask)
     subject = setting.check([scenario])
     file = out or Path(f"{library.file_name(scenario.name)}-small{library.SUFFIX}")

@@ -24,13 +24,14 @@ from moot.cli.console import (
 )
 from moot.cli.lab.explore import explore, shrink
 from moot.cli.lab.findings import describe_size
-from moot.cli.lab.options import network_option, program_option, serf_option, speed_option
+from moot.cli.lab.options import binary_option, network_option, program_option, serf_option, speed_option
 from moot.cli.lab.run_options import (
     CORES,
     FIRST_SEED,
     all_option,
     dask_option,
     note_hidden_file,
+    print_executables,
     scenario_argument,
     scenarios_argument,
     scenarios_of,
@@ -52,8 +53,9 @@ from moot.lab.runs import library
 from moot.lab.runs.applicability import skip_reasons
 from moot.lab.runs.dask import run_on_workers
 from moot.lab.runs.headlines import format_tally, headline_of, tally
-from moot.lab.runs.processes import RunOptions, check_on_agents, check_speed, run_on_agents
+from moot.lab.runs.processes import RunOptions, check_on_agents, check_speed, executables_of, run_on_agents
 from moot.lab.runs.recipes import recipes_of
+from moot.lab.runs.requests import never_succeeded, sent_requests, unproven_passes
 from moot.lab.runs.resize import resized
 from moot.lab.runs.simulated import check_in_simulator, run_trial
 from moot.lab.runs.workers import workers
@@ -110,6 +112,7 @@ def lab() -> None:
 @sim_option
 @serf_option
 @program_option
+@binary_option
 @network_option
 @speed_option
 @click.option("--capture", is_flag=True, help="Save all packets in the report, for `moot lab trace` and Wireshark.")
@@ -141,6 +144,7 @@ def run(
     simulated: bool,
     serf: int,
     program: str | None,
+    binary: str | None,
     network: NetworkKind | None,
     speed: float,
     capture: bool,
@@ -159,9 +163,9 @@ def run(
     The report then shows what happened so far.
     """
     scenarios = scenarios_of(names, everything)
-    if simulated and (serf or program or network or capture or keep):
+    if simulated and (serf or program or binary or network or capture or keep):
         raise click.UsageError(
-            "--serf, --program, --network, --capture and --keep need real members; leave out --sim"
+            "--serf, --program, --binary, --network, --capture and --keep need real members; leave out --sim"
         )
     if simulated and speed != 1:
         raise click.UsageError("--speed needs real members; the simulator already runs as fast as it can")
@@ -179,10 +183,15 @@ def run(
             adapted.append(
                 _adapt(library.quick(sized) if quick else sized, library.is_built_in(name), program, serf, network)
             )
+        if binary:
+            adapted = [library.with_binary(scenario, binary) for scenario in adapted]
         options = RunOptions(keep=keep, report=report, capture=capture, timeout=timeout, speed=speed)
         if not dask:  # each worker checks its own machine
             for scenario in adapted:
                 check_speed(scenario, speed)
+    if not (simulated or all(scenario.cluster.is_native for scenario in adapted)):
+        with workers(1, dask) as executor, suppress(ConfigError):  # each run reports a missing program
+            print_executables(executor.submit(executables_of, adapted).result())
     trials = [Trial(scenario, seed) for scenario in adapted for seed in seeds]
     results = _simulate(trials, jobs or CORES, dask) if simulated else _run_real(trials, jobs, dask, options)
     source: Source = "simulator" if simulated else "processes"
@@ -260,6 +269,8 @@ def _print_result(result: Result, *, verbose: bool) -> None:
     print_wrapped("  ", text.printable(headline.reason))
     if headline.conclusion is Conclusion.INCONCLUSIVE:
         _print_rest_of_error(result)
+    for failed in never_succeeded(sent_requests(result.history)):
+        echo(f"  {failed}")
     if headline.link:
         echo(f"  a similar symptom is reported in {headline.link}")
     if verbose:
@@ -310,11 +321,14 @@ def _print_line(label: str, colour: str | None, detail: str) -> None:
 
 def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool) -> int:
     """Print the summary, write a report if a folder is given, and return the exit code."""
-    code = exit_code(finished)
+    unproven = list(unproven_passes(finished))
+    code = exit_code(finished) or (2 if unproven else 0)
     if as_json:
         print_json({"as_expected": code == 0, "counts": tally(finished), "runs": list(map(_run_json, finished))})
     elif len(finished) > 1:
         _print_summary(finished)
+    for name, failed in unproven:
+        echo(f"inconclusive: {name} may have passed only because `{failed.kind}` never succeeded", err=as_json)
     if folder is not None:
         echo(f"report: {write_report(finished, folder)}", err=True)
         if code == 1:
@@ -339,6 +353,7 @@ def _run_json(result: Result) -> dict[str, Any]:
         "scenario": result.scenario.name,
         "seed": result.history.seed,
         "speed": result.history.speed,
+        "versions": result.history.versions,
         "size": result.scenario.cluster.size,
         "result": headline.conclusion.value,
         "reason": headline.reason,
@@ -350,6 +365,7 @@ def _run_json(result: Result) -> dict[str, Any]:
         "as_expected": result.as_expected,
         "seconds": round(max((record.at for record in result.history.records), default=0.0), 3),
         "omitted": result.omitted,
+        "failed_requests": [failed._asdict() for failed in never_succeeded(sent_requests(result.history))],
         "properties": [
             {
                 "check": expect.name,
