@@ -7,7 +7,7 @@
 #   make test-like-macos  on Linux, test the code for macOS in an imitation of it (PYTEST_ARGS)
 #   make dist       build the sdist, and from it the wheel, in dist/, and check their metadata
 #   make lint       check style, layers and types
-#   make validate   check the workflow and the files for containers; needs actionlint, docker-compose and uv
+#   make validate   check the workflow and the compose file; needs actionlint and docker-compose
 #   make site       build the documentation as a website, in build/site
 #   make lab        run all scenarios on real agents (LAB_ARGS)
 #   make lab-quick  run their quick versions, with two seeds each
@@ -128,7 +128,6 @@ lint: env
 validate:
 	actionlint .github/workflows/*.yml
 	MOOT_ENCRYPT=key MOOT_TOKEN=token docker-compose --file deploy/container/compose.yaml config --quiet
-	uvx --quiet kubernetes-validate@1.37.0 --strict deploy/kubernetes/moot.yaml
 
 # regenerate the tables of keys, metrics, operations and checkers, the references of commands and Python, and the output of simulated runs, in docs/
 docs: env

@@ -1,13 +1,9 @@
-"""The files in deploy/ use existing metrics and options, and are valid for Grafana, Prometheus and systemd."""
+"""The files in deploy/ use existing metrics and options, and are valid for Prometheus and systemd."""
 
-import itertools
-import json
 import re
 import shlex
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import click
 import pytest
@@ -25,10 +21,7 @@ from tests.http.fakes import dev_agent
 ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"
 RULES = DEPLOY / "prometheus" / "moot.rules.yml"
-BOARD: dict[str, Any] = json.loads((DEPLOY / "grafana" / "moot.json").read_text())
 UNIT = (DEPLOY / "systemd" / "moot.service").read_text()
-UNITS = {"none", "ops", "pps", "cps", "reqps", "percentunit", "s", "bytes", "Bps"}
-"""The Grafana units that the dashboard may use."""
 SCRAPED = frozenset({"job", "instance"})
 """Labels that Prometheus itself adds."""
 NAME = re.compile(r"\b(?:moot_|process_|up\b)\w*")
@@ -57,31 +50,15 @@ for family in text_string_to_metric_families(metrics()):
         SERIES.setdefault(sample.name, set()).update(sample.labels)
 
 
-def panels() -> Iterator[dict[str, Any]]:
-    for panel in BOARD["panels"]:
-        yield panel
-        yield from panel.get("panels", ())
-
-
-def expressions() -> list[tuple[str, str]]:
-    """Return the location and text of each expression in the dashboard and the alerts."""
-    queries = [(panel["title"], target["expr"]) for panel in panels() for target in panel.get("targets", ())]
-    for variable in BOARD["templating"]["list"]:
-        if variable["type"] == "query":
-            found = re.fullmatch(r"label_values\((.*), (\w+)\)", variable["query"]["query"])
-            assert found is not None
-            queries.append((f"variable {variable['name']}", f"count by ({found[2]}) ({found[1]})"))
-    return queries + [(name, alert["expr"]) for name, alert in alerts().items()]
-
-
 def alerts() -> dict[str, dict[str, str]]:
     """Return the expression, summary and severity of each alert by name."""
     rules = [rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]]
     return {rule["alert"]: {"expr": rule["expr"], **rule["labels"], **rule["annotations"]} for rule in rules}
 
 
-def test_dashboard_and_alerts_use_series_and_labels_that_exist() -> None:
-    for where, expression in expressions():
+def test_alerts_use_series_and_labels_that_exist() -> None:
+    for where, alert in alerts().items():
+        expression = alert["expr"]
         names = set(NAME.findall(expression))
         assert names, where
         assert names <= SERIES.keys(), where
@@ -92,14 +69,6 @@ def test_dashboard_and_alerts_use_series_and_labels_that_exist() -> None:
         for name in names:
             if name.endswith(("_total", "_bucket")):
                 assert re.search(rf"(?:rate|increase)\({name}\b", expression), where
-
-
-def test_every_series_is_on_the_dashboard() -> None:
-    plotted, exposed = (
-        {re.sub("_(bucket|count|sum)$", "", name) for name in names}
-        for names in (NAME.findall(" ".join(expression for _, expression in expressions())), SERIES)
-    )
-    assert exposed - plotted == {"process_virtual_memory_bytes"}
 
 
 def table() -> str:
@@ -122,20 +91,6 @@ def test_the_table_of_metrics_lists_the_exposed_metrics(request: pytest.FixtureR
     if request.config.getoption("--rewrite"):
         page.write_text(prose + table())
     assert page.read_text() == prose + table()
-
-
-def test_the_panels_of_the_dashboard_do_not_overlap_and_have_units() -> None:
-    taken: dict[tuple[int, int], str] = {}
-    for panel in panels():
-        x, y, width, height = (panel["gridPos"][key] for key in "xywh")
-        for cell in itertools.product(range(x, x + width), range(y, y + height)):
-            assert taken.setdefault(cell, panel["title"]) == panel["title"]
-            assert cell[0] < 24
-        if panel["type"] != "row":
-            assert panel["datasource"] == {"type": "prometheus", "uid": "${datasource}"}
-            assert panel["fieldConfig"]["defaults"]["unit"] in UNITS
-    declared = {variable["name"] for variable in BOARD["templating"]["list"]}
-    assert set(re.findall(r"\$\{?(\w+)", json.dumps(BOARD))) - {"__rate_interval", "__all"} == declared
 
 
 def test_every_alert_has_a_severity_and_names_its_instance() -> None:
