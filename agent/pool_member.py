@@ -11,7 +11,7 @@ import trio
 
 from moot.agent.address_watch import AddressWatch
 from moot.agent.client_requests import ClientRequests
-from moot.agent.config.identity import ignored_keyring, listen_error, node_settings, overruled_key, reloaded_tags
+from moot.agent.config.identity import listen_error, node_settings, overruled_key, reloaded_tags
 from moot.agent.config.settings import NOMAD_TAGS, Config
 from moot.agent.event_handlers import Delivery, Handlers
 from moot.agent.joining import Joiner
@@ -74,7 +74,6 @@ class PoolMember:
         protocol: tuple[SwimConfig, SerfConfig] | None,
         end: Callable[[MootError | None], None],
     ) -> None:
-        self._ignored_keyring = ignored_keyring(settings)  # check first, because the node may create a keyring file
         self.node = Node(node_settings(settings, rpc, node_id, protocol), machine=machine)
         self.keys = PoolKeys(self.node)
         self.events = EventRing(secrets.token_hex(4))
@@ -233,7 +232,7 @@ class PoolMember:
 
     def warnings(self) -> Sequence[str]:
         """Warnings about settings that are valid but probably a mistake."""
-        found = [warning for warning in (self._ignored_keyring, self._overruled_key) if warning]
+        found = [self._overruled_key] if self._overruled_key else []
         rpc = self._settings.listen("rpc")[0].host
         gossip = self.node.address.host
         if self._settings.serves_rpc and rpc not in ("0.0.0.0", "::", self.node.bind_address.host, gossip):

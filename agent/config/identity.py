@@ -86,17 +86,6 @@ def keyring_file(settings: Config) -> Path | None:
     return path if wanted else None
 
 
-def ignored_keyring(settings: Config) -> str | None:
-    """A warning if the agent has no keyring file, but there is one where earlier versions of moot kept it."""
-    if settings.data_dir is None or settings.state_dir is None or settings.moot.keyring_file:
-        return None
-    old = settings.data_dir / "serf" / "local.keyring"
-    current = settings.state_dir / "local.keyring"
-    if os.path.exists(current) or not os.path.exists(old):
-        return None
-    return f"{old} is not used; if it belongs to moot and not to Consul, move it to {current}, and restart the agent"
-
-
 def overruled_key(settings: Config) -> str | None:
     """A warning if the configured key is not the primary key of the keyring file. Raises ConfigError.
 

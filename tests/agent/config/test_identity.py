@@ -14,7 +14,6 @@ from moot.agent.config.files import load
 from moot.agent.config.identity import (
     advertised_address,
     clean_directory,
-    ignored_keyring,
     keyring_file,
     node_id,
     node_settings,
@@ -134,12 +133,10 @@ def test_snapshot_and_keyring_are_in_the_data_directory_unless_configured(tmp_pa
     assert (created.snapshot, created.keyring_file) == (Path("my.snapshot"), Path("my.keyring"))
 
 
-def test_a_keyring_outside_the_agents_folder_is_reported_but_not_used(tmp_path: Path) -> None:
+def test_consuls_keyring_in_the_same_data_directory_is_not_used(tmp_path: Path) -> None:
     config = settings(data_dir=str(tmp_path))
-    assert ignored_keyring(config) is None
     (tmp_path / "serf").mkdir()
     save_keys(tmp_path / "serf" / "local.keyring", [OLD])
-    assert f"move it to {tmp_path}/moot/local.keyring" in str(ignored_keyring(config))
     assert keyring_file(config) is None
 
 
