@@ -10,7 +10,7 @@
 #   make validate   check the workflow and the compose file; needs actionlint and docker-compose
 #   make site       build the documentation as a website, in build/site
 #   make lab        run all scenarios on real agents (LAB_ARGS)
-#   make lab-quick  run their quick versions, with two seeds each
+#   make lab-quick  run their quick versions, with two seeds each (QUICK_SEEDS)
 #   make lab-programs  run one short scenario on each of moot, Serf, Nomad, Consul and Alertmanager (PROGRAMS)
 #   make findings   run eight scenarios three times on each of them, and the examples, and write docs/background/findings.md (FINDINGS_ARGS)
 #   make explore    search for violations and crashes for 50 minutes (EXPLORE_SEEDS, EXPLORE_EXAMPLES, FUZZ_SECONDS)
@@ -23,6 +23,7 @@ BIN    := $(VENV)/bin
 # bytecode is cached even if the environment forbids that, because every worker and agent would compile it again
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --dist loadfile --no-loadscope-reorder
 FLOOD_TEST := tests/gossip/net/test_flood.py
+QUICK_SEEDS ?= 2
 EXPLORE_SEEDS ?= 450
 EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
@@ -89,7 +90,7 @@ lab: runtime
 
 # fails unless every scenario gets the verdicts that its file expects
 lab-quick: runtime
-	$(BIN)/moot lab run --all --quick --repeat 2 $(LAB_ARGS)
+	$(BIN)/moot lab run --all --quick --repeat $(QUICK_SEEDS) $(LAB_ARGS)
 
 # about two minutes; the programs run in parallel
 lab-programs: runtime
