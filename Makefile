@@ -39,6 +39,16 @@ CREATE  = $(UV) venv --quiet --seed --python $(PYTHON)
 INSTALL = $(UV) pip install --quiet --compile-bytecode --python $(BIN)/python
 endif
 
+ifeq ($(shell uname),Linux)
+VERSIONS      = --constraint requirements.lock
+INSTALL_TOOLS = $(INSTALL) --requirement requirements.lock
+else
+# some Macs have wheels only for older versions of these two libraries, and would have to compile the locked ones
+VERSIONS      = --only-binary cryptography --only-binary google-re2
+# older versions of pip lack --group
+INSTALL_TOOLS = $(INSTALL) 'pip>=25.1' && $(INSTALL) $(VERSIONS) --group dev
+endif
+
 # moot and its libraries; the stamp is written last, so that an interrupted install restarts from scratch
 runtime: $(VENV)/.stamp
 $(VENV)/.stamp: pyproject.toml requirements.lock
@@ -49,7 +59,7 @@ $(VENV)/.stamp: pyproject.toml requirements.lock
 	    { echo "$(PYTHON) lacks venv; install uv or, on Debian, python3-venv" >&2; exit 1; }
 	@test -e $@ || { test ! -e $(VENV)/pyvenv.cfg || clear=--clear; set -x; $(CREATE) $$clear $(VENV); }
 	@rm -f $@
-	$(INSTALL) --constraint requirements.lock --editable .
+	$(INSTALL) $(VERSIONS) --editable .
 	@# with PYTHONDONTWRITEBYTECODE set, every agent would otherwise compile its imports
 	@$(BIN)/python -m compileall -q agent cli gossip http lab src
 	@touch $@
@@ -57,7 +67,7 @@ $(VENV)/.stamp: pyproject.toml requirements.lock
 # also the tools for tests and development
 env: $(VENV)/.stamp-dev
 $(VENV)/.stamp-dev: $(VENV)/.stamp
-	$(INSTALL) --requirement requirements.lock
+	$(INSTALL_TOOLS)
 	@touch $@
 
 demo: runtime
@@ -80,7 +90,7 @@ test-like-macos: env
 	    -m macos $(PYTEST_ARGS)
 
 dist: runtime
-	$(INSTALL) --constraint requirements.lock build==1.6.1 twine==7.0.0
+	$(INSTALL) $(VERSIONS) build==1.6.1 twine==7.0.0
 	rm -f dist/moot-*
 	$(BIN)/python -m build
 	$(BIN)/twine check --strict dist/moot-*
