@@ -27,6 +27,8 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      # the kernel is Ubuntu's, and some steps create namespaces without root
+      - run: echo 0 > /proc/sys/kernel/apparmor_restrict_unprivileged_userns
       - run: .ci/run
 
   macos:

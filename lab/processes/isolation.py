@@ -70,6 +70,35 @@ def start_isolated(host: HostLocation, run: Callable[[], NoReturn]) -> tuple[int
     return program, Init(init, ours)
 
 
+def can_mount_proc() -> bool:
+    """Whether a new PID namespace can have a /proc of its own. The caller must have a single thread."""
+
+    def try_in_new_namespace() -> None:
+        linux.unshare(Namespace.PID)
+        _call_in_child(linux.mount_proc)  # only children enter the new namespace
+
+    try:
+        _call_in_child(try_in_new_namespace)
+    except ChildProcessError:  # the kernel refuses if parts of the old /proc are covered, as they are in Docker
+        return False
+    return True
+
+
+def _call_in_child(function: Callable[[], None]) -> None:
+    """Wait for a function to return in a forked process. Raises ChildProcessError if it fails."""
+    child = os.fork()
+    if child == 0:
+        code = 1
+        try:
+            function()
+            code = 0
+        finally:
+            os._exit(code)
+    _, status = os.waitpid(child, 0)
+    if status != 0:
+        raise ChildProcessError
+
+
 def _create(host: HostLocation, channel: socket.socket, run: Callable[[], NoReturn]) -> NoReturn:
     """Start both processes, and send their ids. The exit code is 0, or the number of the error."""
     code = 1

@@ -25,7 +25,7 @@ from moot.lab.network.commands import finish_command
 from moot.lab.network.feed import FaultFeed
 from moot.lab.network.flood import check_flood, flood
 from moot.lab.network.namespaces.hosts import Host, Hosts
-from moot.lab.network.namespaces.permission import enter_user_namespace
+from moot.lab.network.namespaces.permission import DOCKER_ADVICE, enter_user_namespace
 from moot.lab.network.ports.forwarding import ForwardedPorts, ReservedPorts
 from moot.lab.network.ports.http_tap import HttpExchange
 from moot.lab.network.ports.listeners import AF_NETLINK, listening_ports
@@ -41,6 +41,7 @@ from moot.lab.network.switch.switch import (
 from moot.lab.network.switch.switch_process import SwitchProcess
 from moot.lab.network.switch.wire import LINK_MTU
 from moot.lab.processes.fork_server import Execute
+from moot.lab.processes.isolation import can_mount_proc
 from moot.lab.processes.mounts import with_link_targets
 
 NetworkRecord: TypeAlias = Sample | Carried | Overload
@@ -54,7 +55,11 @@ HOSTS_PER_SECOND: Final = 40
 """These limit the search for the ports that members have opened."""
 WITHOUT_MOUNTS: Final = (
     "this machine forbids mounts, so the members' names do not resolve, and all members share the machine's /tmp, "
-    "/dev/shm and /run, with the sockets of its daemons; in Docker, add --security-opt apparmor=unconfined"
+    f"/dev/shm and /run, with the sockets of its daemons. In Docker, {DOCKER_ADVICE}"
+)
+WITHOUT_PROC: Final = (
+    "this machine forbids mounting /proc, so members see the wrong processes there, and programs such as ps can fail. "
+    f"In Docker, {DOCKER_ADVICE}"
 )
 
 
@@ -68,6 +73,7 @@ class NamespaceAccess:
         self.is_root = os.geteuid() == 0
         self.owner = OwnerCheck()
         enter_user_namespace()
+        self.can_mount_proc = can_mount_proc()
         self.switch = SwitchProcess(capture)
 
 
@@ -88,6 +94,7 @@ class Namespaces:
         self._switch = access.switch
         self._owner = access.owner
         self._is_root = access.is_root
+        self._can_mount_proc = access.can_mount_proc
         self._scheduler = scheduler
         self._speed = speed
         self.least_stall = STALL_MIN
@@ -120,7 +127,9 @@ class Namespaces:
             for name, forwarded in self._forwarded.items()
             if forwarded.omitted
         ]
-        return [WITHOUT_MOUNTS, *notes] if self._hosts.lacks_mounts else notes
+        if self._hosts.lacks_mounts:
+            return [WITHOUT_MOUNTS, *notes]
+        return notes if self._can_mount_proc else [WITHOUT_PROC, *notes]
 
     async def run(self, report: Callable[[NetworkRecord], None]) -> None:
         """Report every second what each agent has sent since `admit`, new kinds of packets, and its own failures.

@@ -12,6 +12,10 @@ from moot.lab.processes.linux import Namespace
 NOBODY: Final = 65_534
 CGROUP_NAMESPACES_MAX: Final = Path("/proc/sys/user/max_cgroup_namespaces")
 """Each user namespace has its own limit, which also applies to those inside it."""
+DOCKER_ADVICE: Final = (
+    "start the container with --security-opt seccomp=unconfined --security-opt apparmor=unconfined "
+    "--security-opt systempaths=unconfined; these options weaken its isolation"
+)
 
 
 def enter_user_namespace() -> None:
@@ -28,11 +32,12 @@ def enter_user_namespace() -> None:
         linux.withhold_capabilities_from_programs()
     except OSError as error:
         raise ConfigError(
-            f"this cluster needs user namespaces, which this machine forbids ({error.strerror}). Do one of these:\n"
+            f"this cluster needs user namespaces, which this machine forbids ({error.strerror}). To allow them:\n"
             "  on Ubuntu 24.04 and GitHub's runners: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0\n"
-            "  in Docker: start the container with --security-opt seccomp=unconfined\n"
-            "  elsewhere: make sure that the sysctl user.max_user_namespaces is not 0\n"
-            "  or use --network loopback, where link faults work only between moot agents, and other users can "
+            "  on other systems: the sysctls user.max_user_namespaces and kernel.unprivileged_userns_clone must not "
+            "be 0\n"
+            f"  in Docker, prepare its host as above, and {DOCKER_ADVICE}\n"
+            "Or use --network loopback, where link faults work only between moot agents, and other users can "
             "reach the members"
         ) from None
     if is_root:  # in a cgroup namespace of its own, a member could mount the machine's cgroups again

@@ -122,6 +122,22 @@ def test_only_roots_members_cannot_create_cgroup_namespaces(user: int, tmp_path:
     assert (tmp_path / "code").read_text() == ("1\n" if user == 0 else "0\n")
 
 
+PROC_RECIPE = """
+command = ["sh", "-c", "test /proc/self -ef /proc/$$$$ || touch $here/wrong; touch done; exec sleep 600"]
+ready = { run = "test -e done" }
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces", "own_state_folder")
+@pytest.mark.parametrize("before", ["true", "mount -n --bind /dev/null /proc/version"], ids=["plain", "like-docker"])
+def test_there_is_a_warning_exactly_where_members_get_the_wrong_proc(before: str, tmp_path: Path) -> None:
+    (tmp_path / "recipe.toml").write_text(PROC_RECIPE)
+    errors = run_script(f"{before}; moot cluster run 1 --program recipe.toml -- true", tmp_path, user=0)
+    assert ("forbids mounting /proc" in errors) == (tmp_path / "wrong").exists()
+
+
 CGROUPS_RECIPE = """
 command = ["sh", "-c", "umount /sys/fs/cgroup; echo changed > /sys/fs/cgroup/cpus; touch done; exec sleep 600"]
 ready = { run = "test -e done" }

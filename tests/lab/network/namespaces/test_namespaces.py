@@ -1,6 +1,7 @@
 """In namespaces, the faults apply to the packets of the real kernel, and the machine reaches every member."""
 
 import os
+import re
 import signal
 import socket
 import stat
@@ -295,6 +296,8 @@ def test_forbidden_namespaces_are_reported_with_the_remedy(own_state_folder: Pat
     if code == 77:
         pytest.skip("/proc/sys is read-only, as in a container")
     assert code == 1
-    for remedy in ("apparmor_restrict_unprivileged_userns=0", "seccomp=unconfined", "--network loopback"):
+    page = (Path(__file__).parents[4] / "docs/reference/cluster-reference.md").read_text()
+    (section,) = re.findall(r"### Allowing namespaces([^#]+)", page)
+    for remedy in (*re.findall(r"`(.+?)`", section), "--network loopback"):
         assert remedy in errors
     assert list(own_state_folder.iterdir()) == []
