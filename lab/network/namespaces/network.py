@@ -58,7 +58,7 @@ WITHOUT_MOUNTS: Final = (
     f"/dev/shm and /run, with the sockets of its daemons. In Docker, {DOCKER_ADVICE}"
 )
 WITHOUT_PROC: Final = (
-    "this machine forbids mounting /proc, so members see the wrong processes there, and programs such as ps can fail. "
+    "this machine forbids mounting /proc, so members see the wrong processes there, and tools such as ps can fail. "
     f"In Docker, {DOCKER_ADVICE}"
 )
 

@@ -13,8 +13,8 @@ NOBODY: Final = 65_534
 CGROUP_NAMESPACES_MAX: Final = Path("/proc/sys/user/max_cgroup_namespaces")
 """Each user namespace has its own limit, which also applies to those inside it."""
 DOCKER_ADVICE: Final = (
-    "start the container with --security-opt seccomp=unconfined --security-opt apparmor=unconfined "
-    "--security-opt systempaths=unconfined; these options weaken its isolation"
+    "use docker run --security-opt seccomp=unconfined --security-opt apparmor=unconfined "
+    "--security-opt systempaths=unconfined; these options weaken the container's isolation"
 )
 
 
