@@ -72,6 +72,7 @@ def test_clusters_on_one_address_get_different_ports_and_regain_them() -> None:
     again = PortAllocator(host, endpoints, [])
     assert again.next("a-49", PORTS) == endpoints["a-49"]
     assert again.next("a-50", PORTS).ports["http"] == 20_301
+    assert again.next("a-0", PORTS | {"dns": 8600}).ports == endpoints["a-0"].ports | {"dns": 20_303}
     second.close()
     again.close()
 

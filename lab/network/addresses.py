@@ -43,9 +43,10 @@ class AddressAllocator:
     def next(self, name: str, ports: Mapping[str, int]) -> Endpoint:
         """The next address at which these ports are free, or else their fallbacks. Raises ConfigError."""
         if former := self._former.pop(name, None):
-            if taken := [port for port in former.ports.values() if not is_free(former.host, port)]:
+            ports = {**ports, **former.ports}  # the recipe may have gained a port
+            if taken := [port for port in ports.values() if not is_free(former.host, port)]:
                 raise ConfigError(f"{name} needs port {taken[0]} again, but another program is using it")
-            return former
+            return Endpoint(former.host, ports)
         spare = f"{self._network}.{CLAIM_HOST}"  # no agent listens there, so only a wildcard can have its ports
         if not all(is_free(spare, port) for port in ports.values()):
             ports = {name: (port + FALLBACK_OFFSET) % 65_536 for name, port in ports.items()}

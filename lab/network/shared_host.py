@@ -32,14 +32,14 @@ class PortAllocator:
 
     def next(self, name: str, ports: Mapping[str, int]) -> Endpoint:
         """An endpoint with a free port for each name in `ports`. Raises ConfigError."""
-        if former := self._former.pop(name, None):
-            if taken := [port for port in former.ports.values() if not is_free(former.host, port)]:
-                raise ConfigError(f"{name} needs port {taken[0]} again, but another program is using it")
-            return former
-        chosen = dict(zip(ports, self._free, strict=False))
-        if len(chosen) < len(ports):
+        kept = self._former.pop(name).ports if name in self._former else {}
+        if taken := [port for port in kept.values() if not is_free(self._host, port)]:
+            raise ConfigError(f"{name} needs port {taken[0]} again, but another program is using it")
+        missing = [port for port in ports if port not in kept]
+        chosen = dict(zip(missing, self._free, strict=False))
+        if len(chosen) < len(missing):
             raise ConfigError(f"{self._host} has no free ports left from {BLOCKS.start} to {BLOCKS.stop - 1}")
-        return Endpoint(self._host, chosen)
+        return Endpoint(self._host, kept | chosen)
 
     def close(self) -> None:
         """Give up the reserved ports."""

@@ -38,6 +38,7 @@ def test_addresses_continue_in_another_network_also_after_a_stop(monkeypatch: py
     release(allocator)
 
     again = AddressAllocator(former=endpoints)
+    assert again.next("a-7", {"dns": 28_600}) == (endpoints.pop("a-7").host, {"dns": 28_600})
     assert {name: again.next(name, {}) for name in endpoints} == endpoints
     assert again.next("new", {}).host == "127.41.203.3"
     release(again)
