@@ -138,6 +138,7 @@ def test_a_service_appears_in_consul_and_both_programs_end_together() -> None:
         assert programs_in(agents / "moot-client-1") >= {"nomad", "consul"}
         cluster.do("kill 3")
         until(lambda: not programs_in(agents / "moot-client-1"), "the end of the client's processes")
+        until(lambda: not programs_in(agents / "3"), "the end of its tasks")
         assert programs_in(agents) >= {"nomad", "consul"}
     until(lambda: not programs_in(agents), "the end of all processes")
 

@@ -3,10 +3,11 @@
 import json
 import re
 import shutil
+import socket
 import sys
 from contextlib import suppress
 from pathlib import Path
-from urllib.request import urlopen
+from urllib.request import Request, urlopen
 
 import pytest
 
@@ -325,6 +326,33 @@ def test_nomad_and_consul_elect_a_leader_and_take_writes(program: str) -> None:
                 cluster.do("add moot")
 
 
+def look_up_web_service(host: str) -> bytes:
+    """Consul's DNS response to a query for the addresses of the service `web`."""
+    header = bytes.fromhex("0001 0100 0001 0000 0000 0000")
+    query = header + b"\3web\7service\6consul\0" + bytes.fromhex("0001 0001")
+    with socket.create_connection((host, 8600), timeout=30) as connection, connection.makefile("rb") as response:
+        connection.sendall(len(query).to_bytes(2) + query)
+        return response.read(int.from_bytes(response.read(2)))
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("user_namespaces")
+def test_the_service_of_a_killed_member_leaves_consuls_dns() -> None:
+    require_tool("consul", "HashiCorp's consul")
+    with BlockingCluster(1, program="consul", clients=1, timeout=60) as cluster:
+        server, client = cluster.agent(1), cluster.agent(2)
+
+        def providers() -> list[str]:
+            response = look_up_web_service(server.host)
+            return [agent.name for agent in (server, client) if socket.inet_aton(agent.host) in response]
+
+        for agent in (server, client):
+            urlopen(Request(f"{agent.url}/v1/agent/service/register", b'{"Name": "web"}', method="PUT")).close()
+        cluster.until(lambda _: providers() == [server.name, client.name])
+        cluster.do("kill 2")
+        cluster.until(lambda _: providers() == [server.name])
+
+
 @pytest.mark.slow
 @pytest.mark.usefixtures("user_namespaces")
 def test_nomad_replaces_the_allocation_of_a_client_that_is_cut_off() -> None:
@@ -341,6 +369,9 @@ def test_nomad_replaces_the_allocation_of_a_client_that_is_cut_off() -> None:
         urlopen(f"{url}/v1/jobs", json.dumps({"Job": job}).encode()).close()
         cluster.until(lambda _: bool(busy_clients()))
         (first,) = busy_clients()
+        (secrets,) = cluster.cluster.folder.glob("agents/**/sleep/secrets")
+        usual_path = "/home/alice/.local/state/moot/moot" / secrets.relative_to(cluster.cluster.folder) / "api.sock"
+        assert len(str(usual_path)) <= 107, "Nomad could not create this socket"
         cluster.do(f"cut {first}")
         cluster.until(f"{first} failed", within=90)
         cluster.until(lambda _: busy_clients() not in ([], [first]))
@@ -434,6 +465,7 @@ def test_a_store_is_set_up_once_and_its_members_are_selected_by_value(tmp_path: 
         with pytest.raises(Refused, match="this now means `heal cut moot-1`, and there is no such fault"):
             cluster.do("heal cut role=boss")
         cluster.do("add 1")
+        assert (cluster.cluster.folder / "agents/moot-3/role").stat().st_mode & 0o777 == 0o600
         assert (tmp_path / "calls").read_text().splitlines() == ["setup", "prune id1", "before moot-3", "after id3"]
 
 
