@@ -36,6 +36,7 @@ from moot.common import text
 from moot.common.errors import ConfigError
 from moot.lab.checks.results import Trial
 from moot.lab.history.symptoms import TEMPORARILY
+from moot.lab.language.abilities import abilities_of
 from moot.lab.language.scenario import Scenario
 from moot.lab.programs.catalog import look_up
 from moot.lab.programs.known_findings import KnownFindings, parse_known_findings
@@ -54,6 +55,8 @@ REAL_SECONDS: Final = 600.0
 """The limits of a search that has neither --seeds nor --for."""
 FIRST_ATTEMPTS: Final = 12
 """How often `shrink` runs a scenario on real agents until it fails for the first time."""
+FEW_CASES: Final = 10
+"""A search that runs out of time with fewer cases prints a warning."""
 KNOWN_FILE: Final = "known.txt"
 
 jobs_option = click.option(
@@ -78,7 +81,7 @@ class _Setting(NamedTuple):
         return runners.simulator(self.jobs or CORES, self.dask)
 
     def check(self, scenarios: Sequence[Scenario]) -> str:
-        """Print the executables, and return a text such as `nomad 1.11.3, at 10 times its speed`. Raises UsageError."""
+        """Print the executables. Returns a text like `nomad 1.11.3, at 10 times its speed`. Raises UsageError."""
         if self.dask and self.jobs:
             raise click.UsageError("with --dask, each thread of a worker takes one run at a time; leave out --jobs")
         if not self.programs:
@@ -212,7 +215,7 @@ def explore(
         try:
             follow(search, inf if seconds is None else seconds, file_of)
         finally:
-            _conclude(search, subject, file_of, known_findings, as_json=as_json)
+            _conclude(search, subject, file_of, known_findings, _few_cases_warning(search, setting), as_json=as_json)
     if any(is_new(finding.name) for finding in search.findings):
         return 1
     if search.broken_requests:
@@ -248,11 +251,32 @@ def _generated(target: cases.Target, seeds: Iterable[int]) -> Source:
     return lambda findings: next(trials, None)
 
 
+def _few_cases_warning(search: Search, setting: _Setting) -> str:
+    """Why a search has finished few cases in its time, and what would help. Empty if it has finished enough."""
+    if not search.is_out_of_time or search.categories.total() >= FEW_CASES:
+        return ""
+    reason, cures = "the time ran out", ["a longer --for"]
+    if setting.programs:
+        at_once = f"{text.count(search.most_running, 'run')} at a time"
+        if not search.categories:
+            reason = "a run on real members can take several minutes"
+        elif setting.jobs or setting.dask:
+            reason += f" with at most {at_once}"
+            cures.append("more workers" if setting.dask else "more --jobs")
+        else:
+            reason += f", and this machine had room for at most {at_once}"
+            cures.append(f"--jobs {2 * search.most_running}")
+        if setting.speed == 1 and not any(abilities_of(program).is_native for program in setting.programs):
+            cures.insert(0, "--speed 5")
+    return f"too few cases to rely on: {reason}; try {' or '.join(cures)}"
+
+
 def _conclude(
     search: Search,
     subject: str,
     file_of: Callable[[Finding], Path | None],
     reasons: KnownFindings,
+    warning: str,
     *,
     as_json: bool,
 ) -> None:
@@ -274,14 +298,15 @@ def _conclude(
                 "findings": findings,
                 "known": known,
                 "doubts": search.doubts,
+                "warning": warning,
                 "failed_requests": [failed._asdict() for failed in search.broken_requests],
             }
         )
         return
     categories = f" ({format_categories(search.categories.elements())})" if search.categories else ""
     echo(f"{subject}: {runs}{categories}, {text.count(len(new), 'new finding' if known else 'finding')}")
-    if not search.categories:
-        echo("  no run has finished; a run on real members can take several minutes")
+    if warning:
+        echo(f"  {warning}")
     for category, reason in search.doubts.items():
         echo(f"  first {category} run: {reason}")
     for failed in search.broken_requests:

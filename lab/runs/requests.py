@@ -1,6 +1,6 @@
 """Finds the kinds of requests that never succeed.
 
-A lenient step may fail, so a build whose force-leave is broken passes every case that needs a force-leave to go wrong.
+A lenient step may fail. So if force-leave is broken, a bug that needs a force-leave seems to be fixed.
 """
 
 from collections import defaultdict

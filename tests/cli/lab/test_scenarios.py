@@ -404,8 +404,13 @@ def test_a_broken_request_is_not_a_fix(command: str, monkeypatch: pytest.MonkeyP
     Path("finding.toml").write_text('name = "finding"\nstep = [{ do = "force-leave 3 by 1", lenient = true }]')
     arguments = [*command.split(), "finding.toml", "--jobs=1"]
     lab_prints(0, *arguments)
-    monkeypatch.setattr(Membership, "force_leave", broken)
+    monkeypatch.setattr("moot.lab.session.simulator.SimulatedBackend.call", broken)
     assert re.search("`force-leave` never succeeded .*out of order", lab_prints(2, *arguments))
+
+
+def test_a_search_says_when_its_time_was_too_short() -> None:
+    assert "try a longer --for" in moot("lab", "explore", "--jobs=1", "--for=1ms").stdout
+    assert "--for" not in lab_prints(0, "explore", "sound.toml", "--jobs=1", "--for=1h", "--seeds=1")
 
 
 def test_an_exploration_with_inconclusive_runs_does_not_succeed() -> None:
