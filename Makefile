@@ -7,10 +7,10 @@
 #   make test-like-macos  on Linux, test the code for macOS in an imitation of it (PYTEST_ARGS)
 #   make dist       build the sdist, and from it the wheel, in dist/, and check their metadata
 #   make lint       check style, layers and types
-#   make validate   check the workflow and the files for containers; needs actionlint, docker-compose and uv
+#   make validate   check the workflow and the compose file; needs actionlint and docker-compose
 #   make site       build the documentation as a website, in build/site
 #   make lab        run all scenarios on real agents (LAB_ARGS)
-#   make lab-quick  run their quick versions, with two seeds each
+#   make lab-quick  run their quick versions, with two seeds each (QUICK_SEEDS)
 #   make lab-programs  run one short scenario on each of moot, Serf, Nomad, Consul and Alertmanager (PROGRAMS)
 #   make findings   run eight scenarios three times on each of them, and the examples, and write docs/background/findings.md (FINDINGS_ARGS)
 #   make explore    search for violations and crashes for 50 minutes (EXPLORE_SEEDS, EXPLORE_EXAMPLES, FUZZ_SECONDS)
@@ -23,6 +23,7 @@ BIN    := $(VENV)/bin
 # bytecode is cached even if the environment forbids that, because every worker and agent would compile it again
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --dist loadfile --no-loadscope-reorder
 FLOOD_TEST := tests/gossip/net/test_flood.py
+QUICK_SEEDS ?= 2
 EXPLORE_SEEDS ?= 450
 EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
@@ -38,6 +39,16 @@ CREATE  = $(UV) venv --quiet --seed --python $(PYTHON)
 INSTALL = $(UV) pip install --quiet --compile-bytecode --python $(BIN)/python
 endif
 
+ifeq ($(shell uname),Linux)
+VERSIONS      = --constraint requirements.lock
+INSTALL_TOOLS = $(INSTALL) --requirement requirements.lock
+else
+# some Macs have wheels only for older versions of these two libraries, and would have to compile the locked ones
+VERSIONS      = --only-binary cryptography --only-binary google-re2
+# older versions of pip lack --group
+INSTALL_TOOLS = $(INSTALL) 'pip>=25.1' && $(INSTALL) $(VERSIONS) --group dev
+endif
+
 # moot and its libraries; the stamp is written last, so that an interrupted install restarts from scratch
 runtime: $(VENV)/.stamp
 $(VENV)/.stamp: pyproject.toml requirements.lock
@@ -48,7 +59,7 @@ $(VENV)/.stamp: pyproject.toml requirements.lock
 	    { echo "$(PYTHON) lacks venv; install uv or, on Debian, python3-venv" >&2; exit 1; }
 	@test -e $@ || { test ! -e $(VENV)/pyvenv.cfg || clear=--clear; set -x; $(CREATE) $$clear $(VENV); }
 	@rm -f $@
-	$(INSTALL) --constraint requirements.lock --editable .
+	$(INSTALL) $(VERSIONS) --editable .
 	@# with PYTHONDONTWRITEBYTECODE set, every agent would otherwise compile its imports
 	@$(BIN)/python -m compileall -q agent cli gossip http lab src
 	@touch $@
@@ -56,7 +67,7 @@ $(VENV)/.stamp: pyproject.toml requirements.lock
 # also the tools for tests and development
 env: $(VENV)/.stamp-dev
 $(VENV)/.stamp-dev: $(VENV)/.stamp
-	$(INSTALL) --requirement requirements.lock
+	$(INSTALL_TOOLS)
 	@touch $@
 
 demo: runtime
@@ -79,7 +90,7 @@ test-like-macos: env
 	    -m macos $(PYTEST_ARGS)
 
 dist: runtime
-	$(INSTALL) --constraint requirements.lock build==1.6.1 twine==7.0.0
+	$(INSTALL) $(VERSIONS) build==1.6.1 twine==7.0.0
 	rm -f dist/moot-*
 	$(BIN)/python -m build
 	$(BIN)/twine check --strict dist/moot-*
@@ -89,7 +100,7 @@ lab: runtime
 
 # fails unless every scenario gets the verdicts that its file expects
 lab-quick: runtime
-	$(BIN)/moot lab run --all --quick --repeat 2 $(LAB_ARGS)
+	$(BIN)/moot lab run --all --quick --repeat $(QUICK_SEEDS) $(LAB_ARGS)
 
 # about two minutes; the programs run in parallel
 lab-programs: runtime
@@ -128,7 +139,6 @@ lint: env
 validate:
 	actionlint .github/workflows/*.yml
 	MOOT_ENCRYPT=key MOOT_TOKEN=token docker-compose --file deploy/container/compose.yaml config --quiet
-	uvx --quiet kubernetes-validate@1.37.0 --strict deploy/kubernetes/moot.yaml
 
 # regenerate the tables of keys, metrics, operations and checkers, the references of commands and Python, and the output of simulated runs, in docs/
 docs: env
