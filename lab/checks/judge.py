@@ -7,7 +7,6 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
-from moot.gossip.config import PROFILES, SerfConfig
 from moot.lab.checks.custom.loading import run_checker
 from moot.lab.checks.empty_passes import empty_pass
 from moot.lab.checks.idle_faults import idle_faults
@@ -47,7 +46,7 @@ def judge(
         promised = []
         doubts.append((Expect(check="recipe"), unknown(f"its promises were not judged: {error}")))
     try:
-        review = review_of(scenario, history)
+        review = Review(history)
     except Exception as error:  # this says nothing about the program
         return replace(result, verdicts=((Expect(check="history"), _bug(error)),))
     judged = [(duty, _verdict(duty, review, end, trusted=trusted)) for duty in duties(scenario, promised, review)]
@@ -66,15 +65,6 @@ def judge(
     return result
 
 
-def review_of(scenario: Scenario, history: History) -> Review:
-    """A review that knows the cluster's protocol settings, unless recipes configure all of its members."""
-    cluster = scenario.cluster
-    if all(group.abilities.has_recipe for group in cluster.groups):
-        return Review(history)
-    swim, _ = cluster.apply_settings(PROFILES[cluster.profile], SerfConfig())
-    return Review(history, swim)
-
-
 def _doubts(scenario: Scenario, history: History) -> Iterator[tuple[Expect, Verdict]]:
     """Yield an unknown verdict for each way in which the run was not the experiment that its scenario describes."""
     if idle := idle_faults(scenario, history):
@@ -91,7 +81,7 @@ def _verdict(duty: Duty, review: Review, end: Ended, *, trusted: bool) -> Verdic
         return run_checker(expect.check, expect.bounds, review.history)
     checker = checker_for(expect)
     try:
-        verdict = checker.at_pace(review.pace).verdict(review.leniently() if duty.expect.lenient else review)
+        verdict = checker.at_pace(review.world.pace).verdict(review.leniently() if duty.expect.lenient else review)
     except Exception as error:  # this says nothing about the program
         verdict = _bug(error)
     if end.is_cut_short and verdict.is_vacuous and verdict.decided_at is not None:

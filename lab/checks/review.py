@@ -7,42 +7,34 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from moot.gossip.config import LAN, LOCAL, SwimConfig
 from moot.lab.checks.verdicts import NotApplicable
 from moot.lab.history.coverage import Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import Overload
 from moot.lab.language.pools import Pools
-from moot.lab.world.epochs import SHORTEST, Epoch, Epochs
+from moot.lab.world.epochs import Epoch, Epochs
 from moot.lab.world.processes import Process, Span
 from moot.lab.world.rumours import Rumours
 from moot.lab.world.splits import sides_of
-from moot.lab.world.world import AFTERMATH, World
+from moot.lab.world.world import World
 
 
 class Review:
     """The world of a history, whose records must be in chronological order.
 
-    `swim` has the protocol settings of the members, if the lab has chosen them.
-
     The methods that return a Review make a copy that shares the world, so all checkers of a run read it only once.
     """
 
-    def __init__(self, history: History, swim: SwimConfig | None = None) -> None:
+    def __init__(self, history: History) -> None:
         self.history = history
         self.world = World.of(history)
         self.observers = list(self.world.by_agent)
         """The agents whose claims count."""
-        self.pace = max(self.world.pace, _suspicion_time(swim) / _suspicion_time(LAN) if swim else 0.0)
-        """How many times longer than with the profile `lan` the slowest members may take to notice things."""
-        self.aftermath = AFTERMATH * self.pace
-        self.memory = (swim or LOCAL).gossip_to_the_dead_time
-        """For how many seconds the members remember the incarnation of one that is gone."""
         self.is_lenient = False
         """Whether noise, a split that no member can repair, and a name conflict count as excuses."""
         self.doubts_lab = False
         """Whether overloads count as excuses. They do only in a second look at a violation, which never passes."""
-        self.shortest = SHORTEST * self.world.pace
+        self.shortest = self.world.shortest
         """A pause, fault or stall that lasts fewer seconds than this excuses nothing."""
         self.overloads = _merged(self.world.overloads)
         self.serious_overloads = [
@@ -88,7 +80,8 @@ class Review:
 
     def overloads_behind(self, since: float, until: float) -> list[Overload]:
         """The overloads that can explain what happened in an interval: those during it, or an aftermath before."""
-        return [each for each in self.serious_overloads if each.began <= until and since <= each.at + self.aftermath]
+        earliest = since - self.world.aftermath
+        return [each for each in self.serious_overloads if each.began <= until and earliest <= each.at]
 
     def blames_lab(self, since: float, until: float | None = None) -> bool:
         """Whether an overload excuses what happened at a time, or in an interval."""
@@ -135,10 +128,6 @@ class Review:
     def value_names(self) -> list[str]:
         """The names of all values that have been reported."""
         return sorted(set[str]().union(*self.world.value_names.values()))
-
-
-def _suspicion_time(swim: SwimConfig) -> float:
-    return swim.probe_interval * swim.suspicion_mult
 
 
 def _merged(overloads: Sequence[Overload]) -> list[Overload]:

@@ -102,6 +102,14 @@ class GeneratedFile(Struct, frozen=True, forbid_unknown_fields=True):
     text: str
 
 
+class Timing(Struct, frozen=True, forbid_unknown_fields=True):
+    """The settings of `SwimConfig` that say how quickly a member reacts. Durations are in seconds."""
+
+    probe_interval: Annotated[float, Meta(gt=0.0, le=1e9)]
+    suspicion_mult: Annotated[int, Meta(ge=0, le=10**9)]
+    gossip_to_the_dead_time: Time
+
+
 class Life(_Record, frozen=True, tag="life"):
     """An agent's process changed state.
 
@@ -114,7 +122,7 @@ class Life(_Record, frozen=True, tag="life"):
     `peers` are the members whose pool it was started to join, and `pool_name` is its name there. `location` is its
     group's region and datacenter. `role` is empty if its program does not tell servers from clients. `command` is
     its command line without secrets, or empty for moot's own agents, which have no `build` either. `files` are
-    those that its recipe has generated.
+    those that its recipe has generated. A program without a recipe has a `timing`, because the lab configures it.
     """
 
     agent: str
@@ -133,6 +141,7 @@ class Life(_Record, frozen=True, tag="life"):
     build: Build | None = None
     output: LastOutput | None = None
     files: tuple[GeneratedFile, ...] = ()
+    timing: Timing | None = None
 
     @property
     def is_crash(self) -> bool:

@@ -30,6 +30,7 @@ from moot.lab.history.records import (
     Record,
     Refuted,
     Seen,
+    Timing,
 )
 from moot.lab.interpreter.backend import Backend, ProcessState, Scheduler, Signal, Startup, first_startups, supported
 from moot.lab.interpreter.force_leave import PATIENCE, Removal, RemovalWatch, possible_senders
@@ -92,6 +93,8 @@ class Interpreter:
         self.epochs = following(self.world)
         self.faults: ActiveFaults = ()
         self._spec = spec
+        swim = spec.swim
+        self._timing = Timing(swim.probe_interval, swim.suspicion_mult, swim.gossip_to_the_dead_time)
         self._backend = backend
         self._scheduler = scheduler
         self._add = add
@@ -210,6 +213,7 @@ class Interpreter:
             command=command,
             build=build,
             files=files,
+            timing=None if agent.group.abilities.has_recipe else self._timing,
         )
         self._record(start)
 

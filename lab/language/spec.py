@@ -286,10 +286,15 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         for_serf: dict[str, Any] = {name: value for name, value in self.settings.items() if name not in for_swim}
         return dataclasses.replace(swim, **for_swim), dataclasses.replace(serf, **for_serf)
 
+    @property
+    def swim(self) -> SwimConfig:
+        """The profile with `settings` applied."""
+        swim, _ = self.apply_settings(PROFILES[self.profile], SerfConfig())
+        return swim
+
     def warnings(self) -> list[str]:
         """Warnings about `settings` that are valid but probably a mistake."""
-        swim, _ = self.apply_settings(PROFILES[self.profile], SerfConfig())
-        return swim.warnings()
+        return self.swim.warnings()
 
     def check_for_processes(self) -> None:
         """Raises ConfigError if only the simulator can run this cluster."""

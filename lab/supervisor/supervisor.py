@@ -59,7 +59,6 @@ from moot.lab.supervisor.stalls import StallWatch, least_stall
 from moot.lab.supervisor.starvation import StarvationWatch
 from moot.lab.supervisor.store import Checkpoint, Store
 from moot.lab.supervisor.support import Support
-from moot.lab.world.epochs import SHORTEST
 from moot.lab.world.exits import Exit
 
 POLL_INTERVAL: Final = 0.02
@@ -396,7 +395,7 @@ class Supervisor:
 
     def _follow_pace(self) -> None:
         """Members on a faster clock, or with a lower pace, are misled by shorter overloads."""
-        harmful = SHORTEST * self.interpreter.world.pace / self._clock.speed
+        harmful = self.interpreter.world.shortest / self._clock.speed
         self._starvation.interval = harmful
         self._stalls.least = least_stall(harmful)
         if self._namespaces is not None:

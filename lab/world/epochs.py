@@ -26,10 +26,6 @@ from moot.lab.world.connectivity import Connectivity, is_block
 from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import World, sent_at
 
-SHORTEST: Final = 1.0
-"""The default of `Epochs.shortest` in seconds, at the pace 1."""
-NOISY_DELAY: Final = 0.25
-"""The shortest delay of messages that counts as noise, in seconds at the pace 1."""
 STARTED: Final = "the cluster had started"
 """The text of the first disturbance, unless an operation has begun at the same moment."""
 _EXITS: Final = {LifeEvent.LEFT: "left", LifeEvent.KILLED: "was killed", LifeEvent.ENDED: "exited"}
@@ -206,7 +202,7 @@ class Epoch:
         found = []
         for fault in self.faults:
             is_idle = isinstance(fault, op.MemberOperation) and self.up.keys().isdisjoint(fault.members)
-            if not is_idle and _is_noise(fault, NOISY_DELAY * self._world.pace):
+            if not is_idle and _is_noise(fault, self._world.noisy_delay):
                 found.append(fault)
         for agent in sorted(self.up) if self.intact_links.has_cuts else ():
             partly_blocked = self.intact_links.cuts(agent).either_way - self.links.cuts(agent).either_way
@@ -351,7 +347,7 @@ class Epochs:
     """
 
     def __init__(self, world: World, shortest: float | None = None) -> None:
-        self.shortest = SHORTEST * world.pace if shortest is None else shortest
+        self.shortest = world.shortest if shortest is None else shortest
         self.faults = _lasting(world.faults, self.shortest)
         """The faults that have an effect, in the order in which they began."""
         self.flapping = list(_flapping(world, self.shortest))
@@ -380,9 +376,9 @@ class Epochs:
         return self.all[self.index(span.began) : self.index(span.ended) + 1]
 
 
-def following(world: World, shortest: float | None = None) -> Callable[[], Epochs]:
+def following(world: World) -> Callable[[], Epochs]:
     """Return a function that gives the epochs of a growing world. It divides the run again only if facts change."""
-    at_revision = lru_cache(maxsize=1)(lambda revision: Epochs(world, shortest))
+    at_revision = lru_cache(maxsize=1)(lambda revision: Epochs(world))
     return lambda: at_revision(world.revision)
 
 
@@ -405,7 +401,7 @@ def _lasting(faults: Sequence[tuple[Span, op.Fault]], shortest: float) -> list[t
 def _flapping(world: World, shortest: float) -> Iterator[tuple[Span, Trouble]]:
     """Yield each lasting series of blips on the same members whose breaks are shorter than they are."""
     troubles: list[tuple[Span, Trouble]] = [
-        (span, fault) for span, fault in world.faults if is_block(fault) or _is_noise(fault, NOISY_DELAY * world.pace)
+        (span, fault) for span, fault in world.faults if is_block(fault) or _is_noise(fault, world.noisy_delay)
     ]
     troubles += [(pause, op.Pause((process.agent,))) for process in world.processes for pause in process.pauses]
     blips: dict[frozenset[str], dict[Span, Trouble]] = {}

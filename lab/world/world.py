@@ -28,6 +28,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from moot.gossip.address import Transport
+from moot.gossip.config import LAN, LOCAL
 from moot.gossip.faults.model import FORGED_NAMES
 from moot.lab.history.coverage import Coverage
 from moot.lab.history.history import History
@@ -60,6 +61,8 @@ from moot.lab.world.values import Reporter
 
 AFTERMATH: Final = 30.0
 """For how many seconds something that is over can still have effects, at the pace 1."""
+SHORTEST: Final = 1.0
+"""How many seconds a pause, a fault or a stall must last to have any effect, at the pace 1."""
 
 
 class Removal(NamedTuple):
@@ -70,6 +73,24 @@ class Removal(NamedTuple):
     member: str
     sender: str
     is_prune: bool
+
+
+class _Times(NamedTuple):
+    """The times of one process; see the properties of `World` with these names."""
+
+    pace: float
+    shortest: float
+    memory: float
+
+    @classmethod
+    def of(cls, start: Life) -> "_Times":
+        pace, timing = start.coverage.pace, start.timing
+        if timing is None:
+            return cls(pace, SHORTEST * pace, LOCAL.gossip_to_the_dead_time)
+        probing = timing.probe_interval / LAN.probe_interval
+        suspecting = probing * timing.suspicion_mult / LAN.suspicion_mult
+        # Fast probes notice brief faults, but shorten no deadline: push/pulls and reconnects keep their times.
+        return cls(max(pace, suspecting), SHORTEST * min(pace, probing), timing.gossip_to_the_dead_time)
 
 
 class World:
@@ -107,6 +128,7 @@ class World:
         self.value_names: dict[str, set[str]] = {}
         """The names of the values that each program has reported."""
         self._keeps_past = keeps_past
+        self._times: set[_Times] = set()
         self._pool_changes: list[Record] = []
         self._programs_with_left: set[str] = set()
         self._addresses: set[str] = set()
@@ -181,6 +203,7 @@ class World:
             self.by_agent.setdefault(process.agent, []).append(process)
             self.by_member.setdefault(process.member, []).append(process)
             self.coverage[process.agent] = start.coverage
+            self._times.add(_Times.of(start))
 
     def _apply_seen(self, seen: Seen) -> None:
         self.claims.add(seen)
@@ -236,17 +259,34 @@ class World:
                 return False
         return True
 
-    # facts
+    # times
 
     @property
     def pace(self) -> float:
-        """How many times longer than moot the slowest program takes to notice things."""
-        return max((coverage.pace for coverage in self.coverage.values()), default=1.0)
+        """How many times longer than with the profile `lan` the slowest members may take to notice things."""
+        return max((times.pace for times in self._times), default=1.0)
 
     @property
     def aftermath(self) -> float:
-        """`AFTERMATH` at the pace of the programs."""
+        """`AFTERMATH` at the pace of the members."""
         return AFTERMATH * self.pace
+
+    @property
+    def shortest(self) -> float:
+        """No member notices a pause, a fault or a stall that lasts fewer seconds than this."""
+        return min((times.shortest for times in self._times), default=SHORTEST)
+
+    @property
+    def noisy_delay(self) -> float:
+        """The shortest delay of messages that counts as noise, in seconds. An indirect probe takes four messages."""
+        return self.shortest / 4
+
+    @property
+    def memory(self) -> float:
+        """For how many seconds all members remember the incarnation of one that is gone."""
+        return min((times.memory for times in self._times), default=0.0)
+
+    # facts
 
     @property
     def ready_at(self) -> float:
@@ -368,12 +408,12 @@ class World:
         started = [each for each in self.by_member.get(suspicion.subject, ()) if each.covers(at)]
         if not started:
             return inf
-        return max(suspicion.at, started[-1].began) + SUSPICION_MAX * started[-1].start.coverage.pace
+        return max(suspicion.at, started[-1].began) + SUSPICION_MAX * _Times.of(started[-1].start).pace
 
     def outdated(self, now: float) -> dict[tuple[str, str], Claim]:
         """The entries of running members that say `alive`, but do not count as such, by observer and member."""
         found = dict(self._misplaced(now))
-        shortest = SUSPICION_MAX * min((coverage.pace for coverage in self.coverage.values()), default=1.0)
+        shortest = SUSPICION_MAX * min((times.pace for times in self._times), default=1.0)
         for pair, first in self.claims.open_suspicions.items():
             if first.at + shortest <= now and self.overdue_at(first, now) <= now:  # the first test is much faster
                 found.setdefault(pair, Claim.SUSPECT)

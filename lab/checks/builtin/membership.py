@@ -86,7 +86,9 @@ class NeverFalls(Checker):
 
     def _still_counts(self, review: Review, old: Seen, at: float) -> bool:
         """Whether a view must still know an old incarnation. SWIM forgets a member some time after it is gone."""
-        running_at = review.world.claims.first_time(old.observer, old.subject, RUNNING, Span(at - review.memory, at))
+        running_at = review.world.claims.first_time(
+            old.observer, old.subject, RUNNING, Span(at - review.world.memory, at)
+        )
         is_forgotten = old.status in GONE and running_at == inf
         return not (is_forgotten or _predates_restart(review, old, at))
 

@@ -198,7 +198,7 @@ class PrunedIsUnlisted(_RemovalIsShown):
 
     def returns(self) -> Iterator[Evidence]:
         """Yield evidence for each view that has removed a member and lists it again. No deadline applies to that."""
-        returns = Returns(self.review, self.review.aftermath)
+        returns = Returns(self.review, self.world.aftermath)
         found: dict[Seen, Evidence] = {}
         for span, removal, _ in self.bans:
             exited = self.review.epochs.at(removal.at).last_exit(removal.member)

@@ -64,7 +64,7 @@ class Quiet(Checker):
         return nothing_to_judge(f"the idle rate is unknown; begin the first step after more than {took(self.window)}")
 
     def _after_first_lull(self, review: Review, disturbances: list[float]) -> list[float]:
-        lull = Quiet.within * review.pace + self.window  # a stricter `within` must not select a busier time
+        lull = Quiet.within * review.world.pace + self.window  # a stricter `within` must not select a busier time
         for index, (at, following) in enumerate(pairwise(disturbances), 1):
             if following - at >= lull and review.epochs.at(at + RESOLUTION).is_calm:
                 return disturbances[index:]
