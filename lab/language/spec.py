@@ -19,6 +19,7 @@ from moot.lab.language.amounts import Seconds
 from moot.lab.language.errors import InvalidField, UnsupportedOption
 from moot.lab.language.goals import Agreed, Goal, Groups
 from moot.lab.language.selectors import Name, Selector, original_of, select
+from moot.lab.language.settings import SETTING_TYPES
 
 Setting: TypeAlias = float | int | bool | str
 Start: TypeAlias = Literal["joins", "list"]
@@ -28,11 +29,6 @@ NetworkKind: TypeAlias = Literal["loopback", "namespaces"]
 HAS_NAMESPACES: Final = sys.platform == "linux"
 USE_NAMESPACES: Final = "start a cluster with `--network namespaces`" + ("" if HAS_NAMESPACES else " on Linux")
 """The advice for what the loopback network cannot do."""
-SETTING_TYPES: Final[dict[str, Any]] = {
-    info.name: Seconds if info.type is float else info.type
-    for info in (*dataclasses.fields(SwimConfig), *dataclasses.fields(SerfConfig))
-}
-"""The type of each key in `ClusterSpec.settings`."""
 SHORT_FORM: Final = ("size", "prefix", "program", "binary", "region", "datacenter", "config")
 """The keys that describe the only group of a cluster. They are fields of `Group`, where `prefix` is the `name`."""
 SIZE_MAX: Final = 10_000
@@ -43,9 +39,9 @@ JOINS_MAX: Final = 30
 """Larger clusters of moot agents start from a list of members, unless they ask for joins."""
 LOCAL_SIZE_MAX: Final = 200
 """More agents than this would starve each other on a small machine, if they had the timing of the profile `local`."""
-LOCAL_SETTINGS: Final[Mapping[str, Setting]] = {"retransmit_mult": 4, "push_pull_interval": 5.0}
-"""With memberlist's local profile, a member gossips an update to only two others. One member in five misses it, and
-waits up to 15 s for the next push/pull. These settings send more messages, which is cheap on one machine."""
+LOCAL_SETTINGS: Final[Mapping[str, Setting]] = {"push_pull_interval": 5.0, "reconnect_interval": 2.0}
+"""With the profile `local`, a missed update takes up to 15 s to arrive, and a healed partition 30 s to merge.
+These settings send more messages, which is cheap on one machine."""
 
 
 class Group(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -154,7 +150,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     snapshots: bool = False
     """Whether a restarted member finds the pool through its snapshot. Otherwise it joins running members."""
     settings: Mapping[str, Setting] = field(default_factory=dict)
-    """Protocol settings, such as `push_pull_interval = "3s"`: the fields of the classes in `gossip/config.py`."""
+    """Protocol settings for moot's agents, such as `push_pull_interval = "3s"`."""
 
     def __post_init__(self) -> None:
         if not self.groups:

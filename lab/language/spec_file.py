@@ -26,7 +26,8 @@ from msgspec.structs import fields, replace
 
 from moot.lab.language.operations import Add, Operation, Restart
 from moot.lab.language.selectors import format_selector, parse_selector
-from moot.lab.language.spec import SETTING_TYPES, ClusterSpec, Group, build_spec, is_recipe_file
+from moot.lab.language.settings import SETTING_TYPES
+from moot.lab.language.spec import ClusterSpec, Group, build_spec, is_recipe_file
 from moot.lab.language.toml import (
     Mistake,
     Reader,

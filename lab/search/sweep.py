@@ -20,7 +20,8 @@ from moot.lab.history.history import History
 from moot.lab.history.records import SAMPLE_INTERVAL, Sample, Waited
 from moot.lab.language.amounts import decode_seconds, parse_share
 from moot.lab.language.scenario import Scenario
-from moot.lab.language.spec import SETTING_TYPES, Profile, Setting
+from moot.lab.language.settings import SETTING_TYPES
+from moot.lab.language.spec import Profile, Setting
 from moot.lab.language.syntax import parse_delay
 from moot.lab.language.toml import suggestion
 from moot.lab.programs.moot.settings import protocol_of
@@ -28,14 +29,12 @@ from moot.lab.runs.resize import resized
 from moot.lab.runs.simulated import run_trial
 from moot.lab.search.categories import Category, category_of
 
-DERIVED: Final = ("packet_overhead", "validate_addresses")
-"""Each member computes these settings from its label and its keys."""
 TYPES: Final[Mapping[str, Any]] = {
     "size": int,
     "profile": Profile,
     "loss": str,
     "latency": str,
-    **{name: kind for name, kind in SETTING_TYPES.items() if name not in DERIVED},
+    **SETTING_TYPES,
 }
 """The settings that a sweep can vary."""
 ROWS_MAX: Final = 10_000
@@ -107,8 +106,6 @@ class Row(Struct):
 def parse_axis(text: str) -> Axis:
     """Parse `size=8,16`, `suspicion_mult=2..8` or `loss=0%,10%`. Raises ConfigError."""
     name, _, written = text.partition("=")
-    if name in DERIVED:
-        raise ConfigError(f"{name} cannot be varied, because each member computes it from its label and keys")
     if name not in TYPES:
         raise ConfigError(f"there is no setting {name!r}{suggestion(name, list(TYPES))}")
     if not written:

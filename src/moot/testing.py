@@ -21,10 +21,11 @@ from moot.lab.checks.verdicts import Verdict
 from moot.lab.history.history import History
 from moot.lab.interpreter.result import OperationResult
 from moot.lab.language.errors import ClusterError
+from moot.lab.language.settings import Settings
 from moot.lab.language.views import Views
 from moot.lab.testing.asynchronous import LocalCluster
 from moot.lab.testing.base import BaseCluster, CheckFailed, NotReached
-from moot.lab.testing.options import ClusterOptions, Group, Settings, SimulatedGroup, SimulatedOptions
+from moot.lab.testing.options import ClusterOptions, Group, SimulatedGroup, SimulatedOptions
 from moot.lab.testing.processes import BlockingCluster
 from moot.lab.testing.simulated import SimulatedCluster
 

@@ -2,6 +2,9 @@
 
 import inspect
 import re
+from dataclasses import asdict
+from moot.gossip.config import LOCAL, SerfConfig
+from moot.lab.language.settings import SETTING_TYPES, Settings
 from collections.abc import Collection, Iterable, Sequence
 
 import msgspec
@@ -28,6 +31,7 @@ def with_generated_parts(page: str) -> str:
         "scenario": keys(Scenario, without=("cluster", "step", "expect")),
         "cluster": keys(ClusterSpec, without=("group",)),
         "group": keys(Group),
+        "settings": settings(),
         "step": keys(_AnyStep),
         "do": keys(Step),
         "until": keys(Wait),
@@ -82,6 +86,13 @@ def keys(struct: type[msgspec.Struct], without: Collection[str] = ()) -> str:
         if field.encode_name not in without
     ]
     return table(["key", "default", "meaning"], rows)
+
+
+def settings() -> str:
+    defaults = asdict(LOCAL) | asdict(SerfConfig())
+    meanings = {field.partition(":")[0]: text for field, text in attributes(definition(Settings).body)}
+    rows = [(f"`{name}`", spelled(defaults[name], kind), meanings[name]) for name, kind in SETTING_TYPES.items()]
+    return table(["setting", "default", "meaning"], rows)
 
 
 def spelled(default: object, kind: object) -> str:

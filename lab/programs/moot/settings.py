@@ -15,7 +15,8 @@ from moot.agent.config.settings import Timing
 from moot.common.durations import format_duration
 from moot.gossip.config import SerfConfig, SwimConfig
 from moot.lab.language.amounts import Seconds
-from moot.lab.language.spec import SETTING_TYPES, ClusterSpec, Group, Setting
+from moot.lab.language.settings import SETTING_TYPES
+from moot.lab.language.spec import ClusterSpec, Group, Setting
 
 CONFIG_KEYS: Final = {
     **{field.name: f"moot.timing.{field.name}" for field in fields(Timing)},
@@ -107,5 +108,4 @@ def format_setting(name: str, value: Setting) -> str:
     """Format a value as users write it, such as `500ms` or `true`."""
     if isinstance(value, bool):
         return str(value).lower()
-    is_duration = SETTING_TYPES.get(name) is Seconds and name != "reply_rate"  # the only float that is no duration
-    return format_duration(float(value)) if is_duration else str(value)
+    return format_duration(float(value)) if SETTING_TYPES.get(name) is Seconds else str(value)

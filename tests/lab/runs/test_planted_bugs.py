@@ -4,6 +4,7 @@ Without a bug none of them is violated: `test_library` plays the same scenarios 
 """
 
 import pytest
+from moot.lab.language.settings import SETTING_TYPES
 from msgspec.structs import replace
 
 from moot.lab.checks.verdicts import Outcome
@@ -35,7 +36,8 @@ def test_checkers_notice_a_planted_bug(bug: str, monkeypatch: pytest.MonkeyPatch
         ("mtu-black-hole", {"packet_size_max": 1400}, "delivery"),
     ],
 )
-def test_a_scenario_notices_an_unsafe_setting(name: str, setting: dict[str, int], checker: str) -> None:
+def test_a_scenario_notices_an_unsafe_setting(name: str, setting: dict[str, int], checker: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(SETTING_TYPES, "crash_evidence_intervals", int)  # users cannot set it
     scenario = library.scenario(name)
     verdicts = run(replace(scenario, cluster=replace(scenario.cluster, settings=setting)), 1).verdicts
     assert checker in {expect.check for expect, verdict in verdicts if verdict.outcome is Outcome.VIOLATED}
@@ -43,6 +45,7 @@ def test_a_scenario_notices_an_unsafe_setting(name: str, setting: dict[str, int]
 
 def test_convergence_notices_a_push_pull_that_ignores_the_dead(monkeypatch: pytest.MonkeyPatch) -> None:
     """In the library's scenarios, gossip and later push/pulls hide this bug. Here only the join can repair a view."""
+    monkeypatch.setitem(SETTING_TYPES, "extra_push_pulls_max", int)  # users cannot set it
     scenario = scenario_of(
         do("leave 2"),
         do("drop dead", after=4.0),

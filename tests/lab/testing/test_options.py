@@ -10,7 +10,8 @@ from click.testing import CliRunner
 from moot.cli.lab.cluster.lifecycle import up
 from moot.lab.cluster.client import Cluster
 from moot.lab.language import spec
-from moot.lab.language.spec import SETTING_TYPES, ClusterSpec
+from moot.lab.language.settings import SETTING_TYPES
+from moot.lab.language.spec import ClusterSpec
 from moot.testing import BlockingCluster, ClusterOptions, ConfigError, Group, LocalCluster, Settings, SimulatedCluster
 
 
@@ -62,8 +63,7 @@ def test_an_argument_overrides_the_configuration_file_with_a_warning(tmp_path: P
         BlockingCluster(config=config, profile="local")
 
 
-def test_the_types_have_all_settings_and_all_keys_of_a_group() -> None:
-    assert Settings.__annotations__.keys() == SETTING_TYPES.keys()
+def test_the_types_have_all_keys_of_a_group() -> None:
     assert Group.__annotations__.keys() == {field.name for field in msgspec.structs.fields(spec.Group)}
 
 
