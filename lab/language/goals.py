@@ -9,6 +9,8 @@ from moot.common.errors import ConfigError
 from moot.lab.language.selectors import ALL, LEADER, Selector, format_selector, parse_selector, value_names
 from moot.lab.language.views import Status
 
+WITHIN = 60.0
+"""The default time limit of a wait, in seconds."""
 NO_VIEWS = "goals need a member list, which no member reports; add [members] to the recipe"
 _CONDITION = re.compile(r"([\w.-]+)=(.*)")
 

@@ -33,7 +33,7 @@ from msgspec.structs import replace
 
 from moot.lab.language.amounts import Seconds
 from moot.lab.language.errors import InvalidField
-from moot.lab.language.goals import Goal, ValueGoal, value_name_of
+from moot.lab.language.goals import WITHIN, Goal, ValueGoal, value_name_of
 from moot.lab.language.operations import Operation, selectors_in
 from moot.lab.language.selectors import ALL, Selector, value_names
 from moot.lab.language.spec import ClusterSpec, build_spec
@@ -112,7 +112,7 @@ class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
 
     until: Goal
     """The goal to wait for."""
-    within: Seconds = 60.0
+    within: Seconds = WITHIN
     """If the wait takes longer, the checker `reached` is violated."""
 
     @property

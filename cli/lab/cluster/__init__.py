@@ -24,6 +24,7 @@ cluster = click.Group(
         lifecycle.take_over_command,
         inspection.status,
         inspection.views,
+        inspection.wait,
         inspection.logs,
         inspection.save,
         inspection.recipe,
