@@ -8,6 +8,8 @@ from typing import Annotated, Final, NamedTuple
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
+from moot.common.text import without_colours
+
 QUOTED_MAX: Final = 12
 """How many lines of a crash report are kept."""
 TAIL_LINES: Final = 3
@@ -74,7 +76,7 @@ class LastOutput(Struct, frozen=True, forbid_unknown_fields=True):
 
 def last_output(text: str) -> LastOutput | None:
     """The crash report in the end of a log, or else its last lines. None if it is empty."""
-    unframed = (_GROUP_BORDER.sub("", line.rstrip()) for line in text.splitlines())
+    unframed = (_GROUP_BORDER.sub("", line.rstrip()) for line in without_colours(text).splitlines())
     lines = [_shortened(line) for line in unframed if line.strip()]
     recent = max(0, len(lines) - RECENT_LINES)
     if fatal := _find_last(_FATAL, lines, 0):

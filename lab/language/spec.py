@@ -15,7 +15,6 @@ from moot.common.errors import ConfigError
 from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
 from moot.gossip.serf.pools import PoolKind, pool_label
 from moot.lab.language.abilities import Abilities, abilities_of
-from moot.lab.language.amounts import Seconds
 from moot.lab.language.errors import InvalidField, UnsupportedOption
 from moot.lab.language.goals import Agreed, Goal, Groups
 from moot.lab.language.selectors import Name, Selector, original_of, select

@@ -20,20 +20,22 @@ program = "ring.toml"    # relative to this file
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from msgspec.structs import fields, replace
 
 from moot.lab.language.operations import Add, Operation, Restart
 from moot.lab.language.selectors import format_selector, parse_selector
 from moot.lab.language.settings import SETTING_TYPES
-from moot.lab.language.spec import ClusterSpec, Group, build_spec, is_recipe_file
+from moot.lab.language.spec import SHORT_FORM, ClusterSpec, Group, build_spec, is_recipe_file
 from moot.lab.language.toml import (
     Mistake,
     Reader,
+    Tables,
     TomlValue,
     each,
     errors_at,
+    keys_of,
     parsed,
     read_file,
     read_strings,
@@ -42,6 +44,10 @@ from moot.lab.language.toml import (
 
 Build: TypeAlias = Callable[..., ClusterSpec]
 """`build_spec`, or a function that calls it."""
+CLUSTER_TABLES: Final[Tables] = {
+    "[cluster]": {*SHORT_FORM, *keys_of(ClusterSpec)},
+    "[cluster.settings]": SETTING_TYPES,
+}
 
 
 def load_cluster(text: str, path: str, build: Build) -> ClusterSpec:
@@ -52,9 +58,11 @@ def load_cluster(text: str, path: str, build: Build) -> ClusterSpec:
         if "cluster" not in tables:
             raise Mistake((), "needs a [cluster] table")
         is_scenario = "name" in tables
+        if not is_scenario:
+            file.table(["cluster"])  # refuses other keys
         return read_cluster(tables["cluster"], Path(path).parent, build_spec if is_scenario else build)
 
-    return read_file(text, path, read)
+    return read_file(text, path, read, CLUSTER_TABLES)
 
 
 def read_cluster(table: TomlValue, folder: Path, build: Build = build_spec) -> ClusterSpec:

@@ -20,6 +20,8 @@ T = TypeVar("T")
 S = TypeVar("S", bound=Struct)
 Place: TypeAlias = tuple[str | int, ...]
 """The keys and zero-based list indexes that lead to a value."""
+Tables: TypeAlias = Mapping[str, Collection[str]]
+"""The keys of a file's tables, by headers such as `[cluster]`. The top of the file has the empty header."""
 Reader: TypeAlias = Callable[["TomlValue"], object]
 
 
@@ -30,6 +32,25 @@ class Mistake(ConfigError):
         key = ".".join(str(part + 1) if isinstance(part, int) else part for part in place)
         super().__init__(f"{key}: {problem}" if key else problem)
         self.place = place
+
+
+class UnknownKey(Mistake):
+    """The last key of the place is not one of the `known` keys of its table."""
+
+    def __init__(self, place: Place, known: Collection[str]) -> None:
+        super().__init__(place, f"unknown{suggestion(str(place[-1]), list(known))}")
+        self.known = known
+
+    def among(self, tables: Tables) -> Mistake:
+        """A mistake that names the other tables that have this key, if there are any."""
+        *parents, key = (part for part in self.place if isinstance(part, str))
+        others = [
+            header for header, keys in tables.items() if key in keys and header.strip("[]") != ".".join(parents)
+        ]
+        if not others:
+            return self
+        where = " or ".join(f"in {header}" if header else "at the top of the file" for header in others)
+        return Mistake(self.place, f"belongs {where}; the keys here are: {', '.join(self.known) or 'none'}")
 
 
 @contextmanager
@@ -75,7 +96,7 @@ class TomlValue:
         table = {key: TomlValue(raw, (*self.place, key)) for key, raw in self.convert(dict).items()}
         for key, value in table.items():
             if known is not None and key not in known:
-                raise Mistake(value.place, f"unknown{suggestion(key, list(known))}")
+                raise UnknownKey(value.place, known)
         return table
 
     def typed_table(self, types: Mapping[str, Any]) -> dict[str, Any]:
@@ -139,6 +160,10 @@ def parsed(parse: Callable[[str], object]) -> Reader:
 read_strings: Final = each(parsed(str))
 
 
+def keys_of(*kinds: type[Struct]) -> set[str]:
+    return {key for kind in kinds for key in kind.__struct_encode_fields__}
+
+
 def table_of(part: Struct) -> dict[str, object]:
     """A struct's keys and values, omitting defaults."""
     table = {}
@@ -150,17 +175,18 @@ def table_of(part: Struct) -> dict[str, object]:
     return table
 
 
-def read_file(text: str, path: str, read: Callable[[TomlValue], T]) -> T:
+def read_file(text: str, path: str, read: Callable[[TomlValue], T], tables: Tables) -> T:
     """Parse a TOML file, and pass its top-level table to `read`. Raises ConfigError."""
     lines = text.splitlines()
     try:
-        tables = tomllib.loads(text)
+        document = tomllib.loads(text)
     except (tomllib.TOMLDecodeError, RecursionError) as error:
         line = re.search(r"at line (\d+)", str(error))  # before Python 3.14, the error has no attribute for it
         raise ConfigError(f"{path}:{line[1] if line else len(lines)}: {error}") from None
     except ValueError:  # Python refuses to convert more than 4,300 digits
         raise ConfigError(f"{path}: a number has too many digits") from None
     try:
-        return read(TomlValue(tables))
-    except Mistake as mistake:
+        return read(TomlValue(document))
+    except Mistake as error:
+        mistake = error.among(tables) if isinstance(error, UnknownKey) else error
         raise ConfigError(f"{path}:{_line_of(mistake.place, lines)}: {mistake}") from None

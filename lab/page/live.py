@@ -9,6 +9,7 @@ from msgspec import MsgspecError, Struct
 
 from moot.common.decoding import decode_json
 from moot.common.errors import ConfigError, MootError
+from moot.common.text import without_colours
 from moot.http.client.api import ApiClient, ApiError
 from moot.http.messages import JSON, TEXT, HttpError, Parameters, Request, Response
 from moot.lab.cluster.lines import encode_line
@@ -164,7 +165,9 @@ class LivePage:
         path = self._supervisor.launcher.log_path(self._agent(request.query))
         after = int_parameter(request.query, "after")
         text, position, _ = await trio.to_thread.run_sync(read_newest, path, after, LOG_MAX)
-        return Response(encode_line({"position": position, "text": text.decode(errors="replace")}), JSON)
+        return Response(
+            encode_line({"position": position, "text": without_colours(text.decode(errors="replace"))}), JSON
+        )
 
     async def scenario(self, _request: Request) -> Response:
         """All operations so far, as a scenario file."""

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from moot.common.text import without_colours
 from moot.lab.processes.logs import read_newest, read_oldest
 from moot.lab.processes.secrets import Secrets
 from moot.lab.processes.sockets import listeners
@@ -52,7 +53,7 @@ def log_excerpt(path: Path, after: int) -> list[str]:
 
 
 def _lines(data: bytes) -> list[str]:
-    return [line for line in data.decode(errors="replace").splitlines() if line.strip()]
+    return [line for line in without_colours(data.decode(errors="replace")).splitlines() if line.strip()]
 
 
 def describe_listeners(pid: int) -> list[str]:

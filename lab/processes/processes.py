@@ -4,7 +4,7 @@ import array
 import signal
 import socket
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, assert_never
@@ -46,6 +46,8 @@ class Launch(NamedTuple):
     token: str = ""
     """The token that its API accepts, if its program has one of its own."""
     files: tuple[GeneratedFile, ...] = ()
+    public_environment: Mapping[str, str] = {}
+    """The variables that its recipe sets, without secrets."""
 
 
 class Processes:

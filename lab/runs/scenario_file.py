@@ -16,13 +16,15 @@ from moot.lab.language.goals import Goal, format_goal, parse_goal
 from moot.lab.language.scenario import EXPECT_KEYS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.language.selectors import format_selector, parse_selector, select
 from moot.lab.language.spec import SIZE_MAX, ClusterSpec
-from moot.lab.language.spec_file import cluster_table, locate_paths, read_cluster
+from moot.lab.language.spec_file import CLUSTER_TABLES, cluster_table, locate_paths, read_cluster
 from moot.lab.language.syntax import format_operation, parse_operation
 from moot.lab.language.toml import (
     Mistake,
+    Tables,
     TomlValue,
     each,
     errors_at,
+    keys_of,
     parsed,
     read_file,
     read_strings,
@@ -34,6 +36,12 @@ from moot.lab.programs.recipe.model import Recipe
 from moot.lab.runs.nemesis import check_kinds
 
 STEPS_MAX: Final = 1000
+_TABLES: Final[Tables] = {
+    "": keys_of(Scenario),
+    **CLUSTER_TABLES,
+    "[[step]]": keys_of(Step, Wait, RandomFaults),
+    "[[expect]]": EXPECT_KEYS,
+}
 _Scalar: TypeAlias = bool | int | float | str
 
 
@@ -44,7 +52,7 @@ def load(text: str, path: str = "scenario", *, import_checkers: bool = False) ->
     their parameters are checked, too. That runs their code.
     """
     return read_file(
-        text, path, lambda file: _read_scenario(file, Path(path).parent, import_checkers=import_checkers)
+        text, path, lambda file: _read_scenario(file, Path(path).parent, import_checkers=import_checkers), _TABLES
     )
 
 

@@ -124,7 +124,10 @@ class Launcher:
             executed = launch.body if isinstance(launch.body, Execute) else Execute([], "")
             secrets = Secrets(executed.command, executed.environment)
             secrets.values.update(filter(None, [launch.token]))
-            command = describe_command(executed.command, secrets)
+            variables = [
+                f"{name}={describe_command([value], secrets)}" for name, value in launch.public_environment.items()
+            ]
+            command = " ".join([*variables, describe_command(executed.command, secrets)])
             host = await self._host_for(agent, launch)
             agent.build, agent.https = launch.build, launch.https
             self.starts[agent.name] += 1

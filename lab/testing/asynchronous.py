@@ -11,9 +11,9 @@ from moot.lab.checks.custom.loading import OwnChecker
 from moot.lab.checks.verdicts import Verdict
 from moot.lab.history.history import History
 from moot.lab.interpreter.result import OperationResult
+from moot.lab.language.goals import WITHIN
 from moot.lab.language.views import Views
 from moot.lab.testing.base import Condition
-from moot.lab.language.goals import WITHIN
 from moot.lab.testing.options import ClusterOptions
 from moot.lab.testing.processes import BlockingCluster
 

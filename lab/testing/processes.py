@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final, Unpack
 
 from moot.common.errors import ConfigError, MootError
-from moot.common.text import printable
+from moot.common.text import printable, without_colours
 from moot.http.client.api import ApiClient
 from moot.http.client.environment import client_of
 from moot.lab.cluster.client import Cluster
@@ -78,7 +78,7 @@ class BlockingCluster(BaseCluster):
 
     def log(self, member: str | int) -> str:
         """The log of an agent."""
-        return (self.cluster.folder / f"{self.agent(member).name}.log").read_text(errors="replace")
+        return without_colours((self.cluster.folder / f"{self.agent(member).name}.log").read_text(errors="replace"))
 
     def save_run(self, folder: Path) -> str:
         """Copy the logs and the history so far into a folder, even if the cluster has died. Raises OSError.

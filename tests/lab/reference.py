@@ -2,20 +2,20 @@
 
 import inspect
 import re
-from dataclasses import asdict
-from moot.gossip.config import LOCAL, SerfConfig
-from moot.lab.language.settings import SETTING_TYPES, Settings
 from collections.abc import Collection, Iterable, Sequence
+from dataclasses import asdict
 
 import msgspec
 from msgspec.structs import fields
 
 from moot.common.durations import format_duration
+from moot.gossip.config import LOCAL, SerfConfig
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.language.amounts import Seconds
 from moot.lab.language.scenario import Expect, RandomFaults, Scenario, Step, Wait, _AnyStep
 from moot.lab.language.selectors import format_selector
+from moot.lab.language.settings import SETTING_TYPES, Settings
 from moot.lab.language.spec import ClusterSpec, Group
 from moot.lab.language.syntax import VERBS
 from tests.gossip.library.reference import attributes, definition

@@ -40,10 +40,10 @@ def test_a_partition_is_noticed_by_both_kinds_of_agents_and_healed(mixed: Cluste
 
     until(lambda: seen("moot-1") == seen("moot-4") == "failed", "the failure of the agent behind the partition")
     late = moot("cluster", "wait", "3 alive", "--timeout", "100ms")
-    assert late.exit_code == 1
+    assert late.returncode == 1
     assert "moot-3 is running, and moot-1" in late.stderr
     do(mixed, "heal")
-    assert moot("cluster", "wait", "agreed", "--timeout", "20s").exit_code == 0
+    assert moot("cluster", "wait", "agreed", "--timeout", "20s").returncode == 0
 
 
 def test_processes_are_stopped_killed_and_leave(mixed: Cluster) -> None:

@@ -4,10 +4,10 @@ Without a bug none of them is violated: `test_library` plays the same scenarios 
 """
 
 import pytest
-from moot.lab.language.settings import SETTING_TYPES
 from msgspec.structs import replace
 
 from moot.lab.checks.verdicts import Outcome
+from moot.lab.language.settings import SETTING_TYPES
 from moot.lab.runs import library
 from moot.lab.runs.simulated import run
 from tests.support.digests import SEEDS
@@ -36,7 +36,9 @@ def test_checkers_notice_a_planted_bug(bug: str, monkeypatch: pytest.MonkeyPatch
         ("mtu-black-hole", {"packet_size_max": 1400}, "delivery"),
     ],
 )
-def test_a_scenario_notices_an_unsafe_setting(name: str, setting: dict[str, int], checker: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_scenario_notices_an_unsafe_setting(
+    name: str, setting: dict[str, int], checker: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setitem(SETTING_TYPES, "crash_evidence_intervals", int)  # users cannot set it
     scenario = library.scenario(name)
     verdicts = run(replace(scenario, cluster=replace(scenario.cluster, settings=setting)), 1).verdicts

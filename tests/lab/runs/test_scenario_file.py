@@ -114,6 +114,10 @@ def test_valid_steps_are_accepted(step: str) -> None:
         ('name = "whole"', "name = whole", "2: "),
         ('name = "whole"', "title = 1", "2: title: unknown"),
         ('settle = "1m"', 'settle = "soon"', "7: settle: 'soon' is not a duration"),
+        ('settle = "1m"', "size = 5", "7: size: belongs in [cluster]; the keys here are: name, "),
+        ("size = 6", "settle = 5", "10: cluster.settle: belongs at the top of the file"),
+        ("size = 6", "buddy = false", "10: cluster.buddy: belongs in [cluster.settings]"),
+        ("event_buffer = 64", "packet_overhead = 1", "18: cluster.settings.packet_overhead: unknown"),
         ("size = 6", "size = 0", "10: cluster.size: Expected `int` >= 1"),
         (
             'profile = "lan"',

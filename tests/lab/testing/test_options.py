@@ -10,9 +10,8 @@ from click.testing import CliRunner
 from moot.cli.lab.cluster.lifecycle import up
 from moot.lab.cluster.client import Cluster
 from moot.lab.language import spec
-from moot.lab.language.settings import SETTING_TYPES
 from moot.lab.language.spec import ClusterSpec
-from moot.testing import BlockingCluster, ClusterOptions, ConfigError, Group, LocalCluster, Settings, SimulatedCluster
+from moot.testing import BlockingCluster, ClusterOptions, ConfigError, Group, LocalCluster, SimulatedCluster
 
 
 class Started(Exception):
