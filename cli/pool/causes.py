@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from moot.cli.pool.diagnoses import Facts, Problem, Process
+from moot.cli.pool.diagnoses import EVENTS_PERIOD, Facts, Problem, Process
 from moot.cli.pool.local import LocalAgent
 from moot.http.situations import Situation
 from moot.lab.cluster.discovery import name_suffix
@@ -15,6 +15,7 @@ from moot.lab.interpreter.backend import ProcessState
 from moot.lab.language import operations as op
 from moot.lab.language.selectors import original_of
 from moot.lab.language.syntax import format_operation
+from moot.lab.world.present import EndedFault
 
 NETWORK_SITUATIONS = frozenset(
     {
@@ -80,7 +81,8 @@ def _with_cause(problem: Problem, facts: Facts, local: LocalAgent) -> Problem:
     repairs: list[op.Operation] = []
     if problem.situation in NETWORK_SITUATIONS:
         peers = running if running != (asked,) else [agent.name for agent in local.status.members]
-        causes = local.cluster.faults_against([original_of(peer) for peer in peers], asked)
+        members = [original_of(peer) for peer in peers]
+        causes = local.cluster.faults_against(members, asked)
         repairs += filter(None, map(op.inverse, causes))
         if causes:
             texts = ", ".join(f"`{format_operation(fault)}`" for fault in causes)
@@ -89,6 +91,8 @@ def _with_cause(problem: Problem, facts: Facts, local: LocalAgent) -> Problem:
                 evidence=f"{problem.evidence}; moot has injected {texts}",
                 own_advice="A fault affects its messages. End that fault first.",
             )
+        elif not (paused or ended) and (last := local.cluster.last_fault_against(members, asked)):
+            problem = _after_fault(problem, last)
     if paused:
         repairs.append(op.Resume(paused))
     if ended:
@@ -105,6 +109,19 @@ def _with_cause(problem: Problem, facts: Facts, local: LocalAgent) -> Problem:
     elif not commands:
         return problem
     return replace(problem, own_command="; ".join(commands))
+
+
+def _after_fault(problem: Problem, last: EndedFault) -> Problem:
+    """Name a fault that has ended, unless that was too long ago to explain the problem."""
+    is_past = problem.situation in (Situation.REFUTING, Situation.ACCUSING)
+    if not (last.seconds_ago <= EVENTS_PERIOD if is_past else last.is_recent):
+        return problem
+    evidence = f"{problem.evidence}; `{format_operation(last.fault)}` ended {last.seconds_ago:.0f} s ago"
+    if problem.situation is Situation.SPLIT:  # waiting does not help
+        return replace(problem, evidence=evidence)
+    if is_past:
+        return replace(problem, evidence=evidence, own_advice="A fault that has ended can explain these suspicions.")
+    return replace(problem, evidence=evidence, own_advice="A fault has just ended. Give the members time to recover.")
 
 
 def _can_join(local: LocalAgent, targets: Sequence[str]) -> bool:

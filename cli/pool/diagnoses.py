@@ -14,6 +14,8 @@ from moot.http.schema import Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation
 from moot.lab.interpreter.backend import ProcessState
 
+EVENTS_PERIOD: Final = 300.0
+"""How far back a diagnosis looks for events, in seconds."""
 PORT_ANSWERS: Final = "answers"
 REFUTATION_THRESHOLD: Final = 3
 """A member that has recently refuted this many suspicions is reported as a problem."""

@@ -20,9 +20,10 @@ from moot.cli.console import (
 )
 from moot.cli.names import cluster_agent, full_name
 from moot.cli.pool.causes import processes_of, with_causes
-from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, abridge, find_problems
+from moot.cli.pool.diagnoses import EVENTS_PERIOD, PORT_ANSWERS, Facts, Problem, abridge, find_problems
 from moot.cli.pool.local import LocalAgent, local_agent
 from moot.cli.pool.serf import serf_members
+from moot.common.durations import format_duration
 from moot.common.errors import MootError
 from moot.common.text import count, printable
 from moot.http.client.api import ApiClient, ApiError, EventFollower, Unreachable
@@ -31,8 +32,6 @@ from moot.http.client.nomad import Member
 from moot.http.schema import QueryAck
 from moot.http.situations import DESCRIPTIONS
 
-SINCE: Final = "5m"
-"""How far back to look for events."""
 PING: Final = "_serf_ping"
 """A query that every agent acknowledges, including real serf agents."""
 PING_TIMEOUT: Final = 2.0
@@ -165,7 +164,7 @@ def _ask_moot(client: ApiClient, address: str) -> Facts:
         members=members,
         view={row.name: row for row in rows},
         unanswered=sorted(missing),
-        events=list(EventFollower(client, [("since", SINCE), ("follow", "false")])),
+        events=list(EventFollower(client, [("since", format_duration(EVENTS_PERIOD)), ("follow", "false")])),
         join_errors=summary.join_errors,
         lost_address=summary.lost_address,
     )

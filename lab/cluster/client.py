@@ -31,6 +31,7 @@ from moot.lab.language.goals import Goal
 from moot.lab.language.operations import Fault, Operation
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.spec import ClusterSpec
+from moot.lab.world.present import EndedFault
 
 T = TypeVar("T")
 START_TIMEOUT: Final = 120.0
@@ -171,6 +172,10 @@ class Cluster:
     def faults_against(self, members: Sequence[str], observer: str) -> list[Fault]:
         """The active faults that give an observer a reason to doubt any of these members, oldest first."""
         return self._ask(control.GetFaultsAgainst(list(members), observer), list[Fault])
+
+    def last_fault_against(self, members: Sequence[str], observer: str) -> EndedFault | None:
+        """Like `faults_against`, but the fault or pause that has ended last."""
+        return self._send(control.GetLastFaultAgainst(list(members), observer), EndedFault)
 
     def changes(self) -> list[Change]:
         """The lasting changes that are in effect."""

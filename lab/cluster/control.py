@@ -100,6 +100,11 @@ class GetFaultsAgainst(_Request):
     observer: str
 
 
+class GetLastFaultAgainst(_Request):
+    members: list[str]
+    observer: str
+
+
 class GetChanges(_Request): ...
 
 
@@ -143,6 +148,7 @@ Request: TypeAlias = (
     | WaitFor
     | GetObstacles
     | GetFaultsAgainst
+    | GetLastFaultAgainst
     | GetChanges
     | GetHistory
     | GetCommands

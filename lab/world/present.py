@@ -6,6 +6,7 @@ entry is right or wrong here for the same reasons as in the checker `convergence
 
 from collections.abc import Collection, Iterator, Mapping, Set
 from functools import cached_property
+from typing import NamedTuple
 
 from moot.common.text import natural
 from moot.gossip.faults.model import MessageKind
@@ -15,12 +16,20 @@ from moot.lab.language import operations as op
 from moot.lab.language.selectors import LEADER, original_of
 from moot.lab.language.views import Status, Views, group_by_alive
 from moot.lab.world.connectivity import Connectivity, is_block
-from moot.lab.world.epochs import Electorate, Epoch
+from moot.lab.world.epochs import Electorate, Epoch, Epochs, Trouble
+from moot.lab.world.processes import Span
 from moot.lab.world.values import CurrentValues
 from moot.lab.world.world import World
 
 Dissent = tuple[str, list[str]]
 """A member, and the observers that are wrong about it."""
+
+
+class EndedFault(NamedTuple):
+    fault: Trouble
+    seconds_ago: float
+    is_recent: bool
+    """Whether the members may still be recovering from it."""
 
 
 class Present:
@@ -174,6 +183,24 @@ class Present:
 
         harmful = (fault for fault in epoch.faults if is_block(fault) or fault in epoch.noise or fault in drops)
         return list(filter(is_between, harmful))
+
+    def last_fault_against(self, members: Collection[str], observer: str) -> EndedFault | None:
+        """Of the faults and pauses that have made an observer doubt these members, the one that has ended last."""
+        world, epochs = self.world, Epochs(self.world)
+        pauses = [(span, op.Pause((process.agent,))) for process in world.processes for span in process.pauses]
+        troubles: list[tuple[Span, Trouble]] = [*epochs.faults, *pauses]
+        for span, fault in sorted(troubles, key=lambda pair: -pair[0].ended):
+            if span.ended > self.now:
+                continue
+            if isinstance(fault, op.Pause):
+                is_cause = span.lasts(epochs.shortest) and not {observer, *members}.isdisjoint(fault.members)
+            else:
+                moments = (Present(world, epoch, epoch.began) for epoch in epochs.during(span))
+                is_cause = any(fault in then.faults_against(members, observer) for then in moments)
+            if is_cause:
+                ago = self.now - span.ended
+                return EndedFault(fault, ago, is_recent=ago <= 2 * world.aftermath)
+        return None
 
     # values
 

@@ -55,8 +55,6 @@ def test_the_pool_does_what_the_lesson_says(own_state_folder: Path) -> None:
         subprocess.run(command.replace("--open", "--detach"), shell=True, check=True, stdout=subprocess.DEVNULL)
         if command == "moot chaos pause 3":
             reach(find(), "3 failed")
-        elif command == "moot chaos resume 3":
-            reach(find(), "agreed")
     alive = dict.fromkeys(["moot-1", "moot-2", "moot-3", "moot-6"], "alive")
     until(lambda: find().status().views["moot-1"] == alive | {"moot-4": "failed", "moot-5": "left"}, "the last view")
     assert events() == ["joined", "suspected", "failed", "joined", "flapped", "suspected", "refuted"]

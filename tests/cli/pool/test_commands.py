@@ -289,8 +289,10 @@ def test_halves_that_forced_each_other_to_leave_are_joined_by_the_command(own_st
     assert (done.returncode, done.stderr) == (1, "")
     assert "\nmoot-3.global, moot-4.global: listed as left, but still running\n" in done.stdout
     assert "moot-4 is running; moot has injected `partition moot-1,moot-2`\n" in done.stdout
-    for command in done.stdout.partition("Run: ")[2].splitlines()[0].split("; "):
-        assert moot(*command.split()[1:]).returncode == 0
+    heal, join = done.stdout.partition("Run: ")[2].splitlines()[0].split("; ")
+    assert moot(*heal.split()[1:]).returncode == 0
+    assert "`partition moot-1,moot-2` ended " in moot("why").stdout
+    assert moot(*join.split()[1:]).returncode == 0
     until(lambda: moot("why").stdout == "moot-1.global sees 4 members and no problem\n", "a healthy pool")
 
 

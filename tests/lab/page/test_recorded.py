@@ -367,7 +367,7 @@ def test_the_command_finds_the_same_situations(name: str) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("dark", [False, True])
 async def test_everything_has_a_name_for_screen_readers(browser: Chromium, tmp_path: Path, dark: bool) -> None:
-    async with recorded(browser, tmp_path, run=history(crash(10, "c"), saw(11, "a", "c", "failed"))):
+    async with recorded(browser, tmp_path, run=history(fault(10, 20, "cut c"), saw(11, "a", "c", "failed"))):
         await browser.size(1280, 800, dark=dark)
         tree = (await browser.call("Accessibility.getFullAXTree"))["nodes"]
         controls = {"button", "slider", "textbox", "combobox", "checkbox", "application", "img"}
@@ -376,6 +376,7 @@ async def test_everything_has_a_name_for_screen_readers(browser: Chromium, tmp_p
         assert [node for node in nodes if not node["name"]["value"]] == []
         (status,) = (node for node in tree if node.get("role", {}).get("value") == "status")
         await shows(browser, "[role=status]", "2 groups disagree")
+        await shows(browser, "body", "(cut c ended ")
         assert status["ignored"] is False
 
 

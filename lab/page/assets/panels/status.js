@@ -14,7 +14,7 @@ import {
   sum,
 } from "moot/model/state.js";
 import { LEADER } from "moot/model/values.js";
-import { ago, allNames, count, describeChange, ranges } from "moot/format.js";
+import { ago, allNames, count, describeChange, ranges, shortText } from "moot/format.js";
 
 const GROUPS_MAX = 3; // groups to list
 const CHANGES = { paused: "was paused", killed: "was killed", left: "left" };
@@ -44,7 +44,7 @@ export function explainPool(model, state, now) {
   const arePools = pools === groups.length;
   if (arePools && areStrangers(state, groups)) return explainSeparate(model, groups);
   if (arePools && areSides(model, state, groups)) return explainSplit(model, state, groups);
-  return explainSpreading(model, state, now, groups.flat()) ?? explainDisagreement(model, groups);
+  return explainSpreading(model, state, now, groups.flat()) ?? explainDisagreement(model, now, groups);
 }
 
 function explainAgreement(model, state, running) {
@@ -142,8 +142,17 @@ function explainSpreading(model, state, now, running) {
   return { mark: "open", summary: "News is spreading", details };
 }
 
-function explainDisagreement(model, groups) {
+function explainDisagreement(model, now, groups) {
   const listed = groups.slice(0, GROUPS_MAX).map((group) => allNames(model, group));
   if (groups.length > GROUPS_MAX) listed.push("…");
-  return { mark: "bad", summary: `${groups.length} groups disagree`, details: listed.join(" | ") };
+  const fault = lastEndedFault(model, now);
+  const ended = fault ? ` (${shortText(model, fault.display)} ended ${ago(now - fault.ended)})` : "";
+  return { mark: "bad", summary: `${groups.length} groups disagree`, details: listed.join(" | ") + ended };
+}
+
+// The fault that has ended last, unless the members have agreed since then.
+function lastEndedFault(model, now) {
+  const [fault] = model.faults.filter(({ ended }) => ended <= now).sort((a, b) => b.ended - a.ended);
+  if (!fault || model.poolsAt(fault.ended) === 1) return null;
+  return model.agreements.some(({ at, pools }) => pools === 1 && fault.ended < at && at <= now) ? null : fault;
 }
