@@ -12,7 +12,7 @@ from moot.common.text import count
 from moot.lab.checks.gaps import (
     BRIEF_GAP,
     all_in_gaps,
-    describe_brief_gaps,
+    describe_list_gaps,
     describe_overloads,
     doubted,
     explained,
@@ -67,7 +67,7 @@ class Checker:
         """Judge a run by the agents that supply what this checker needs, and allow for the lab's own limits.
 
         A violation that polling, a stall or lost packets could explain is unknown. So is a success while a member
-        list was unreadable.
+        list was unreadable without an excuse.
         """
         try:
             observed = review.observed_by(self.needs())
@@ -81,7 +81,7 @@ class Checker:
                 verdict = end_not_judged(
                     "the end of the run could not be judged, because the network was still noisy"
                 )
-            verdict = doubted(verdict, unreadable_list(observed)).noting(describe_brief_gaps(observed))
+            verdict = doubted(verdict, unreadable_list(observed)).noting(describe_list_gaps(observed))
         unobserved = set(review.observers).difference(observed.observers)
         if ignored := sum(not review.world.coverage[agent].sends_heartbeats for agent in unobserved):
             needs = " and ".join(need.noun for need in self.needs())

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from moot.common.text import count
 from moot.lab.checks.review import Review
+from moot.lab.checks.silence import SILENCE_MAX, failed_polls, silences
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, too_early, took, unknown
 from moot.lab.history.records import Overload, Value
 from moot.lab.world.processes import Process, Span
@@ -19,7 +20,7 @@ from moot.lab.world.processes import Process, Span
 BRIEF_GAP: Final = 3.0
 """For how many seconds, plus the polling interval, a list or value may be unreadable. One slow poll takes less."""
 START_ALLOWANCE: Final = 30.0
-"""How many of the machine's seconds a new process gets to report a value for the first time."""
+"""How many of the machine's seconds a new process gets to report its list or a value for the first time."""
 
 
 class _Reading(NamedTuple):
@@ -34,13 +35,15 @@ def doubted(verdict: Verdict, doubt: Verdict | None) -> Verdict:
     if verdict.outcome is Outcome.HOLDS:
         return doubt.noting(f"apart from that, {verdict.summary}", *verdict.remarks)
     if verdict.outcome is Outcome.UNKNOWN:
-        return replace(verdict, summary=f"{verdict.summary}; {doubt.summary}", is_vacuous=False)
+        summary = f"{verdict.summary}; {doubt.summary}"
+        return replace(verdict, summary=summary, is_vacuous=False, decided_at=verdict.decided_at or doubt.decided_at)
     return verdict.noting(doubt.summary)
 
 
 def explained(violation: Verdict, cause: str, decided_at: float | None = None) -> Verdict:
     """The unknown verdict for a violation that the lab may have caused."""
-    return too_early(f"{cause}, which may explain this: {violation.summary}", decided_at, **violation.figures)
+    problem = violation.evidence[0].text if violation.evidence else violation.summary
+    return too_early(f"{cause}, which may explain this: {problem}", decided_at, **violation.figures)
 
 
 def describe_overloads(overloads: Sequence[Overload]) -> str:
@@ -76,22 +79,53 @@ def all_in_gaps(review: Review, evidence: Sequence[Evidence]) -> bool:
 def list_gaps(review: Review, process: Process, longer_than: float = BRIEF_GAP) -> list[Span]:
     """The intervals in which a running process's member list was unreadable for too long."""
     readings = [_Reading(listing.at, listing.is_readable) for listing in process.listings]
+    if readings and readings[0].at < process.first_answer_at:  # its first poll has failed, so it had no view before
+        readings.insert(0, _Reading(process.began, is_readable=False))
     return [gap for gap in _gaps(review, process, readings) if gap.seconds > longer_than + review.polling]
 
 
-def describe_brief_gaps(review: Review) -> str:
-    """A remark about the brief gaps in member lists, or an empty string if there are none."""
-    seconds = [gap.seconds for process in review.processes for gap in list_gaps(review, process, longer_than=-inf)]
-    brief = [each for each in seconds if each <= BRIEF_GAP + review.polling]
-    return f"a member list was unreadable {count(len(brief), 'time')}, for {took(sum(brief))} in all" if brief else ""
+def describe_list_gaps(review: Review) -> str:
+    """A remark about the gaps in member lists after their first answers, or an empty string if there are none."""
+    seconds = [
+        gap.seconds
+        for process in review.processes
+        for gap in list_gaps(review, process, longer_than=-inf)
+        if gap.began > process.first_answer_at
+    ]
+    if not seconds:
+        return ""
+    return f"a member list was unreadable {count(len(seconds), 'time')}, for {took(sum(seconds))} in all"
 
 
 def unreadable_list(review: Review) -> Verdict | None:
-    """An unknown verdict if an observer's member list was unreadable for more than a moment, and otherwise None."""
-    for process in review.processes:
-        for gap in list_gaps(review, process):
-            return _unknown(f"the member list of {process.agent}", gap)
-    return None
+    """An unknown verdict if an observer's member list was unreadable without an excuse, and otherwise None."""
+    doubts = [doubt for process in review.processes for doubt in _doubts_about_list(review, process)]
+    return min(doubts, key=lambda doubt: doubt.decided_at is not None, default=None)  # prefer one that is final
+
+
+def _doubts_about_list(review: Review, process: Process) -> Iterator[Verdict]:
+    subject = f"the member list of {process.agent}"
+    brief = BRIEF_GAP + review.polling
+    for span, polls in failed_polls(process, is_silence=False):
+        for gap in while_running(review, process, span):
+            if gap.seconds > brief:
+                yield _unknown(subject, gap, polls[0].error)
+    start_time = START_ALLOWANCE * review.history.speed * max(1.0, review.world.pace)
+    for span, poll, last_answer_at, follows_excuse in silences(review, process):
+        doubt = _unknown(subject, span, poll.error)
+        is_open = span.ended == review.world.end
+        if process.first_answer_at == inf:
+            if is_open or span.seconds > brief:
+                summary = f"{process.agent} has not answered since its start at {process.began:.1f}s: {poll.error}"
+                yield too_early(summary, span.began + start_time if is_open else None)
+        elif last_answer_at is None:
+            if span.seconds > start_time:
+                yield doubt
+        elif follows_excuse:
+            if is_open:
+                yield replace(doubt, decided_at=span.began + SILENCE_MAX * review.world.pace)
+        elif span.seconds > brief:
+            yield doubt
 
 
 # values
@@ -148,8 +182,9 @@ def only_default(review: Review, name: str) -> Verdict | None:
 # both
 
 
-def _unknown(subject: str, gap: Span) -> Verdict:
-    return unknown(f"{subject} could not be read for {took(gap.seconds)}, from {gap.began:.1f}s")
+def _unknown(subject: str, gap: Span, error: str = "") -> Verdict:
+    summary = f"{subject} could not be read for {took(gap.seconds)}, from {gap.began:.1f}s"
+    return unknown(f"{summary}: {error.splitlines()[0]}" if error else summary)
 
 
 def _gaps(review: Review, process: Process, readings: Sequence[_Reading]) -> Iterator[Span]:

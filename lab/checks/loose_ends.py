@@ -1,4 +1,4 @@
-"""Finds the entries that are wrong at the end of a run, and says why no checker has objected to them."""
+"""Says what a passed run has not shown: entries that are wrong at its end, and partitions that no view noticed."""
 
 from collections.abc import Callable, Collection, Iterator
 from functools import cache
@@ -7,12 +7,16 @@ from math import inf
 from moot.lab.checks.builtin.convergence import Convergence, DownIsGone, RunningIsAlive
 from moot.lab.checks.builtin.detection import Detection, LossIsNoticed
 from moot.lab.checks.builtin.removals import ForcedLeaveIsShown, LeaveIsShown, LeftStaysLeft, PrunedIsUnlisted, Zombie
+from moot.lab.checks.builtin.unheard import UnheardIsGone
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.promises import Hindrance, Term, ViewPromise
 from moot.lab.checks.review import Review
+from moot.lab.checks.verdicts import took
 from moot.lab.history.records import Seen
 from moot.lab.history.symptoms import Claim, Truth
 from moot.lab.language.views import GONE
+from moot.lab.world.connectivity import is_block
+from moot.lab.world.processes import Span
 
 
 class _AliveIfWithinReach(RunningIsAlive):
@@ -40,6 +44,7 @@ def loose_end(review: Review, checks: Collection[str]) -> str:
     promises: list[tuple[type[Checker], ViewPromise]] = [
         (Convergence, DownIsGone(review)),
         (Detection, LossIsNoticed(review)),
+        (Convergence, UnheardIsGone(review)),
         (Convergence, _AliveIfWithinReach(review)),
         (LeftStaysLeft, LeaveIsShown(review)),
         (LeftStaysLeft, ForcedLeaveIsShown(review)),
@@ -52,13 +57,42 @@ def loose_end(review: Review, checks: Collection[str]) -> str:
             else:
                 reason = f"of {hindrance.cause}" if hindrance else "the run ended too early"
             return f"in the end {text}; that was not judged, because {reason}"
+    last = review.epochs.last
+    if silent := sorted(agent for agent in last.awake if not last.up[agent].is_readable):
+        return f"in the end the member list of {silent[0]} could not be read, so it was not judged"
     return ""
+
+
+def unnoticed_partition(review: Review) -> str:
+    """A clause about a fault that separated members, although no view showed that. Empty if there is none."""
+    for span, fault in review.epochs.faults:
+        if is_block(fault) and _is_unnoticed(review, span):
+            seconds = round(min(span.ended, review.world.end) - span.began, 1)
+            return (
+                f"no view changed in response to `{review.world.name_of(fault)}`, which lasted {took(seconds)}; "
+                "make it longer to test whether members notice it"
+            )
+    return ""
+
+
+def _is_unnoticed(review: Review, span: Span) -> bool:
+    """Whether running members were cut off from an observer, and all of them stayed alive and unsuspected."""
+    epoch = review.epochs.at(span.began)
+    has_separated = False
+    for observer in epoch.awake:
+        for member in epoch.unheard_by(observer) & epoch.awake:
+            first, *later = (seen for _, seen in review.world.claims.course(observer, member, span))
+            if first.status not in GONE:
+                if any(seen.suspected or seen.status in GONE for seen in later):
+                    return False
+                has_separated = True
+    return has_separated
 
 
 def _wrong_entries(review: Review, promise: ViewPromise) -> Iterator[tuple[str, Hindrance | None]]:
     epoch = review.epochs.last
     for agent, observer in epoch.up.items():
-        if agent not in epoch.awake or not observer.start.coverage.has_list:
+        if agent not in epoch.awake or not observer.start.coverage.has_list or not observer.is_readable:
             continue
         term = Term(epoch.span, observer, epoch.disturbance, epoch)
         for member in promise.subjects(agent):

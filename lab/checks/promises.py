@@ -125,6 +125,10 @@ class Promise(ABC, Generic[Subject]):
         """The times at which the lab could not read what it needs from an observer."""
         return ()
 
+    def limit_for(self, observer: Process, limit: TimeLimit) -> TimeLimit:
+        """The time that one observer gets, if the checker allows `limit`."""
+        return limit
+
     def noise_in(self, epoch: Epoch) -> Hindrance | None:
         """The fault that makes the network unreliable, if this review takes that as an excuse."""
         is_excused = self.review.is_lenient and epoch.noise
@@ -192,6 +196,13 @@ class Tally:
     last_hindrance: str = ""
     """A cause that suspends a promise at the end of the run."""
 
+    def add_objections(self, other: "Tally") -> None:
+        """Add the late and the undecided terms of a promise whose successes must not count."""
+        known = {evidence.symptom for evidence in self.late}
+        self.late += [evidence for evidence in other.late if evidence.symptom not in known]
+        if self.decided_at is None:
+            self.decided_at = other.decided_at
+
     def verdict(self, success: Verdict, *, failure: str, subject: str) -> Verdict:
         """`failure` is the summary if an observer was late. `subject` is what they react to, such as `crash`."""
         if self.late:
@@ -208,7 +219,7 @@ class Tally:
 
     def agreement(self, success: Verdict, *, failure: str) -> Verdict:
         """Like `verdict`, for promises that concern the whole run. They do not hold unless its end was judged."""
-        if not (self.late or self.reaches_end):
+        if not (self.late or self.reaches_end) and self.decided_at is None:
             reason = f"because of {self.last_hindrance}" if self.last_hindrance else "because no observer was running"
             return end_not_judged(f"the end of the run could not be judged, {reason}")
         return self.verdict(success, failure=failure, subject="disturbance")
@@ -233,13 +244,14 @@ class _Shift(NamedTuple):
 
 
 def kept(review: Review, promises: Iterable[Promise[Any]], limit: TimeLimit) -> Tally:
-    """Judge promises, each of which gives an observer the same time."""
+    """Judge promises that have the same time limit."""
     tally = Tally()
     for promise in promises:
         for process in review.processes:
             shifts = list(_shifts(review, process, promise.gaps(process)))
+            own_limit = promise.limit_for(process, limit)
             for subject in promise.subjects(process.agent):
-                _follow(tally, promise, shifts, subject, limit)
+                _follow(tally, promise, shifts, subject, own_limit)
     return tally
 
 

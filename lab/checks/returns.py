@@ -6,7 +6,7 @@ other return means that old news has overridden newer news. `resurrection`, `zom
 
 from collections import Counter
 from collections.abc import Iterator, Set
-from itertools import dropwhile, groupby, pairwise
+from itertools import dropwhile, pairwise
 from math import inf
 from typing import NamedTuple
 
@@ -14,6 +14,7 @@ from moot.lab.checks.review import Review
 from moot.lab.history.records import RESOLUTION, Seen
 from moot.lab.history.symptoms import Truth
 from moot.lab.language.views import GONE, RUNNING, Status
+from moot.lab.world.epochs import Epoch
 from moot.lab.world.processes import Process, Span
 from moot.lab.world.rumours import Doubt
 from moot.lab.world.world import World
@@ -40,13 +41,18 @@ def absences(review: Review) -> Iterator[Absence]:
 
 
 def _silences(review: Review, member: str) -> Iterator[Absence]:
-    for is_silent, group in groupby(review.epochs, key=lambda epoch: epoch.silence_of(member) is not None):
+    series: list[list[Epoch]] = [[]]
+    for epoch in review.epochs:
+        is_silent = epoch.silence_of(member) is not None
+        if not is_silent or member in epoch.resumed:
+            series.append([])
         if is_silent:
-            epochs = list(group)
-            truth = Truth.PAUSED if epochs[0].truth(member) is Truth.PAUSED else Truth.UNREACHABLE
-            # a member is heard again a moment before the lab records the end of its pause or its fault
-            span = Span(epochs[0].began, epochs[-1].ended - review.shortest)
-            yield Absence(epochs[0].processes_of(member)[-1], span, truth)
+            series[-1].append(epoch)
+    for epochs in filter(None, series):
+        truth = Truth.PAUSED if epochs[0].truth(member) is Truth.PAUSED else Truth.UNREACHABLE
+        # a member is heard again a moment before the lab records the end of its pause or its fault
+        span = Span(epochs[0].began, epochs[-1].ended - review.shortest)
+        yield Absence(epochs[0].processes_of(member)[-1], span, truth)
 
 
 class Returns:

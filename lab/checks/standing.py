@@ -17,7 +17,7 @@ from moot.lab.history.history import History
 from moot.lab.history.records import Command, Waited
 from moot.lab.language.scenario import Expect, Scenario, Wait
 
-STANDING: Final = ("convergence", "detection", "accuracy", "resurrection", "quiet", "exits")
+STANDING: Final = ("convergence", "detection", "accuracy", "resurrection", "quiet", "exits", "responsiveness")
 ABOUT_STEPS: Final = ("reached", "commands")
 """These checkers judge a scenario's steps, and not what its program promises."""
 IMPLICIT_CHECKS: Final = (*ABOUT_STEPS, *STANDING)

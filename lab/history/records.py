@@ -273,11 +273,34 @@ class Value(_Record, frozen=True, tag="value"):
     is_default: bool = False
 
 
+class PollFailure(enum.StrEnum):
+    """Why a poll had no result."""
+
+    TIMEOUT = "timeout"
+    ERROR = "error"
+    """The connection, the request or the command failed."""
+    DENIED = "denied"
+    """The program refused the token."""
+    MISMATCH = "mismatch"
+    """The output does not fit the recipe."""
+
+    @property
+    def is_silence(self) -> bool:
+        return self in (PollFailure.TIMEOUT, PollFailure.ERROR)
+
+
 class Listing(_Record, frozen=True, tag="listing"):
-    """An agent's member list can no longer be read, or can be read again. In between, its view may be out of date."""
+    """An agent's member list cannot be read, or can be read again. In between, its view may be out of date.
+
+    The other fields describe a failed poll, and a new record follows if the error changes. `age` is the time since
+    the process last answered, if it ever has.
+    """
 
     agent: str
     is_readable: bool
+    failure: PollFailure = PollFailure.ERROR
+    error: str = ""
+    age: Time = 0.0
 
 
 class Sockets(_Record, frozen=True, tag="sockets"):
@@ -337,7 +360,7 @@ class Overload(_Record, frozen=True, tag="overload"):
 class Ended(_Record, frozen=True, tag="ended"):
     """The run ended. `abort_reason` is set if that happened early, such as after Ctrl-C or a timeout.
 
-    `unobservable` are the members that ended it early, because they stopped answering after the pool had formed.
+    `unobservable` are the members that ended it early, because their output no longer fitted the recipe.
     `is_cut_short` means that all steps were done, but that a checker needed more time than the timeout had left.
     """
 

@@ -17,11 +17,12 @@ def is_block(fault: Fault) -> bool:
 
 
 class Cuts(NamedTuple):
-    """The agents to which one agent's link is cut: in its own direction, in at least one, and in both."""
+    """The agents to which one agent's link is cut: in its own direction, in at least one, in both, and in theirs."""
 
     outgoing: frozenset[str] = frozenset()
     either_way: frozenset[str] = frozenset()
     both_ways: frozenset[str] = frozenset()
+    incoming: frozenset[str] = frozenset()
 
 
 class Connectivity:
@@ -69,7 +70,7 @@ class Connectivity:
         if kind not in self._cuts:
             outgoing = frozenset(other for other in self._kinds if self.is_cut(agent, other))
             incoming = frozenset(other for other in self._kinds if self.is_cut(other, agent))
-            self._cuts[kind] = Cuts(outgoing, outgoing | incoming, outgoing & incoming)
+            self._cuts[kind] = Cuts(outgoing, outgoing | incoming, outgoing & incoming, incoming)
         cuts = self._cuts[kind]
         if agent in cuts.either_way:  # a fault such as `cut all` separates the agents of one kind
             return Cuts(*(agents - {agent} for agents in cuts))
@@ -99,6 +100,10 @@ class Connectivity:
     def reached_from(self, sources: Collection[str], among: Set[str]) -> set[str]:
         """The sources, and the agents in `among` that their messages can reach, directly or through each other."""
         return self._closure(sources, among, attrgetter("outgoing"))
+
+    def reaching(self, targets: Collection[str], among: Set[str]) -> set[str]:
+        """The targets, and the agents in `among` whose messages can reach them, directly or through each other."""
+        return self._closure(targets, among, attrgetter("incoming"))
 
     def connected_to(self, sources: Collection[str], among: Set[str]) -> set[str]:
         """Like `reached_from`, but only over links that work in both directions."""

@@ -77,6 +77,7 @@ class Epoch:
         self._electorates: dict[System, Electorate] = {}
         self._sides: dict[tuple[frozenset[str], frozenset[str]], frozenset[str]] = {}
         self._links_without: dict[MessageKind, Connectivity] = {}
+        self._unheard: dict[frozenset[str], frozenset[str]] = {}
 
     # processes
 
@@ -98,6 +99,12 @@ class Epoch:
     def starting(self) -> frozenset[str]:
         """The agents that are not ready yet."""
         return frozenset(each.agent for each in self._epochs.slow_starters if each.startup.covers(self.began))
+
+    @cached_property
+    def resumed(self) -> frozenset[str]:
+        """The agents whose pause ends as the epoch begins. They can send messages, even if another pause follows."""
+        pauses = ((agent, pause) for agent, process in self.up.items() for pause in process.pauses)
+        return frozenset(agent for agent, pause in pauses if pause.ended == self.began)
 
     @cached_property
     def gossiping(self) -> frozenset[str]:
@@ -143,6 +150,29 @@ class Epoch:
             return None
         fault = self.cut_of(process.agent)
         return Disturbance(self.faults[fault].began, f"`{self._world.name_of(fault)}` began")
+
+    def unheard_by(self, observer: str) -> frozenset[str]:
+        """The members from which no path leads to an observer, because they are down, paused or cut off."""
+        blocked = self.open_links.cuts(observer).incoming
+        if blocked not in self._unheard:
+            heard = self.open_links.reaching(self.awake - blocked, self.awake)
+            self._unheard[blocked] = frozenset(self._world.by_member) - {self.up[agent].member for agent in heard}
+        return self._unheard[blocked]
+
+    def unheard_since(self, observer: str, member: str) -> Disturbance | None:
+        """Since when an observer has had no way to get news of a member. None if it can hear the member.
+
+        Any peer that comes within its reach can bring such news.
+        """
+        if member not in self.unheard_by(observer):
+            return None
+        first = self
+        for earlier in reversed(self._epochs.all[: self._epochs.index(self.began)]):
+            unheard = earlier.unheard_by(observer)
+            if member not in unheard or first.resumed or not unheard <= first.unheard_by(observer):
+                break
+            first = earlier
+        return first.disturbance
 
     def is_still_removed(self, observer: str, member: str, since: float) -> bool:
         """Whether a leave or a removal that was done at `since` still stands for an observer.

@@ -53,6 +53,8 @@ class Process:
         self.ended = inf
         self.startup = Span(self.began, self.began)
         """The time for which an operation has waited until it was ready. The initial processes have none."""
+        self.first_answer_at = inf
+        """When the lab first got its member list."""
 
     def apply(self, record: Life) -> None:
         """Apply a change of state other than the start."""

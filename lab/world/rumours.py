@@ -343,14 +343,14 @@ class Rumours:
         """Messages that were held up still arrive after the fault has ended. The delays of several faults add up."""
         began, ended = noise.span
         arrivals = (
-            min(epoch.ended, ended) + sum(map(_longest_delay, epoch.noise))
+            min(epoch.ended, ended) + sum(map(longest_delay, epoch.noise))
             for epoch in self._epochs.during(noise.span)
             if epoch.began < ended
         )
         return replace(noise, span=Span(began, max(arrivals, default=ended)))
 
 
-def _longest_delay(fault: Trouble) -> float:
+def longest_delay(fault: Trouble) -> float:
     """For how many seconds a fault can hold up a message."""
     if not isinstance(fault, op.LinkOperation):
         return 0.0

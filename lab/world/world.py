@@ -207,6 +207,8 @@ class World:
 
     def _apply_seen(self, seen: Seen) -> None:
         self.claims.add(seen)
+        if (observer := self.latest.get(seen.observer)) and observer.first_answer_at == inf:
+            observer.first_answer_at = seen.at
         if seen.subject in self.by_member and seen.address not in ("", self.by_member[seen.subject][-1].address):
             self._unexpected_addresses.add((seen.observer, seen.subject))
         if seen.status is Status.LEFT and seen.observer in self.coverage:

@@ -11,16 +11,19 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from moot.lab.history.history import History
-from moot.lab.history.records import Record, Sample, Seen
+from moot.lab.history.records import Listing, Record, Sample, Seen
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.views import GONE, Status
 from moot.lab.runs.simulated import run
 from moot.lab.search.cases import Target, generate
 from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import World
+from tests.support.simulated import do, scenario_of
 
 CALM = 800.0
 """The longest deadline in a case with five members is 750 s."""
+FAULT_TIME = 400.0
+"""An isolated member has 180 s to drop four peers, and as long again after an excused return."""
 REVIVALS = 10
 
 
@@ -50,12 +53,17 @@ def with_records(history: History, records: Iterable[Record]) -> History:
 
 
 def calm_run(seed: int) -> tuple[Scenario, History]:
-    """A case, and a run of it that stays calm beyond every deadline. It has no samples, which saves time."""
+    """A case, and a run of it that stays calm beyond every deadline."""
     case = generate(Target(), seed)
-    result = run(replace(case, settle=CALM), seed)
+    return case, _passed_history(replace(case, settle=CALM), seed)
+
+
+def _passed_history(case: Scenario, seed: int) -> History:
+    """It has no samples, which saves time."""
+    result = run(case, seed)
     assert result.as_expected, f"case {seed} does not pass, even without a lie"
     records: list[Record] = [record for record in result.history.records if not isinstance(record, Sample)]
-    return case, replace(result.history, records=records)
+    return replace(result.history, records=records)
 
 
 def lasting_lies(history: History, rng: Random) -> list[Lie]:
@@ -114,6 +122,44 @@ def _wrong_statuses(world: World, observer: Process, last: Process, peers: list[
     elif any(is_known(each.at, Status.LEFT) for each in removals):
         wrong.append(("forced out", Status.FAILED))
     return wrong
+
+
+def faulty_run(seed: int) -> tuple[Scenario, History, list[Lie]]:
+    """A run with a long partition and a crash, perhaps on a noisy network, and lies that end before its heal."""
+    rng = Random(seed)
+    split = rng.choice(["partition 1,2 3-5", "partition 1 2-5", "partition 1,5 2,3 4", "cut 1>2-5"])
+    noise = rng.choice([[], ["loss 1%"], ["loss 30%"], ["delay 1s"]])
+    case = scenario_of(do(*noise, split, "kill 5"), do("heal", "start 5", after=FAULT_TIME), size=5, profile="lan")
+    history = _passed_history(case, seed)
+    world = World.of(history)
+    began, ended = world.faults[-1][0]
+    isolated, *_, other, dead = world.names
+    lies = []
+    for observer, member in ((other, isolated), (other, dead), (isolated, dead)):
+        truth = world.claims.at(observer, member, ended - 1)
+        alive = replace(truth, status=Status.ALIVE)
+        flaps = [replace(truth if step % 2 else alive, at=began + 40 * step) for step in range(int(FAULT_TIME / 40))]
+        ending = [replace(truth, at=ended - 1)]
+        ending += [seen for seen in world.claims.changes(observer, member) if seen.at > ended - 1]
+        lies += [
+            Lie("unheard stays alive", observer, member, began, ending),
+            Lie("unheard becomes alive", observer, member, began + 200, [replace(alive, at=began + 200), *ending]),
+            Lie("unheard keeps returning", observer, member, began, [*flaps, *ending]),
+        ]
+    return case, history, lies
+
+
+def with_lasting_silence(history: History, rng: Random) -> History:
+    """A copy of a calm run in which one of the members that run in the end stops answering at a random time."""
+    world = World.of(history)
+    process = rng.choice([each for each in world.processes if each.exit is None and not each.is_paused(world.end)])
+    since = rng.uniform(max(process.first_answer_at, world.ready_at) + 1, world.end - CALM + 40)
+
+    def is_unread(record: Record) -> bool:
+        return isinstance(record, Seen) and record.observer == process.agent and record.at >= since
+
+    kept = [record for record in history.records if not is_unread(record)]
+    return with_records(replace(history, records=kept), [Listing(since, process.agent, is_readable=False)])
 
 
 def _final(world: World, observer: Process, member: str) -> Status:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from moot.common.text import count
 from moot.gossip.faults.model import FORGED_NAMES
 from moot.lab.checks.checker import Checker, Count, exceeds
-from moot.lab.checks.gaps import describe_outsiders
+from moot.lab.checks.gaps import describe_outsiders, list_gaps
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import (
     Evidence,
@@ -24,7 +24,7 @@ from moot.lab.checks.verdicts import (
     wrong_view,
 )
 from moot.lab.history.coverage import Observable
-from moot.lab.history.records import Refuted, Seen
+from moot.lab.history.records import RESOLUTION, Refuted, Seen
 from moot.lab.history.symptoms import Truth
 from moot.lab.language.amounts import Seconds
 from moot.lab.language.operations import Flood
@@ -50,7 +50,8 @@ class Accuracy(Checker):
     """Running members are rarely accused without cause, and no view lists a member that never existed.
 
     A false failure is a change from alive to failed, left, leaving or unlisted. `most` limits them in all, `per-view`
-    limits them for each observer and member, and `suspicions` limits false suspicions.
+    limits them for each observer and member, and `suspicions` limits false suspicions. If you set `per-view` but
+    not `most`, the total has no limit.
 
     An accusation is excused if the observer can have heard a rumour whose cause ended at most `grace` seconds ago.
     With `direct-only`, the cause must have affected the observer or the accused member. If `healthy-only` is set,
@@ -124,7 +125,7 @@ class Accuracy(Checker):
             excusing.add(Doubt.NOISE)
         if self.healthy_only:
             excusing.add(Doubt.AILMENT)
-        rumours = review.rumours.explaining(seen, excusing, self.grace)
+        rumours = review.rumours.explaining(seen, excusing, self.grace + _unread_for(review, seen))
         return next((rumour for rumour in rumours if seen.observer in rumour.origin or not self.direct_only), None)
 
     def _calm_at(self, failures: _Accusations) -> float:
@@ -137,7 +138,8 @@ class Accuracy(Checker):
 
     def _too_many(self, failures: list[Seen], suspicions: list[Seen]) -> list[Seen]:
         """The false accusations that exceed a bound."""
-        if not exceeds(len(failures), self.most):
+        has_total = self.per_view is None or "most" in self.given
+        if not (has_total and exceeds(len(failures), self.most)):
             by_view = Counter((seen.observer, seen.subject) for seen in failures)
             failures = [seen for seen in failures if exceeds(by_view[seen.observer, seen.subject], self.per_view)]
         return failures + suspicions if exceeds(len(suspicions), self.suspicions) else failures
@@ -189,6 +191,12 @@ def _is_untrue(review: Review, seen: Seen) -> bool:
         return False
     processes = [process for process in world.by_member.get(seen.subject, ()) if process.covers(seen.at)]
     return bool(processes) and not any(process.is_leaving(seen.at) for process in processes)
+
+
+def _unread_for(review: Review, seen: Seen) -> float:
+    """If a change is in the first answer after a gap: how many seconds earlier it may have happened."""
+    gaps = (gap for process in review.world.by_agent[seen.observer] for gap in list_gaps(review, process))
+    return next((seen.at - gap.began for gap in gaps if gap.overlaps(seen.at - RESOLUTION, seen.at)), 0.0)
 
 
 def _forged(world: World) -> set[str]:

@@ -6,6 +6,7 @@ from functools import cache, cached_property, partial
 from itertools import pairwise
 from math import inf
 from statistics import median
+from typing import Final
 
 from moot.common.text import count
 from moot.lab.checks.checker import Checker
@@ -21,6 +22,9 @@ from moot.lab.world.epochs import Disturbance, Epoch
 from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import World
 
+DETECTION_TIME: Final = 45.0
+"""The seconds in which a member notices the loss of one peer, at the pace 1."""
+
 
 class Detection(Checker):
     """Every observer marks a member that has crashed, or that nobody can hear, as gone in at most `within` seconds.
@@ -28,9 +32,11 @@ class Detection(Checker):
     Gone means failed, left or unlisted. Nobody can hear a member that is paused, or whose messages to all others are
     blocked. If a view takes such a member back, its time starts again. The figures are the minimum, median, 99th
     percentile and maximum latency in seconds. If several members are lost, each figure is the highest of them.
+
+    Unless this check is lenient, it also requires that the majority in a partition marks the other side as gone.
     """
 
-    within: Seconds = 45.0
+    within: Seconds = DETECTION_TIME
 
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
@@ -58,8 +64,19 @@ def _probing_slowdown(world: World, epoch: Epoch) -> float:
     return max(1.0, sum(map(is_unnoticed, lost)) / max(1, len(epoch.awake)))
 
 
-class MarkedAsGone(ViewPromise):
+class ListedAsGone(ViewPromise):
     """The base of the promises that a member is failed, left or unlisted. An observer needs no news for that."""
+
+    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+        return None if seen.status in GONE else Claim.of(seen.status)
+
+    def truth(self, term: Term, member: str) -> Truth:
+        truth = term.epoch.truth(member)
+        return Truth.UNREACHABLE if truth is Truth.RUNNING else truth
+
+
+class MarkedAsGone(ListedAsGone):
+    """The base of such promises about a member that the whole pool has lost. They do not bind a minority."""
 
     def __init__(self, review: Review) -> None:
         super().__init__(review)
@@ -77,9 +94,6 @@ class MarkedAsGone(ViewPromise):
         if epoch.is_in_minority(observer.agent):
             return Hindrance(self.world.name_of(epoch.cut_of(observer.agent)))
         return max(loss, self._failover(epoch, member))
-
-    def flaw(self, seen: Seen, term: Term) -> Claim | None:
-        return None if seen.status in GONE else Claim.of(seen.status)
 
     def _find_failover(self, epoch: Epoch, member: str) -> Disturbance:
         """A new leader has seen no heartbeat yet, so it keeps all clients for a while."""
@@ -100,7 +114,21 @@ class LossIsNoticed(MarkedAsGone):
         self._loss: Callable[[Epoch, str], Disturbance | None] = cache(self._find_loss)
 
     def subjects(self, observer: str) -> Iterable[str]:
-        return self._ever_lost
+        if self.review.is_lenient:
+            return self._ever_lost
+        unheard = (epoch.unheard_by(observer) for epoch in self.review.epochs if epoch.open_links.has_cuts)
+        return [*self._ever_lost, *sorted(set[str]().union(*unheard).difference(self._ever_lost))]
+
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+        return super().condition(epoch, observer, member) or self._lost_in_partition(epoch, observer.agent, member)
+
+    def _lost_in_partition(self, epoch: Epoch, observer: str, member: str) -> Disturbance | None:
+        """Since when an observer on the larger side has not heard a running member."""
+        if self.review.is_lenient or self.world.needs_majority(observer, member):
+            return None
+        is_in_majority = 2 * len(epoch.side_of(observer)) > len(epoch.peers_of(observer))
+        is_running = epoch.truth(member) is Truth.RUNNING
+        return epoch.unheard_since(observer, member) if is_in_majority and is_running else None
 
     @cached_property
     def _ever_lost(self) -> list[str]:
@@ -115,25 +143,26 @@ class LossIsNoticed(MarkedAsGone):
             return None if last.has_left else Disturbance(last.ended, "the crash")
         return epoch.silence_of(member)
 
-    def truth(self, term: Term, member: str) -> Truth:
-        truth = term.epoch.truth(member)
-        return Truth.UNREACHABLE if truth is Truth.RUNNING else truth
-
     def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:
-        comeback, wrong_until = None, term.span.began
-        for mistake in super().mistakes(term, subject):
-            if mistake.span.began > max(wrong_until, term.disturbance.at):
-                comeback = Disturbance(mistake.span.began, "it came back to that list")
-            wrong_until = mistake.span.ended
-            yield mistake._replace(cause=comeback)
+        return timed_from_returns(super().mistakes(term, subject), term)
+
+
+def timed_from_returns(mistakes: Iterable[Mistake], term: Term, until: float = inf) -> Iterator[Mistake]:
+    """Start the observer's time again whenever the member comes back to its list before the time `until`."""
+    comeback, wrong_until = None, term.span.began
+    for mistake in mistakes:
+        if max(wrong_until, term.disturbance.at) < mistake.span.began < until:
+            comeback = Disturbance(mistake.span.began, "it came back to that list")
+        wrong_until = mistake.span.ended
+        yield mistake._replace(cause=comeback)
 
 
 def _latencies(promise: LossIsNoticed, reactions: Sequence[Reaction]) -> Iterator[list[float]]:
     """Yield how many seconds each observer took, in ascending order, for each loss."""
     by_loss: dict[tuple[object, Disturbance], dict[Process, float]] = {}
     for at, term, member in reactions:
-        if loss := promise.loss(term.epoch, str(member)):
-            by_loss.setdefault((member, loss), {}).setdefault(term.observer, at - loss.at)
+        loss = promise.loss(term.epoch, str(member)) or term.disturbance
+        by_loss.setdefault((member, loss), {}).setdefault(term.observer, at - loss.at)
     for latencies in by_loss.values():
         yield sorted(latencies.values())
 

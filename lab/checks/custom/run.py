@@ -11,6 +11,7 @@ from moot.lab.checks.gaps import (
     describe_overloads,
     doubted,
     explained,
+    list_gaps,
     only_default,
     unreadable_list,
     unreadable_value,
@@ -19,9 +20,10 @@ from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, too_early, took, unknown, violated
 from moot.lab.history.coverage import Observable
 from moot.lab.history.history import History
-from moot.lab.history.records import FaultBegan, FaultEnded, Introduced, Life, Seen, Value
+from moot.lab.history.records import FaultBegan, FaultEnded, Introduced, Life, Listing, Seen, Value
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.views import Views
+from moot.lab.world.processes import Process
 from moot.lab.world.world import World
 
 
@@ -54,9 +56,12 @@ class State:
 
     @property
     def views(self) -> Views:
-        """The running members' views. `views[observer][member]` is `alive`, `leaving`, `left` or `failed`."""
+        """The running members' views. `views[observer][member]` is `alive`, `leaving`, `left` or `failed`.
+
+        A view is omitted until its first poll succeeds, and while it cannot be read for more than a moment.
+        """
         self._usage.views = True
-        return {name: self._views[name] for name in self._reporting(Observable.MEMBERS)}
+        return {name: self._views[name] for name in self._reporting(Observable.MEMBERS) if name in self._views}
 
     def values(self, name: str) -> dict[str, str]:
         """Each running member's value with this name, such as `leader`. Values that cannot be read are omitted.
@@ -114,7 +119,7 @@ class Run:
     def states(self) -> Iterator[State]:
         """Yield all states in order. A new one begins whenever a process, view, value or fault changes."""
         world = World(self.history.names, keeps_past=False)
-        kinds = (Life, Introduced, Seen, Value, FaultBegan, FaultEnded)
+        kinds = (Life, Introduced, Seen, Listing, Value, FaultBegan, FaultEnded)
         changes = (record for record in self.history.records if isinstance(record, kinds))
         began = self.ready
         for at, records in groupby(changes, key=attrgetter("at")):
@@ -129,9 +134,20 @@ class Run:
         up = [world.latest[agent] for agent in world.by_agent if world.latest[agent].exit is None]
         paused = [process.agent for process in up if process.is_paused(began)]
         running = [process.agent for process in up if not process.is_paused(began)]
-        views = {agent: world.claims.snapshot(agent) for agent in running}
+        views = {
+            agent: world.claims.snapshot(agent) for agent in running if self._has_view(world.latest[agent], began)
+        }
         values = {agent: world.reporter(agent).values for agent in running}
         return State(began, ended, running, paused, views, values, self._review, self._usage)
+
+    def _has_view(self, process: Process, at: float) -> bool:
+        """`process` has only the records up to that time."""
+        if process.start.coverage.interval and at < process.first_answer_at:
+            return False
+        if process.is_readable:
+            return True
+        whole = self._review.world.by_agent[process.agent]
+        return not any(gap.overlaps(at, at) for each in whole for gap in list_gaps(self._review, each))
 
     def at(self, time: float) -> State:
         """The state at a time, such as `run.end`. Before `ready`, this is the first state."""

@@ -32,6 +32,10 @@ class ActionFailed(MootError):
         self.status = status
 
 
+class ActionTimedOut(ActionFailed):
+    """An action did not finish in time."""
+
+
 class Caller:
     """One action with its variables filled in. It keeps its HTTP connection open until `close`.
 
@@ -97,7 +101,7 @@ class Caller:
                     return b""
         except (OSError, trio.BrokenResourceError) as error:
             raise ActionFailed(f"{self.description} failed: {error.__cause__ or error}") from None
-        raise ActionFailed(f"{self.description} did not finish within {timeout:g} s")
+        raise ActionTimedOut(f"{self.description} did not finish within {timeout:g} s")
 
     def close(self) -> None:
         if self._socket is not None:

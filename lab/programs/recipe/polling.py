@@ -9,11 +9,12 @@ import trio
 
 from moot.lab.cluster.discovery import SHARED_HOST
 from moot.lab.cluster.status import ClusterAgent
-from moot.lab.history.records import Listing, Seen, Value
+from moot.lab.history.records import PollFailure, Seen, Value
 from moot.lab.language.errors import ClusterError
 from moot.lab.language.views import IP_ADDRESS, Status
+from moot.lab.programs.list_gaps import ListGaps
 from moot.lab.programs.program import Report
-from moot.lab.programs.recipe.actions import ActionFailed, Caller
+from moot.lab.programs.recipe.actions import ActionFailed, ActionTimedOut, Caller
 from moot.lab.programs.recipe.model import ListedStatus, MemberList, Recipe, ValueSource
 from moot.lab.programs.recipe.output import Entry, Mismatch, parse_members, parse_value
 
@@ -21,8 +22,6 @@ POLL_TIMEOUT: Final = 2.0
 """How long an agent may take to answer a poll, in seconds."""
 MISMATCH_GRACE: Final = 3.0
 """For how many seconds the output may differ from the recipe, as it can while a program starts or stops."""
-STALE_VIEW_MAX: Final = 30.0
-"""For how many seconds a running agent may fail to list its members, at the pace 1."""
 WRONG_REQUEST: Final = (301, 302, 308, 400, 404, 405)
 """The HTTP statuses that blame the recipe, and not the state of the program."""
 DENIED: Final = (401, 403)
@@ -108,133 +107,91 @@ class Poller:
         self.has_polled = False
         self.problem: str | None = "there was no response yet"
         """Why the latest poll had no result, or None if it had one."""
-        self.is_mismatch = False
-        self.is_denied = False
+        self.failure: PollFailure | None = None
         self.output: bytes | None = None
         """The output of the latest poll, if it matched the recipe."""
         self._agent = agent
         self._caller = caller
         self._report = report
 
-    async def run(self, interval: float, pace: float, speed: float) -> None:
+    async def run(self, interval: float, speed: float) -> None:
         """Poll until cancelled. Raises ClusterError if the output keeps differing from the recipe.
 
         `interval` is on the machine's clock, and `speed` is that of the cluster's.
         """
         matched_at = trio.current_time()
-        current_at = matched_at
         try:
             while True:
                 if self._agent.is_running:
                     await self._poll(speed)
                     self.has_polled = True
                 else:
-                    self._fail(f"{self._agent.name} is not running")
+                    self._fail(time.monotonic(), PollFailure.ERROR, f"{self._agent.name} is not running")
                 now = trio.current_time()
-                if not self.is_mismatch:
+                if self.failure is not PollFailure.MISMATCH:
                     matched_at = now
                 elif now - matched_at > MISMATCH_GRACE + interval:
                     raise ClusterError(f"{self.key}: {self.problem}")
-                if self.is_denied or not self._is_stale():
-                    current_at = now
-                elif now - current_at > STALE_VIEW_MAX * pace + interval:
-                    raise ClusterError(
-                        f"{self.key}: {self._agent.name} is running, but has not listed its members for "
-                        f"{now - current_at:.0f} s: {self.problem}; the list must be readable even without a quorum"
-                    )
                 # All pollers wake at the same moments, which saves rounds of the event loop.
                 await trio.sleep(interval - now % interval)
         finally:
             self._caller.close()
-            self._on_stopped(time.monotonic())
-
-    async def _call(self, speed: float) -> bytes:
-        """On a faster clock, the result is out of date long before the request times out. Raises ActionFailed."""
-        overdue_at = time.monotonic() + self._caller.time_limit(POLL_TIMEOUT) / speed
-        try:
-            return await self._caller.call(POLL_TIMEOUT)
-        finally:
-            if time.monotonic() > overdue_at:
-                self._fail("the response is late", since=overdue_at)
+            # Unless the process has exited, the reason is a mismatch in one of its pollers.
+            self._on_unreadable(time.monotonic(), PollFailure.MISMATCH, "its output did not fit the recipe")
 
     async def _poll(self, speed: float) -> None:
+        # On a faster clock, the previous result is out of date long before the request times out.
+        overdue_at = time.monotonic() + self._caller.time_limit(POLL_TIMEOUT) / speed
         try:
-            output = await self._call(speed)
+            output = await self._caller.call(POLL_TIMEOUT)
         except ActionFailed as error:
-            self._on_error(error)
+            self._on_error(min(time.monotonic(), overdue_at), error)
             return
-        if output == self.output:
-            return
+        now = time.monotonic()
+        if now > overdue_at:
+            self._fail(overdue_at, PollFailure.TIMEOUT, f"the response to {self._caller.description} was late")
         try:
-            self._on_output(time.monotonic(), output)
+            if output != self.output:
+                self._on_output(now, output)
         except ActionFailed as error:
-            self._on_error(error)
+            self._on_error(now, error)
         except Mismatch as error:
             response = f"{self._agent.name} answered {self._caller.description} with: {self._caller.excerpt(output)}"
-            self._fail(f"{error}\n  {response}", is_mismatch=True)
+            self._fail(now, PollFailure.MISMATCH, f"{error}\n  {response}")
         else:
-            self._succeed(output)
+            self._succeed(now, output)
 
-    def _succeed(self, output: bytes | None) -> None:
+    def _succeed(self, now: float, output: bytes | None) -> None:
         self.output = output
-        self.problem = None
-        self.is_mismatch = self.is_denied = False
+        self.problem = self.failure = None
 
-    def _fail(
-        self, problem: str, *, is_mismatch: bool = False, is_denied: bool = False, since: float | None = None
-    ) -> None:
+    def _fail(self, now: float, failure: PollFailure, problem: str) -> None:
         self.output = None
         self.problem = problem
-        self.is_mismatch = is_mismatch
-        self.is_denied = is_denied
-        self._on_unreadable(since or time.monotonic())
+        self.failure = failure
+        self._on_unreadable(now, failure, problem)
 
-    def _on_error(self, error: ActionFailed) -> None:
+    def _on_error(self, now: float, error: ActionFailed) -> None:
         if error.status in WRONG_REQUEST:
-            self._fail(f"correct the request, because on {self._agent.name}, {error}", is_mismatch=True)
+            self._fail(now, PollFailure.MISMATCH, f"correct the request, because on {self._agent.name}, {error}")
+        elif error.status in DENIED:
+            self._fail(now, PollFailure.DENIED, str(error))
+        elif isinstance(error, ActionTimedOut):
+            self._fail(now, PollFailure.TIMEOUT, str(error))
         else:
-            self._fail(str(error), is_denied=error.status in DENIED)
+            self._fail(now, PollFailure.ERROR, str(error))
 
     def _on_output(self, now: float, output: bytes) -> None:
         """Report what has changed. Raises Mismatch, or ActionFailed if the output is a refusal."""
         raise NotImplementedError
 
-    def _on_unreadable(self, now: float) -> None:
+    def _on_unreadable(self, now: float, failure: PollFailure, problem: str) -> None:
         """Report that there is no result."""
-
-    def _on_stopped(self, now: float) -> None:
-        """Report that no more results follow, because the process has exited or one of its pollers has given up."""
-        self._on_unreadable(now)
-
-    def _is_stale(self) -> bool:
-        """Whether the history shows an old result as if it were current."""
-        return False
-
-
-class ListGaps:
-    """Reports when an agent's view goes out of date, and when all of its lists are readable again."""
-
-    def __init__(self, agent: ClusterAgent, report: Report) -> None:
-        self._agent = agent
-        self._report = report
-        self._unreadable: set[Poller] = set()
-
-    def begin(self, now: float, poller: Poller) -> None:
-        if not self._unreadable:
-            self._report(Listing(now, self._agent.name, is_readable=False))
-        self._unreadable.add(poller)
-
-    def end(self, now: float, poller: Poller) -> None:
-        if self._unreadable == {poller}:
-            self._report(Listing(now, self._agent.name, is_readable=True))
-        self._unreadable.discard(poller)
+        raise NotImplementedError
 
 
 class MemberPoller(Poller):
-    """While the list cannot be read, the agent keeps its last view, which `Listing` records mark as out of date.
-
-    If that lasts, `run` raises ClusterError.
-    """
+    """While the list cannot be read, the agent keeps its last view, which `Listing` records mark as out of date."""
 
     def __init__(
         self,
@@ -256,22 +213,18 @@ class MemberPoller(Poller):
         self.listed: list[str] = []
         """The names in the latest list."""
 
-    def _is_stale(self) -> bool:
-        return bool(self._view) and self.problem is not None and self._agent.is_running
+    def _succeed(self, now: float, output: bytes | None) -> None:
+        super()._succeed(now, output)
+        self._gaps.on_answer(now, self.key)
 
-    def _on_unreadable(self, now: float) -> None:
-        if self.is_denied or self._is_stale():
-            self._gaps.begin(now, self)
-
-    def _on_stopped(self, now: float) -> None:
-        if not self._agent.has_ended:
-            self._gaps.begin(now, self)
+    def _on_unreadable(self, now: float, failure: PollFailure, problem: str) -> None:
+        if self._agent.is_running or not (failure.is_silence or self._agent.has_ended):
+            self._gaps.on_failure(now, failure, problem, self.key)
 
     def _on_output(self, now: float, output: bytes) -> None:
         entries = parse_members(self._how, output)
         if self._how.never_empty and not entries:
             raise ActionFailed(f"{self._caller.description} listed no members, so its token was refused", 403)
-        self._gaps.end(now, self)
         self._known.refresh()
         view: dict[str, tuple[ListedStatus, str]] = {}
         names = {entry.name for entry in entries}
@@ -304,7 +257,7 @@ class ClientPoller(MemberPoller):
         if self._known.has_clients:
             await super()._poll(speed)
         else:
-            self._succeed(b"")
+            self._succeed(time.monotonic(), b"")
 
     def _add_itself(self, view: dict[str, tuple[ListedStatus, str]]) -> None:
         """The server is in its list of members."""
@@ -334,17 +287,17 @@ class ValuePoller(Poller):
             self.last_found = value
             self._set(now, value)
 
-    def _on_error(self, error: ActionFailed) -> None:
+    def _on_error(self, now: float, error: ActionFailed) -> None:
         if error.status != 404:
-            super()._on_error(error)
+            super()._on_error(now, error)
         elif self._how.default is None:
             remedy = "correct the request, or set `default` if the value can be absent"
-            self._fail(f"{remedy}; on {self._agent.name}, {error}", is_mismatch=True)
+            self._fail(now, PollFailure.MISMATCH, f"{remedy}; on {self._agent.name}, {error}")
         else:
             self._set(time.monotonic(), self._how.default, is_default=True)
-            self._succeed(None)
+            self._succeed(now, None)
 
-    def _on_unreadable(self, now: float) -> None:
+    def _on_unreadable(self, now: float, failure: PollFailure, problem: str) -> None:
         self._set(now, None)
 
     def _set(self, now: float, value: str | None, *, is_default: bool = False) -> None:

@@ -3,6 +3,7 @@
 import contextlib
 import time
 from base64 import b64encode
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, assert_never
 
@@ -12,12 +13,13 @@ from moot.gossip.net.disk.files import load_keys
 from moot.gossip.wire.pack import i64
 from moot.lab.cluster.status import ClusterAgent
 from moot.lab.history.observer import Observer
-from moot.lab.history.records import SAMPLE_INTERVAL, EventDelivered, Listing, Sample, Seen
+from moot.lab.history.records import SAMPLE_INTERVAL, EventDelivered, PollFailure, Sample, Seen
 from moot.lab.interpreter.backend import REQUEST_TIMEOUT
 from moot.lab.language import operations as op
 from moot.lab.language.errors import ClusterError
 from moot.lab.language.keys import key_of
 from moot.lab.language.views import Status
+from moot.lab.programs.list_gaps import ListGaps
 from moot.lab.programs.program import Report
 
 POLL_INTERVAL: Final = 0.2
@@ -65,46 +67,46 @@ def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Repo
     known: dict[str, Seen] = {}
     observer = Observer(agent.name, report)
     sample_at = 0.0
-    is_in_gap = False
+    gaps = ListGaps(agent.name, report, speed)
     while not agent.has_ended:
         overdue_at = time.monotonic() + POLL_TIMEOUT / speed
-        with (
-            contextlib.suppress(OSError, MootError),  # the agent is starting, is paused, hangs, or has exited
-            RpcClient(agent.rpc, token, timeout=POLL_TIMEOUT) as client,
-        ):
-            while not agent.has_ended:
-                members = {member.name: member for member in client.members()}
-                now = time.monotonic()
-                if known and now > overdue_at and not is_in_gap:
-                    is_in_gap = True
-                    report(Listing(overdue_at, agent.name, is_readable=False))
-                if is_in_gap:
-                    is_in_gap = False
-                    report(Listing(now, agent.name, is_readable=True))
-                for name, member in members.items():
-                    seen = Seen(now, agent.name, name, Status(member.status), address=str(member.address))
-                    before = known.get(name)
-                    if before is None or (before.status, before.address) != (seen.status, seen.address):
-                        known[name] = seen
-                        report(seen)
-                for name in known.keys() - members:
-                    del known[name]
-                    report(Seen(now, agent.name, name, Status.NONE))
-                if now >= sample_at:
-                    sample_at = now + SAMPLE_INTERVAL
-                    overdue_at = now + POLL_TIMEOUT / speed
-                    stats = client.stats()["serf"]
-                    report(
-                        Sample(now, agent.name, health=int(stats["health_score"]), ltime=int(stats["member_time"]))
-                    )
-                    if keyring.exists():
-                        observer.on_keys(now, load_keys(keyring))
-                time.sleep(POLL_INTERVAL)
-                overdue_at = time.monotonic() + POLL_TIMEOUT / speed
-        if known and agent.is_running and not is_in_gap:
-            is_in_gap = True
-            report(Listing(min(time.monotonic(), overdue_at), agent.name, is_readable=False))
+        try:
+            with RpcClient(agent.rpc, token, timeout=POLL_TIMEOUT) as client:
+                while not agent.has_ended:
+                    members = client.members()
+                    now = time.monotonic()
+                    if now > overdue_at:
+                        gaps.on_failure(overdue_at, PollFailure.TIMEOUT, "the response was late")
+                    view = {
+                        each.name: Seen(now, agent.name, each.name, Status(each.status), address=str(each.address))
+                        for each in members
+                    }
+                    _report_changes(now, known, view, report)
+                    known = view
+                    gaps.on_answer(now)
+                    if now >= sample_at:
+                        sample_at = now + SAMPLE_INTERVAL
+                        overdue_at = now + POLL_TIMEOUT / speed
+                        stats = client.stats()["serf"]
+                        health, ltime = int(stats["health_score"]), int(stats["member_time"])
+                        report(Sample(now, agent.name, health=health, ltime=ltime))
+                        if keyring.exists():
+                            observer.on_keys(now, load_keys(keyring))
+                    time.sleep(POLL_INTERVAL)
+                    overdue_at = time.monotonic() + POLL_TIMEOUT / speed
+        except (OSError, MootError) as error:  # the agent is starting, is paused, hangs, or has exited
+            if agent.is_running:
+                gaps.on_failure(min(time.monotonic(), overdue_at), PollFailure.ERROR, str(error))
         time.sleep(POLL_INTERVAL)
+
+
+def _report_changes(now: float, old: Mapping[str, Seen], new: Mapping[str, Seen], report: Report) -> None:
+    for name, seen in new.items():
+        before = old.get(name)
+        if before is None or (before.status, before.address) != (seen.status, seen.address):
+            report(seen)
+    for name in old.keys() - new.keys():
+        report(Seen(now, old[name].observer, name, Status.NONE))
 
 
 def observe_events(agent: ClusterAgent, token: str, report: Report) -> None:

@@ -19,7 +19,7 @@ from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.views import Status
 from moot.lab.runs.recipes import promised_by_recipes
 from moot.lab.world.world import World
-from tests.support.lies import CALM, Lie, calm_run, lasting_lies, with_records
+from tests.support.lies import CALM, Lie, calm_run, faulty_run, lasting_lies, with_lasting_silence, with_records
 from tests.support.runs import fault, pause
 from tests.support.same_run import polled
 
@@ -63,6 +63,18 @@ def test_a_lasting_lie_is_caught(case: Case) -> None:
         for lie in case.lies
     }
     assert [lie for lie, conclusion in conclusions.items() if conclusion is not Conclusion.FAILED] == []
+
+
+@pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + CASES))
+def test_a_lie_during_a_fault_is_caught(seed: int) -> None:
+    scenario, history, lies = faulty_run(seed)
+    for lie in lies:
+        assert violated_in(judge(scenario, lie.planted_in(history), promised_by_recipes)), str(lie)
+
+
+def test_a_lasting_silence_is_caught(case: Case) -> None:
+    silent = with_lasting_silence(polled(case.history), Random(case.history.seed))
+    assert "responsiveness" in [each.check for each in violated_in(judge(case.scenario, silent, promised_by_recipes))]
 
 
 def unrelated_operations(at: float, world: World) -> Iterator[list[Record]]:

@@ -179,7 +179,7 @@ def test_correct_variants_pass_all_scenarios_that_apply(tmp_path: Path) -> None:
 
 def test_a_list_that_hangs_is_reported_with_its_member_and_the_history(tmp_path: Path) -> None:
     (report,) = run_once(tmp_path, service.Hangs, WITH_LEFT, ["partition-heals"])
-    assert report.run.result in (Conclusion.FAILED, Conclusion.INCONCLUSIVE)
+    assert report.run.result is Conclusion.FAILED
     assert service.ODD_ONE in report.run.reason
     assert [gap.is_readable for gap in report.history().of(Listing) if gap.agent == service.ODD_ONE][-1] is False
     assert (report.folder / "partition-heals-processes-1.html").exists()

@@ -292,6 +292,18 @@ def test_a_gap_in_the_member_list_is_recorded(tmp_path: Path) -> None:
         cluster.until(lambda _: [listing.is_readable for listing in cluster.history().of(Listing)] == [False, True])
 
 
+@pytest.mark.slow
+def test_a_failed_poll_of_a_new_process_is_recorded_with_its_error(tmp_path: Path) -> None:
+    recipe = 'command = "sleep 600"\n[members]\nrun = "cat $here/list"'
+    (tmp_path / "list").write_text('{"moot-1": "up"}')
+    with cluster_of(tmp_path, recipe) as cluster:
+        cluster.do("kill 1")
+        (tmp_path / "list").unlink()
+        cluster.do("start 1")
+        cluster.until(lambda _: any("exited with code 1" in each.error for each in cluster.history().of(Listing)))
+        assert cluster.cluster.status().unreadable == ["moot-1"]
+
+
 def until_one_leader(cluster: BlockingCluster) -> None:
     """Wait until all running servers name the same running server as their leader."""
 

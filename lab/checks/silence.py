@@ -1,0 +1,99 @@
+"""The times in which a running process does not answer the polls of its member list, and their excuses.
+
+| the process                                           | the run                                 |
+| ----------------------------------------------------- | --------------------------------------- |
+| is silent with an excuse, and answers again in time   | is judged without that list             |
+| has answered before, and is silent beyond a deadline  | fails; see `Responsiveness`             |
+| is silent without an excuse, but not for that long    | is inconclusive; see `unreadable_list`  |
+| has never answered                                    | is inconclusive                         |
+
+For example, moot-1 stops answering at 12 s, because a partition from 10 s to 70 s leaves it without the majority that
+its list needs. With a deadline of 30 s, it must answer again by 100 s.
+"""
+
+from collections.abc import Iterable, Iterator
+from itertools import groupby
+from math import inf
+from typing import Final, NamedTuple
+
+from moot.lab.checks.review import Review
+from moot.lab.history.records import Listing
+from moot.lab.language.views import Status
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.world import Removal
+
+SILENCE_MAX: Final = 30.0
+"""The default deadline in seconds, at the pace 1."""
+
+
+class Silence(NamedTuple):
+    """During `span`, a process did not answer, and no excuse applied. `poll` has the latest error."""
+
+    span: Span
+    poll: Listing
+    last_answer_at: float | None
+    """None if the process had not answered yet."""
+    follows_excuse: bool
+    """Whether the silence began with an excuse, which has ended since."""
+
+
+def silences(review: Review, process: Process) -> Iterator[Silence]:
+    """Yield each silence of a process, without the parts that are excused."""
+    for span, polls in failed_polls(process, is_silence=True):
+        excuses = list(_excuses(review, process, span))
+        last_answer_at = polls[0].at - polls[0].age if process.first_answer_at < span.began else None
+        # the failure of a poll is recorded only once it has timed out
+        onset = span.began if last_answer_at is None else last_answer_at
+        for part in _without(Span(span.began, min(span.ended, process.ended, review.world.end)), excuses):
+            latest = [poll for poll in polls if poll.at <= part.ended][-1]
+            follows_excuse = any(excuse.overlaps(onset, part.began) for excuse in excuses)
+            yield Silence(part, latest, last_answer_at, follows_excuse)
+
+
+def failed_polls(process: Process, *, is_silence: bool) -> Iterator[tuple[Span, list[Listing]]]:
+    """Yield each series of polls that got no answer, or else of those whose answer was of no use."""
+
+    def is_wanted(listing: Listing) -> bool:
+        return not listing.is_readable and listing.failure.is_silence is is_silence
+
+    series = [list(listings) for _, listings in groupby(process.listings, key=is_wanted)]
+    ends = [*(listings[0].at for listings in series[1:]), inf]
+    for listings, ended in zip(series, ends, strict=False):
+        if is_wanted(listings[0]):
+            yield Span(listings[0].at, ended), listings
+
+
+def _excuses(review: Review, process: Process, silence: Span) -> Iterator[Span]:
+    """Yield the times in which a correct program may be silent."""
+    yield Span(-inf, max(review.world.ready_at, process.startup.ended))
+    yield from process.leaves
+    yield from (pause for pause in process.pauses if pause.lasts(review.shortest))
+    yield from review.excusing_overloads
+    for removal in review.world.removals:
+        if removal.member == process.member:
+            yield Span(removal.at, _back_at(review, removal))
+    for epoch in review.epochs.during(Span(process.began, silence.ended)):
+        if epoch.noise or (process.start.coverage.needs_majority and not epoch.has_quorum(process.agent)):
+            yield epoch.span
+
+
+def _back_at(review: Review, removal: Removal) -> float:
+    """When all peers list a removed member as alive, although they have had time to show the removal."""
+    world, member = review.world, removal.member
+    shown_by = removal.done_at + world.aftermath
+    changes = (seen for observer in world.by_agent for seen in world.claims.changes(observer, member))
+    returns = sorted(seen.at for seen in changes if seen.status is Status.ALIVE and seen.at > shown_by)
+    pool = review.epochs.at(removal.at).pool_of(member)
+    return next((at for at in (shown_by, *returns) if world.is_back(member, pool, at)), inf)
+
+
+def _without(span: Span, holes: Iterable[Span]) -> Iterator[Span]:
+    began = span.began
+    for hole in sorted(holes):
+        if hole.began >= span.ended:
+            break
+        if hole.began > began:
+            yield Span(began, hole.began)
+        began = max(began, hole.ended)
+    if began < span.ended:
+        yield Span(began, span.ended)

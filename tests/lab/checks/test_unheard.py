@@ -1,0 +1,93 @@
+"""While a fault lasts, a member that an observer cannot hear must be gone from its view."""
+
+from collections.abc import Sequence
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab.checks.judge import judge
+from moot.lab.history.history import History
+from moot.lab.history.records import Overload, Record
+from moot.lab.runs.simulated import run
+from tests.support.runs import POLLED, covered, crash, fault, history, outcome, saw, symptoms, verdict
+from tests.support.simulated import do, scenario_of
+
+FIVE = "abcde"
+
+
+def all_see(at: float, observers: Sequence[str], members: Sequence[str], status: str) -> list[Record]:
+    return [saw(at, observer, member, status) for observer in observers for member in members]
+
+
+def partitioned(*more: list[Record], majority_at: float = 20, minority_at: float = 40) -> History:
+    """A partition from 10 s to 500 s, which the two sides notice at these times."""
+    noticed = [*all_see(majority_at, "cde", "ab", "failed"), *all_see(minority_at, "ab", "cde", "failed")]
+    healed = all_see(501, FIVE, FIVE, "alive")
+    return history(fault(10, 500, "partition a,b c,d,e"), noticed, healed, *more, names=FIVE, end=600)
+
+
+def test_a_minority_has_its_own_deadline_which_a_bound_can_only_extend() -> None:
+    assert outcome(partitioned(minority_at=155), "convergence", within=5) == "holds"
+    assert "a c unreachable-as-alive" in symptoms(partitioned(minority_at=165), "convergence", within=5)
+    assert outcome(partitioned(minority_at=165), "convergence", within=200) == "holds"
+
+
+def test_noise_that_comes_and_goes_does_not_start_the_time_again() -> None:
+    noise = [record for at in range(20, 400, 100) for record in fault(at, at + 50, "loss 1%")]
+    assert outcome(partitioned(noise, minority_at=300), "convergence", lenient=True) == "violated"
+
+
+def test_a_list_that_needs_a_majority_may_stay_as_it_is() -> None:
+    frozen = covered(partitioned(minority_at=499), replace(POLLED, needs_majority=True), FIVE)
+    assert outcome(frozen, "convergence") == "holds"
+
+
+def test_a_member_is_heard_through_its_peers() -> None:
+    assert outcome(history(fault(10, 500, "cut a<>b"), end=600), "convergence") == "holds"
+
+
+@pytest.mark.parametrize(
+    ("trouble", "seconds"), [("loss 1%", 150), ("loss 90%", 1305), ("cut m1", 1305), ("delay 10s", 1325)]
+)
+def test_noise_extends_the_deadline_as_far_as_isolation_does(trouble: str, seconds: float) -> None:
+    dead, observer, *others = names = [f"m{number}" for number in range(30)]
+    noticed = all_see(11, others, [dead, observer], "failed")
+    blind = history(fault(10, 2000, trouble), crash(10, dead), noticed, names=names, end=2001)
+    assert verdict(blind, "convergence", lenient=True).evidence[0].at == pytest.approx(10 + seconds, rel=0.01)
+
+
+def test_only_an_excused_return_starts_the_time_again() -> None:
+    noise = fault(5, 500, "loss 1%")
+    back: list[Record] = [saw(150, "a", "c", "alive"), saw(250, "a", "c", "failed")]
+    again: list[Record] = [saw(290, "a", "c", "alive"), saw(310, "a", "c", "failed")]
+    assert outcome(partitioned(noise, back), "convergence", lenient=True) == "holds"
+    assert outcome(partitioned(back), "convergence", lenient=True) == "violated"
+    assert outcome(partitioned(noise, back, again), "convergence", lenient=True) == "violated"
+
+
+def test_an_explicit_detection_check_judges_only_the_larger_side() -> None:
+    assert verdict(partitioned(), "detection", within=15).figures["last"] == 10
+    late = partitioned(majority_at=30)
+    assert {symptom.split()[0] for symptom in symptoms(late, "detection", within=15)} == set("cde")
+    assert verdict(late, "detection", within=15, lenient=True).is_vacuous
+
+
+def test_an_overload_leaves_the_names_and_the_duration_in_the_sentence() -> None:
+    summary = verdict(partitioned([Overload(20, 5, "machine")], majority_at=30), "detection", within=15).summary
+    assert "may explain this: c sees a as alive although it is unreachable, 15s after" in summary
+
+
+def test_a_result_names_a_partition_that_no_view_has_shown() -> None:
+    brief = history(fault(10, 30, "partition a,b c,d,e"), names=FIVE)
+    assert judge(scenario_of(), brief, lambda _: ()).open_end.startswith("no view changed in response to `partition")
+    assert judge(scenario_of(), partitioned(), lambda _: ()).open_end == ""
+
+
+def test_fast_probes_may_notice_a_brief_partition() -> None:
+    settings = {"probe_interval": 0.2, "probe_timeout": 0.1}
+    assert run(scenario_of(do("partition 1,2 3-5", lasts=0.9), settle=10, size=5, settings=settings), 1).as_expected
+
+
+def test_a_member_can_speak_between_two_pauses() -> None:
+    steps = do("pause 1", after=0), do("resume 1", "pause 1", after=8)
+    assert run(scenario_of(*steps, settle=30, size=2, profile="lan"), 990168).as_expected
