@@ -1,14 +1,14 @@
 """The pytest plugin: fixtures that start clusters. It imports almost nothing until a test uses one of them.
 
 `@pytest.mark.moot(5, profile="lan")` configures a test's cluster. It takes the arguments of the fixture's class.
-If a test fails, its report shows the operations and final views of all real clusters, and their runs are kept.
+If a test fails, pytest shows the operations and final views of its clusters, and the path of a report on each.
 """
 
 import inspect
+import shlex
 import shutil
 from collections.abc import Callable, Generator, Iterator
-from contextlib import suppress
-from pathlib import Path
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -19,6 +19,10 @@ if TYPE_CHECKING:
     from moot.lab.testing.asynchronous import LocalCluster
     from moot.lab.testing.processes import BlockingCluster
     from moot.lab.testing.simulated import SimulatedCluster
+    from moot.lab.testing.snapshot import Snapshot
+
+RUNS_MAX = 5
+"""A test that starts more clusters than this gets reports only for the last ones."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -31,8 +35,9 @@ class _FailedRuns:
     def __init__(self, folders: pytest.TempPathFactory) -> None:
         self._folders = folders
         self._running: list[WatchedCluster] = []
-        self._saved: dict[Path, str] = {}
-        """The text for the report, by the folder of each run that has been saved since the last report."""
+        self._snapshots: list[Snapshot] = []
+        """The runs that have been saved since the last report."""
+        self._problems: list[str] = []
 
     def on_start(self, cluster: WatchedCluster) -> None:
         self._running.append(cluster)
@@ -44,22 +49,34 @@ class _FailedRuns:
             self._save(cluster)
 
     def _save(self, cluster: WatchedCluster) -> None:
-        with suppress(OSError):  # a full disk must not fail the test, or end the whole test run
-            folder = self._folders.mktemp("moot-run")
-            self._saved[folder] = f"The run could not be saved in {folder}"
-            self._saved[folder] = cluster.save_run(folder)
+        with self._noting_problems():
+            self._snapshots.append(cluster.snapshot(self._folders.mktemp("moot-run")))
+        if len(self._snapshots) > RUNS_MAX:
+            shutil.rmtree(self._snapshots.pop(0).folder, ignore_errors=True)
+
+    @contextmanager
+    def _noting_problems(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:  # a problem such as a full disk must not fail the test, or end the whole test run
+            self._problems.append(f"The report could not be written: {error!r}")
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)  # the older kind of wrapper, which pytest 7 knows too
-    def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
+    def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
         report = (yield).get_result()
-        if report.failed:
+        if report.failed and call.excinfo is not None:
             for cluster in self._running:
                 self._save(cluster)
-            report.sections += [("moot cluster", text) for text in self._saved.values()]
+            command = shlex.join(["pytest", item.config.cwd_relative_nodeid(item.nodeid)])
+            for snapshot in self._snapshots:
+                with self._noting_problems():
+                    report.sections.append(("moot cluster", snapshot.report(item.name, call.excinfo.value, command)))
+            report.sections += [("moot cluster", problem) for problem in self._problems]
         else:
-            for folder in self._saved:
-                shutil.rmtree(folder, ignore_errors=True)
-        self._saved.clear()
+            for snapshot in self._snapshots:
+                shutil.rmtree(snapshot.folder, ignore_errors=True)
+        self._snapshots.clear()
+        self._problems.clear()
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -75,10 +92,11 @@ def _moot_failed_runs(request: pytest.FixtureRequest) -> Iterator[None]:
 @pytest.fixture
 def moot_cluster(request: pytest.FixtureRequest) -> "Iterator[BlockingCluster]":
     """A `moot.testing.BlockingCluster` whose agents have all seen each other."""
+    from moot.lab.testing.options import with_paths_from
     from moot.lab.testing.processes import BlockingCluster
 
-    marker = request.node.get_closest_marker("moot")
-    with BlockingCluster(*marker.args, **marker.kwargs) if marker else BlockingCluster() as cluster:
+    marker = request.node.get_closest_marker("moot", pytest.mark.moot.mark)
+    with BlockingCluster(*marker.args, **with_paths_from(request.path.parent, marker.kwargs)) as cluster:
         yield cluster
 
 

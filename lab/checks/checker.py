@@ -24,6 +24,7 @@ from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, end_not_ju
 from moot.lab.history.coverage import Observable
 from moot.lab.language.amounts import Seconds
 from moot.lab.language.scenario import TIME_DIGITS
+from moot.lab.language.toml import TomlValue
 
 Count: TypeAlias = Annotated[int, Meta(ge=0)]
 _POLLED: Final = frozenset({Observable.MEMBERS, Observable.VALUES})
@@ -43,14 +44,15 @@ class Checker:
     """
 
     def __init__(self, **bounds: object) -> None:
+        """Raises ConfigError for a value that a scenario could not have either."""
         known = _field_types(type(self))
         if unknown := bounds.keys() - known.keys():
             raise TypeError(
                 f"{type(self).__name__} has no bound {min(unknown)}; it has: {', '.join(known) or 'none'}"
             )
-        vars(self).update(bounds)
-        self.given = bounds
+        self.given = TomlValue(bounds).typed_table(known)
         """The bounds that the caller has set."""
+        vars(self).update(self.given)
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({', '.join(f'{name}={value!r}' for name, value in self.given.items())})"

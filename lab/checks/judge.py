@@ -7,7 +7,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
-from moot.lab.checks.custom.loading import run_checker
+from moot.lab.checks.custom.loading import Loaded, run_checker
 from moot.lab.checks.empty_passes import empty_pass
 from moot.lab.checks.idle_faults import idle_faults
 from moot.lab.checks.loose_ends import loose_end, unnoticed_partition
@@ -27,6 +27,7 @@ def judge(
     read_promises: Callable[[Scenario], Sequence[Expect]],
     *,
     trusted: bool = True,
+    loaded: Loaded | None = None,
 ) -> Result:
     """Judge a run by its scenario's expectations and its program's standing promises; see `standing`.
 
@@ -34,6 +35,7 @@ def judge(
 
     `read_promises` returns the `[[expect]]` tables of the scenario's recipes, or raises ConfigError.
     Pass `trusted=False` for a scenario that the user has not named. Its own checkers are then not imported.
+    A test passes its own checker in `loaded`.
     """
     end = next(iter(history.of(Ended)), Ended(0.0))
     result = Result(scenario, history, error=end.abort_reason)
@@ -49,7 +51,10 @@ def judge(
         review = Review(history)
     except Exception as error:  # this says nothing about the program
         return replace(result, verdicts=((Expect(check="history"), _bug(error)),))
-    judged = [(duty, _verdict(duty, review, end, trusted=trusted)) for duty in duties(scenario, promised, review)]
+    judged = [
+        (duty, _verdict(duty, review, end, loaded or {}, trusted=trusted))
+        for duty in duties(scenario, promised, review)
+    ]
     result = replace(
         result,
         verdicts=(*((duty.expect, verdict) for duty, verdict in judged if _counts(duty, verdict)), *doubts),
@@ -74,12 +79,12 @@ def _doubts(scenario: Scenario, history: History) -> Iterator[tuple[Expect, Verd
         yield Expect(check="ready"), unknown(unready[0].error.partition("\n")[0])
 
 
-def _verdict(duty: Duty, review: Review, end: Ended, *, trusted: bool) -> Verdict:
+def _verdict(duty: Duty, review: Review, end: Ended, loaded: Loaded, *, trusted: bool) -> Verdict:
     expect = replace(duty.expect, bounds=duty.bounds)
     if expect.is_own:
         if not trusted:
             return unknown(f"{expect.check} was not run, because it is code; name the scenario with --scenario")
-        return run_checker(expect.check, expect.bounds, review.history)
+        return run_checker(expect.check, expect.bounds, review.history, loaded)
     checker = checker_for(expect)
     try:
         verdict = checker.at_pace(review.world.pace).verdict(review.leniently() if duty.expect.lenient else review)

@@ -55,21 +55,27 @@ MARKS: Final = {
 """The CSS class that gives a conclusion its colour."""
 
 
-def write_report(runs: Sequence[Result], directory: Path) -> Path:
-    """Write a report into a folder, creating it if necessary, and return the page to open. Raises ConfigError."""
+def write_report(runs: Sequence[Result], directory: Path, test_command: str = "") -> Path:
+    """Write a report into a folder, creating it if necessary, and return the page to open. Raises ConfigError.
+
+    The run of a test has no scenario file, so `test_command` repeats it.
+    """
     names = run_names((result.scenario.name, result.history.source, result.history.seed) for result in runs)
-    replays = [_replay(result, directory / f"{name}.toml") for result, name in zip(runs, names, strict=True)]
+    replays = [
+        test_command or _replay(result, directory / f"{name}.toml") for result, name in zip(runs, names, strict=True)
+    ]
     try:
         directory.mkdir(parents=True, exist_ok=True)
         (directory / "junit.xml").write_bytes(_junit(runs, replays))
         reported = [
-            Reported.of(result, _replay(result, Path(f"{name}.toml")))
+            Reported.of(result, test_command or _replay(result, Path(f"{name}.toml")))
             for result, name in zip(runs, names, strict=True)
         ]
         _write(directory / "summary.md", summary(reported))
         for run, name, replay in zip(reported, names, replays, strict=True):
             result = run.result
-            _write(directory / f"{name}.toml", dump(result.scenario))
+            if not test_command:
+                _write(directory / f"{name}.toml", dump(result.scenario))
             if _has_page(result):
                 lines = _lines(run)
                 _write(directory / f"{name}.jsonl", "".join(f"{line}\n" for line in lines))

@@ -208,7 +208,7 @@ class _BugReport:
                 yield "The indented lines are from the logs. If a log has only whole seconds, they can appear early."
             yield self._block(events)
         yield from self._configuration()
-        yield f"Found with the chaos lab moot {__version__}. With the scenario file, moot can repeat the run:"
+        yield f"Found with the chaos lab moot {__version__}. With the reporter's files, this repeats the run:"
         yield self._block([self._run.replay])
 
     def _title(self) -> str:

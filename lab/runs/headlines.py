@@ -83,7 +83,7 @@ def _violation(conclusion: Conclusion, expect: Expect, verdict: Verdict, symptom
     if verdict.outcome is Outcome.HOLDS:
         return Headline(conclusion, f"{expect.name} holds, but the scenario expects a violation")
     if expect.is_own or not verdict.evidence:
-        return Headline(conclusion, f"{verdict.summary} ({expect.name})")
+        return Headline(conclusion, f"{verdict.summary} ({expect.name})", evidence=next(iter(verdict.evidence), None))
     with_symptom = [piece for piece in verdict.evidence if piece.symptom]
     named = [piece for piece in with_symptom if piece.symptom and piece.symptom.name == symptom]
     evidence = (named or with_symptom or verdict.evidence)[0]

@@ -1,5 +1,7 @@
 """Finds the recipes of a scenario, and reads what they promise."""
 
+from msgspec.structs import replace
+
 from moot.lab.language.abilities import abilities_of
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.walk import final_roster
@@ -17,3 +19,10 @@ def promised_by_recipes(scenario: Scenario, *, import_checkers: bool = False) ->
     """The `[[expect]]` tables of a scenario's recipes. `import_checkers` runs the user's code. Raises ConfigError."""
     recipes = map(load_recipe, recipes_of(scenario))
     return [expect for recipe in recipes for expect in expects_of(recipe, import_checkers=import_checkers)]
+
+
+def without_unused_settings(scenario: Scenario) -> Scenario:
+    """Drop the protocol settings of a cluster whose members all have recipes, on which settings have no effect."""
+    if set(scenario.cluster.programs).issubset(recipes_of(scenario)):
+        return replace(scenario, cluster=replace(scenario.cluster, settings={}))
+    return scenario

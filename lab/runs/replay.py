@@ -18,7 +18,7 @@ from moot.lab.language.operations import (
 )
 from moot.lab.language.scenario import Expect, Scenario, Step, Wait
 from moot.lab.language.syntax import format_operation
-from moot.lab.runs.recipes import recipes_of
+from moot.lab.runs.recipes import without_unused_settings
 
 SETTLE: Final = 20.0
 """How long a saved scenario keeps running after its last step, in seconds, to check that the views still agree."""
@@ -56,9 +56,7 @@ def scenario_of(status: ClusterStatus, commands: Sequence[Command]) -> Scenario:
         expects=(Expect(check="commands"),),
         settle=SETTLE,
     )
-    if set(status.spec.programs).issubset(recipes_of(scenario)):  # settings do not affect recipes
-        return replace(scenario, cluster=replace(scenario.cluster, settings={}))
-    return scenario
+    return without_unused_settings(scenario)
 
 
 def _within(members: Set[str], operation: Operation) -> Operation | None:

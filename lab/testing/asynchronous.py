@@ -1,5 +1,6 @@
 """A test cluster of real agents for trio and asyncio."""
 
+import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -11,10 +12,11 @@ from moot.lab.checks.custom.loading import OwnChecker
 from moot.lab.checks.verdicts import Verdict
 from moot.lab.history.history import History
 from moot.lab.interpreter.result import OperationResult
+from moot.lab.language.amounts import Duration
 from moot.lab.language.goals import WITHIN
 from moot.lab.language.views import Views
 from moot.lab.testing.base import Condition
-from moot.lab.testing.options import ClusterOptions
+from moot.lab.testing.options import ClusterOptions, seconds_of
 from moot.lab.testing.processes import BlockingCluster
 
 with suppress(ModuleNotFoundError):  # the other clusters of `moot.testing` work without it
@@ -62,11 +64,11 @@ class LocalCluster:
         try:
             yield result
         finally:
-            await _shielded(partial(block.__exit__, None, None, None))
+            await _shielded(partial(block.__exit__, *sys.exc_info()))
 
-    async def sleep(self, seconds: float) -> None:
+    async def sleep(self, seconds: Duration) -> None:
         """Let the cluster run for this long."""
-        await anyio.sleep(seconds)
+        await anyio.sleep(seconds_of("seconds", seconds))
 
     async def views(self) -> Views:
         """Async version of `BlockingCluster.views`."""
@@ -76,7 +78,7 @@ class LocalCluster:
         """Async version of `BlockingCluster.history`."""
         return await to_thread.run_sync(self.blocking.history)
 
-    async def until(self, condition: Condition, within: float = WITHIN) -> float:
+    async def until(self, condition: Condition, within: Duration = WITHIN) -> float:
         """Async, cancellable version of `BlockingCluster.until`."""
         __tracebackhide__ = True
         return await to_thread.run_sync(self.blocking.until, condition, within, abandon_on_cancel=True)

@@ -7,12 +7,14 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.custom.loading import OwnChecker
+from moot.lab.checks.custom.loading import Loaded, OwnChecker
 from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import CHECKERS, expect_for
+from moot.lab.checks.results import Result
 from moot.lab.checks.standing import ABOUT_STEPS, IMPLICIT_CHECKS
-from moot.lab.checks.verdicts import Verdict, holds, unknown
+from moot.lab.checks.verdicts import Evidence, Verdict, holds, unknown
 from moot.lab.history.history import History
+from moot.lab.history.records import Life, LifeEvent
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.recipes import promised_by_recipes
@@ -24,19 +26,16 @@ class Checked(NamedTuple):
     name: str
     verdict: Verdict
     undecided: Sequence[tuple[str, float]]
-    history: History
-
-    @classmethod
-    def by_one(cls, name: str, verdict: Verdict, history: History) -> "Checked":
-        return cls(name, verdict, [] if verdict.decided_at is None else [(name, verdict.decided_at)], history)
+    result: Result
 
 
 def prepare_check(
     scenario: Scenario, checker: object, args: Sequence[object], kwargs: Mapping[str, object]
 ) -> Callable[[History], Checked]:
-    """The function that the arguments of `BaseCluster.check` ask for. Raises TypeError."""
+    """The function that the arguments of `BaseCluster.check` ask for. Raises TypeError or ConfigError."""
     if isinstance(checker, OwnChecker):
-        return lambda history: Checked.by_one(checker.function.__name__, checker(history, *args, **kwargs), history)
+        expect = Expect(check=checker.reference, bounds=checker.bind(args, kwargs))
+        return partial(_by_expect, scenario, expect, {expect.check: checker})
     if checker is None and not (args or kwargs):
         return partial(_by_promises, scenario)
     if not isinstance(checker, Checker) or type(checker) not in CHECKERS.values() or args or kwargs:
@@ -44,13 +43,31 @@ def prepare_check(
             "check takes a built-in checker with its bounds, as in check(Convergence(within=30)), "
             "or a function with the decorator @checker"
         )
-    return partial(_by_expect, scenario, expect_for(checker))
+    return partial(_by_expect, scenario, expect_for(checker), {})
 
 
-def _by_expect(scenario: Scenario, expect: Expect, history: History) -> Checked:
+def unexpected_exits(scenario: Scenario, history: History) -> Sequence[Evidence]:
+    """The exits that break the standing promise `exits`."""
+    if not any(life.what is LifeEvent.ENDED or life.is_unasked for life in history.of(Life)):
+        return ()  # most tests need not pay for a verdict
+    expect = Expect(check="exits", lenient=True)
+    result = _judge_only(scenario, expect, {}, history)
+    return [piece for _, verdict in result.verdicts for piece in verdict.evidence]
+
+
+def _judge_only(scenario: Scenario, expect: Expect, loaded: Loaded, history: History) -> Result:
     others = (Expect(check=check, off=True) for check in IMPLICIT_CHECKS)
-    (_, verdict), *_ = judge(replace(scenario, expects=(expect, *others)), history, promised_by_recipes).verdicts
-    return Checked.by_one(expect.name, verdict, history)
+    result = judge(replace(scenario, expects=(expect, *others)), history, promised_by_recipes, loaded=loaded)
+    return replace(
+        result, verdicts=tuple(pair for pair in result.verdicts if pair[0] is expect or pair[0].check == "history")
+    )
+
+
+def _by_expect(scenario: Scenario, expect: Expect, loaded: Loaded, history: History) -> Checked:
+    result = _judge_only(scenario, expect, loaded, history)
+    ((_, verdict),) = result.verdicts
+    undecided = [] if verdict.decided_at is None else [(expect.name, verdict.decided_at)]
+    return Checked(expect.name, verdict, undecided, result)
 
 
 def _by_promises(scenario: Scenario, history: History) -> Checked:
@@ -59,8 +76,8 @@ def _by_promises(scenario: Scenario, history: History) -> Checked:
     result = judge(replace(scenario, expects=expects), history, promised_by_recipes)
     for expect, verdict in result.verdicts:
         if result.is_failure(expect, verdict):
-            return Checked(expect.name, verdict, (), history)
+            return Checked(expect.name, verdict, (), result)
     reason = headline_of(result).reason
     return Checked(
-        "standing promises", holds(reason) if result.as_expected else unknown(reason), result.undecided, history
+        "standing promises", holds(reason) if result.as_expected else unknown(reason), result.undecided, result
     )

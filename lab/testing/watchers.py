@@ -5,10 +5,12 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:  # every run of pytest loads this module, so it must stay light
     from pathlib import Path
 
+    from moot.lab.testing.snapshot import Snapshot
+
 
 class WatchedCluster(Protocol):
-    def save_run(self, folder: "Path") -> str:
-        """See `BlockingCluster.save_run`."""
+    def snapshot(self, folder: "Path") -> "Snapshot":
+        """See `BaseCluster.snapshot`."""
 
 
 class Watcher(Protocol):

@@ -50,6 +50,16 @@ class OwnChecker(Generic[P]):
         _check_verdict(verdict)
         return observed.qualify(verdict)
 
+    @property
+    def reference(self) -> str:
+        """The checker as a scenario names it: `FILE.py:NAME`."""
+        return f"{self.function.__code__.co_filename}:{self.function.__name__}"
+
+    def bind(self, args: Sequence[object], kwargs: Mapping[str, object]) -> dict[str, object]:
+        """Like `arguments`, for those of a call without the run. Also raises TypeError."""
+        _, *named = inspect.signature(self.function).bind(None, *args, **kwargs).arguments.items()
+        return self.arguments(dict(named))
+
     def arguments(self, bounds: Mapping[str, object]) -> dict[str, object]:
         """Convert the keys of an `[[expect]]` table to the function's keyword arguments. Raises ConfigError."""
         _, *parameters = inspect.signature(self.function).parameters.values()
@@ -74,6 +84,10 @@ class OwnChecker(Generic[P]):
             if parameter.default is parameter.empty and parameter.name not in arguments:
                 raise ConfigError(f"needs the key `{key}`")
         return arguments
+
+
+Loaded: TypeAlias = Mapping[str, OwnChecker[...]]
+"""The checkers that need no import, by their references."""
 
 
 @overload
@@ -159,10 +173,10 @@ def _imported(path: str, source: bytes) -> ModuleType:
     return module
 
 
-def run_checker(reference: str, bounds: Mapping[str, object], history: History) -> Verdict:
+def run_checker(reference: str, bounds: Mapping[str, object], history: History, loaded: Loaded) -> Verdict:
     """Import a checker and apply it. Any exception becomes a verdict with the outcome ERROR."""
     try:
-        own = load_checker(reference)
+        own = loaded.get(reference) or load_checker(reference)
         arguments = own.arguments(bounds)
     except ConfigError as error:
         return Verdict(Outcome.ERROR, str(error))

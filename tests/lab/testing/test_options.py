@@ -11,7 +11,16 @@ from moot.cli.lab.cluster.lifecycle import up
 from moot.lab.cluster.client import Cluster
 from moot.lab.language import spec
 from moot.lab.language.spec import ClusterSpec
-from moot.testing import BlockingCluster, ClusterOptions, ConfigError, Group, LocalCluster, SimulatedCluster
+from moot.lab.testing.options import with_paths_from
+from moot.testing import (
+    BlockingCluster,
+    ClusterOptions,
+    ConfigError,
+    Detection,
+    Group,
+    LocalCluster,
+    SimulatedCluster,
+)
 
 
 class Started(Exception):
@@ -22,8 +31,7 @@ class Started(Exception):
 @pytest.mark.parametrize(
     ("arguments", "size", "options"),
     [
-        ("--pool serf", None, {}),
-        ("--pool nomad", None, {"pool": "nomad"}),
+        ("", None, {}),
         ("5 --profile lan --pool serf", 5, {"profile": "lan", "pool": "serf"}),
         ("--program consul", None, {"program": "consul"}),
         (
@@ -80,3 +88,14 @@ def test_a_wrong_argument_is_an_error_for_mypy_and_at_run_time() -> None:
         SimulatedCluster(program="consul")  # type: ignore[call-arg]  # only for real agents
     with pytest.raises(TypeError, match="'program', which needs real agents"):
         SimulatedCluster(group=[{"name": "a", "program": "serf"}])  # type: ignore[typeddict-unknown-key]  # as above
+
+
+def test_a_bound_is_read_as_in_a_scenario_when_it_is_given() -> None:
+    assert Detection(within="1m30s").within == 90  # type: ignore[arg-type]  # the field holds a number
+    with pytest.raises(ConfigError, match="within: must be a duration"):
+        Detection(within=-1)
+
+
+def test_the_paths_of_groups_begin_at_the_folder_too() -> None:
+    located = with_paths_from(Path("/tests"), {"group": [{"program": "a.toml"}, {"program": "serf", "config": "b"}]})
+    assert located == {"group": [{"program": "/tests/a.toml"}, {"program": "serf", "config": Path("/tests/b")}]}

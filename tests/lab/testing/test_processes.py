@@ -1,5 +1,6 @@
 """`moot.testing` with real agents: the examples of its page run, and failures say what is wrong."""
 
+import json
 import re
 import subprocess
 import sys
@@ -12,7 +13,6 @@ import trio
 import yaml
 
 import moot
-from moot.lab.history.history import load
 from moot.testing import BlockingCluster, ClusterError, ConfigError, LocalCluster, NotReached
 from tests.conftest import python_examples
 
@@ -113,7 +113,7 @@ async def test_a_cancelled_block_undoes_its_fault(three: BlockingCluster) -> Non
 
 async def test_faults_cannot_select_an_external_member(own_state_folder: Path) -> None:
     async with (
-        LocalCluster(1, timeout=60) as cluster,
+        LocalCluster(1, pool="serf", timeout="1m") as cluster,
         moot.member("api-1", join=[cluster.blocking.agent(1).gossip]),
     ):
         await cluster.until("api-1 alive")
@@ -133,6 +133,7 @@ def test_a_cancelled_start_leaves_nothing(own_state_folder: Path) -> None:
 
 FAILING_TESTS = """
 import os, signal, pytest
+from moot.lab import checker
 from moot.testing import BlockingCluster, LocalCluster
 
 @pytest.mark.moot(1)
@@ -152,10 +153,21 @@ async def test_async():
         pass
     pytest.fail("after the block")
 
-@pytest.mark.moot(1)
+def test_own_checker(moot_simulated_cluster):
+    @checker
+    def all_run(run, grace=0.0):
+        return run.never(lambda state: state.paused and "one is paused", longer_than=grace)
+
+    with moot_simulated_cluster.fault("pause 1"):
+        moot_simulated_cluster.sleep("3s")
+    moot_simulated_cluster.check(all_run, "1s")
+
+@pytest.mark.moot(2, config="agent.hcl")
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_that_passes(moot_async_cluster): ...
+async def test_that_passes(moot_async_cluster):
+    os.kill(moot_async_cluster.blocking.agent(2).pid, signal.SIGKILL)
+    await moot_async_cluster.until(lambda views: len(views) == 1, within="30s")
 
 def test_plain(moot_async_cluster): ...
 """
@@ -164,17 +176,26 @@ def test_plain(moot_async_cluster): ...
 def test_the_report_of_a_failed_test_has_the_operations_the_views_and_the_path_of_the_run(
     own_state_folder: Path, tmp_path: Path
 ) -> None:
-    (tmp_path / "test_failing.py").write_text(FAILING_TESTS)
-    command = [sys.executable, "-m", "pytest", "-q", "--basetemp=runs", "test_failing.py"]
+    (tmp_path / "tests").mkdir()
+    (tmp_path / "tests" / "agent.hcl").write_text('region = "eu"')
+    (tmp_path / "tests" / "test_failing.py").write_text(FAILING_TESTS)
+    command = [sys.executable, "-m", "pytest", "-q", "--basetemp=runs", "tests"]
     report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
-    assert "3 failed, 1 passed, 1 error" in report
+    assert "4 failed, 1 passed, 1 warning, 1 error" in report
+    assert re.search(r"UserWarning: at .* moot-2 .*(signal|SIGKILL)", report)
     assert "test_plain is not async, so it cannot await moot_async_cluster; use moot_cluster" in report
     runs = sorted(tmp_path.glob("runs/moot-run[0-9]"))
-    assert len(runs) == report.count("\nFinal views:") == 3
+    assert len(runs) == report.count("\nFinal views:") == 4
     assert " s  event deploy by moot-1\nFinal views:\n  view of moot-1: moot-1 alive\n" in report
     assert "member joined" not in report
-    for run in runs:
-        assert f"are in {run}\n" in report
-        assert "member joined" in (run / "moot-1.log").read_text()
-        assert load((run / "history.jsonl").read_text().splitlines()).records
+    reasons = ["waiting for `1 failed`", "Error: ", "after the block", "one is paused, for 3s (all_run)"]
+    for run, reason in zip(runs, reasons, strict=True):
+        (page,) = run.glob("*.html")
+        assert f"Report: {page}\n" in report
+        assert "    pytest " in (run / "summary.md").read_text()
+        headline = json.loads(page.with_suffix(".jsonl").read_text().splitlines()[0])["headline"]
+        assert headline["summary"] == "Failed"
+        assert reason in headline["details"]
+        assert headline["violation"] is not None
+        assert "simulator" in page.stem or "member joined" in (run / "logs" / page.stem / "moot-1.log").read_text()
     assert [folder.name for folder in own_state_folder.iterdir()] == ["testing"]  # the one that was killed
