@@ -7,7 +7,16 @@ from moot.lab.checks.checker import Checker
 from moot.lab.checks.gaps import BRIEF_GAP
 from moot.lab.checks.review import Review
 from moot.lab.checks.silence import SILENCE_MAX, Silence, silences
-from moot.lab.checks.verdicts import Evidence, NotApplicable, Verdict, holds, not_yet_due, took, violated
+from moot.lab.checks.verdicts import (
+    Evidence,
+    NotApplicable,
+    Verdict,
+    holds,
+    not_yet_due,
+    nothing_to_judge,
+    took,
+    violated,
+)
 from moot.lab.history.coverage import Observable
 from moot.lab.history.records import PollFailure
 from moot.lab.history.symptoms import Claim, Symptom, Truth
@@ -29,6 +38,8 @@ class Responsiveness(Checker):
         return [Observable.MEMBERS]
 
     def judge(self, review: Review) -> Verdict:
+        if not review.processes:
+            return nothing_to_judge("no member was started")
         if not review.polling:
             raise NotApplicable("no member list is polled; use `answered` for moot's own agents")
         # A poll is no quicker on a faster clock, so the default allows for two slow ones.

@@ -43,7 +43,7 @@ def dead(name: str, others: str) -> list[Record]:
     return [crash(10, name), *(saw(15, other, name, "failed") for other in others)]
 
 
-CUT_OFF = [lasting("partition c"), saw(15, "a", "c", "failed"), saw(15, "b", "c", "failed")]
+CUT_OFF = [lasting("partition c"), *(saw(15, pair[0], pair[1], "failed") for pair in ("ac", "bc", "ca", "cb"))]
 
 
 @pytest.mark.parametrize("check", ["detection", "convergence"])

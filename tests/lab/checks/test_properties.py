@@ -65,6 +65,7 @@ def test_a_lasting_lie_is_caught(case: Case) -> None:
     assert [lie for lie, conclusion in conclusions.items() if conclusion is not Conclusion.FAILED] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + CASES))
 def test_a_lie_during_a_fault_is_caught(seed: int) -> None:
     scenario, history, lies = faulty_run(seed)

@@ -89,4 +89,5 @@ def test_the_address_of_a_clone_that_has_exited_leads_nowhere() -> None:
 def test_a_member_that_stays_paused_connects_nobody(resumed_at: float, outcome: Outcome) -> None:
     removed = [force_leave(5, "b"), force_leave(5, "a"), saw(6, "a", "b", "left"), saw(6, "b", "a", "left")]
     paused = [record for record in pause(7, resumed_at, "c") if record.at < 100]
-    assert verdict(history(removed, paused), "convergence", lenient=True).outcome is outcome
+    noticed = [saw(30, each, "c", "failed") for each in "ab" if resumed_at > 30]
+    assert verdict(history(removed, paused, noticed), "convergence", lenient=True).outcome is outcome

@@ -11,7 +11,7 @@ from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result
 from moot.lab.history.coverage import Coverage
 from moot.lab.history.history import History
-from moot.lab.history.records import Listing, Record, Value
+from moot.lab.history.records import Life, Listing, PollFailure, Record, Timing, Value
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.spec import build_spec
 from moot.lab.runs import library
@@ -80,7 +80,8 @@ def test_a_promise_whose_premise_never_lasted_says_nothing() -> None:
 
 
 def test_a_run_is_inconclusive_if_moot_could_not_see_or_nothing_was_judged() -> None:
-    assert result_of(covered(history(Listing(10, "a", is_readable=False)), POLLED)).exit_code == 2
+    denied = Listing(10, "a", is_readable=False, failure=PollFailure.DENIED)
+    assert result_of(covered(history(denied), POLLED)).exit_code == 2
     assert result_of(covered(history(crash(10, "c")), Coverage("hidden", ()))).exit_code == 2
 
 
@@ -103,8 +104,10 @@ def test_an_expectation_changes_a_bound_or_switches_a_promise_off(expect: Expect
 
 def test_the_pace_and_the_profile_stretch_the_bounds() -> None:
     assert failures(result_of(covered(history(SLOW_DETECTION), replace(POLLED, pace=2)))) == []
-    on_wan = Scenario(name="wan", cluster=build_spec(profile="wan"))
-    assert all(verdict for _, verdict in judge(on_wan, history(SLOW_DETECTION), promised_by_recipes).verdicts)
+    wan = Timing(probe_interval=5.0, suspicion_mult=6, gossip_to_the_dead_time=60.0)
+    run = history(SLOW_DETECTION)
+    run.records = [replace(each, timing=wan) if isinstance(each, Life) else each for each in run.records]
+    assert all(verdict for _, verdict in result_of(run).verdicts)
 
 
 @pytest.mark.parametrize(

@@ -59,7 +59,7 @@ LEFT = [life(10, "c", "leaving"), life(12, "c", "left"), *all_saw(11, "c", "leav
         *(
             (name, [])
             for name in CHECKERS
-            if name not in ("accuracy", "convergence", "same-value", "at-most", "exits")
+            if name not in ("accuracy", "convergence", "same-value", "at-most", "exits", "responsiveness")
         ),
         ("detection", [crash(75, "c")]),  # the run is too short
         ("detection", [crash(10, "c"), life(12, "c", "started")]),
@@ -183,6 +183,8 @@ def test_the_failure_of_a_running_member_is_false_and_has_a_source() -> None:
     )
     assert outcome(run, "accuracy", most=1) is HOLDS
     assert outcome(run, "accuracy", most=1, per_view=0) is VIOLATED
+    assert outcome(run, "accuracy", per_view=1) is HOLDS
+    assert outcome(run, "accuracy", most=0, per_view=1) is VIOLATED
 
 
 def test_false_suspicions_are_reported_and_count_on_request() -> None:
@@ -274,7 +276,7 @@ def test_views_converge_if_they_agree_after_the_fault_and_do_not_diverge_again()
 @pytest.mark.parametrize(
     "lasting",
     [
-        [life(10, "d", "paused")],
+        [life(10, "d", "paused"), *all_saw(12, "d", "failed", by="abc")],
         *(fault(10, 90, operation) for operation in ("clock d +1h", "cut d", "partition d")),
         [*fault(10, 90, "cut d"), crash(10, "d"), *all_saw(12, "d", "failed", by="abc")],
     ],

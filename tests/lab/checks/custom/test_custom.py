@@ -60,7 +60,7 @@ def test_a_state_has_only_what_running_members_report() -> None:
     run = Run(covered(history(roles, changes, fault(5, 10, "partition c")), POLLED))
     assert [list(run.at(at).values("role")) for at in (3, 10, 20, 30, 40)] == [[*"abc"], [*"bc"], ["c"], ["c"], []]
     assert (run.at(30).running, run.at(30).paused) == (["b", "c"], ["a"])
-    assert run.at(30).views == {"b": {}, "c": dict.fromkeys("abc", Status.ALIVE)}
+    assert run.at(30).views == {"c": dict.fromkeys("abc", Status.ALIVE)}
     assert [(span.began, span.ended) for span in run.spans(lambda state: not state.connected("a", "c"))] == [(5, 10)]
     assert run.at(5).faults == ["partition c"]
 
