@@ -67,7 +67,7 @@ class _FailedRuns:
         if report.failed and call.excinfo is not None:
             for cluster in self._running:
                 self._save(cluster)
-            command = shlex.join(["pytest", item.config.cwd_relative_nodeid(item.nodeid)])
+            command = shlex.join(["pytest", item.nodeid])
             for snapshot in self._snapshots:
                 with self._noting_problems():
                     report.sections.append(("moot cluster", snapshot.report(item.name, call.excinfo.value, command)))

@@ -33,6 +33,7 @@ from moot.lab.history.records import (
     Value,
     Waited,
 )
+from moot.lab.history.values import abbreviated
 from moot.lab.language.goals import format_goal
 from moot.lab.language.selectors import parse_selector, select
 from moot.lab.language.syntax import format_operation
@@ -252,8 +253,10 @@ def _events(records: Iterable[Record]) -> Iterator[Event]:
                 before = describe(world.claims.at(observer, subject, inf))
                 if describe(record) != before:
                     yield Event(at, observer, f"{subject} {before} → {describe(record)}")
-            case Value(at, agent, name, value):
-                yield Event(at, agent, f"{name} cannot be read" if value is None else f'{name} = "{value}"')
+            case Value(at, agent, name, text=value):
+                yield Event(
+                    at, agent, f"{name} cannot be read" if value is None else f'{name} = "{abbreviated(value)}"'
+                )
             case FaultBegan(at, fault):
                 yield Event(at, "", f"fault begins: {format_operation(fault)}")
             case FaultEnded(at, fault):

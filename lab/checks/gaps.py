@@ -145,7 +145,7 @@ def value_gaps(review: Review, process: Process, name: str, longer_than: float =
 
 def _value_readings(process: Process, name: str) -> list[_Reading]:
     """The readings from the first successful one on."""
-    readings = (_Reading(value.at, value.value is not None) for value in process.values.get(name, ()))
+    readings = (_Reading(value.at, value.text is not None) for value in process.values.get(name, ()))
     return list(dropwhile(lambda reading: not reading.is_readable, readings))
 
 
@@ -170,7 +170,7 @@ def unreadable_value(review: Review, name: str, longer_than: float = BRIEF_GAP) 
 
 def only_default(review: Review, name: str) -> Verdict | None:
     """An unknown verdict if a value was never anything but its recipe's `default`, and otherwise None."""
-    values = [value for value in review.history.of(Value) if value.name == name and value.value is not None]
+    values = [value for value in review.history.of(Value) if value.name == name and value.text is not None]
     if not values or not all(value.is_default for value in values):
         return None
     return unknown(

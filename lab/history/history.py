@@ -23,7 +23,8 @@ from msgspec import Meta, Struct, ValidationError, to_builtins
 
 from moot.common.decoding import convert
 from moot.common.errors import ConfigError
-from moot.lab.history.records import Command, FaultBegan, FaultEnded, Record, Seen, Time, Waited
+from moot.lab.history.records import Command, FaultBegan, FaultEnded, Record, Seen, Time, Value, Waited
+from moot.lab.history.values import abbreviated
 from moot.lab.language.goals import format_goal
 from moot.lab.language.operations import (
     Add,
@@ -101,7 +102,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
 
 
 class Display(Struct, omit_defaults=True):
-    """An operation or goal as the live page shows it.
+    """An operation, goal or value as the live page shows it.
 
     If an operation mentions several agents, `parts` is `text` in pieces, in which each list of names is a tuple, so
     that the page can abbreviate it. `names` are the agents that an operation mentions, `undo` is the text of its
@@ -119,6 +120,9 @@ class Display(Struct, omit_defaults=True):
 def _display(record: Record) -> Display | None:
     if isinstance(record, Waited):
         return Display(format_goal(record.goal))
+    if isinstance(record, Value) and record.text is not None:
+        shown = abbreviated(record.text)
+        return None if shown == record.value else Display(shown)
     if not isinstance(record, Command | FaultBegan | FaultEnded):
         return None
     operation = record.operation
@@ -149,7 +153,7 @@ def encode_record(record: Record) -> str:
     # drop default values by hand, because msgspec's omit_defaults compares floats by identity
     defaults = dict(zip(reversed(record.__struct_fields__), reversed(record.__struct_defaults__), strict=False))
     fields = {
-        key: round(value, 6) if isinstance(value, float) else value
+        key: round(value, 6) if isinstance(value, float) and key != "value" else value
         for key, value in to_builtins(record).items()
         if getattr(record, key, value) != defaults.get(key)
     }

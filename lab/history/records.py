@@ -6,9 +6,10 @@ that was refused, because its selectors may be the reason.
 
 import enum
 import sys
+from functools import cached_property
 from typing import Annotated, Literal, TypeAlias
 
-from msgspec import Meta, Struct
+from msgspec import UNSET, Meta, Struct, UnsetType
 
 from moot.common.text import count
 from moot.gossip.address import Transport
@@ -16,6 +17,7 @@ from moot.lab.history.builds import Build
 from moot.lab.history.coverage import MOOT, Coverage
 from moot.lab.history.crashes import LastOutput
 from moot.lab.history.symptoms import Obstacle
+from moot.lab.history.values import Json, text_of
 from moot.lab.language.goals import Goal
 from moot.lab.language.operations import Fault, Operation, Protocol, Reply
 from moot.lab.language.views import Status
@@ -121,8 +123,8 @@ class Life(_Record, frozen=True, tag="life"):
     `is_client` marks an agent that is not a member, and so has no view. `coverage` says what can be observed.
     `peers` are the members whose pool it was started to join, and `pool_name` is its name there. `location` is its
     group's region and datacenter. `role` is empty if its program does not tell servers from clients. `command` is
-    its command line without secrets, or empty for moot's own agents, which have no `build` either. `files` are
-    those that its recipe has generated. A program without a recipe has a `timing`, because the lab configures it.
+    its recipe's environment and its command line, without secrets. moot's own agents have neither that nor a `build`.
+    `files` are those that its recipe has generated. A program without a recipe has a `timing`, because the lab configures it.
     """
 
     agent: str
@@ -261,16 +263,21 @@ class HttpProbe(_Record, frozen=True, tag="http"):
     seconds: Time | None = None
 
 
-class Value(_Record, frozen=True, tag="value"):
-    """A value that an agent reports has changed, such as the leader. None means that it cannot be read.
+class Value(_Record, frozen=True, dict=True, tag="value"):
+    """A value that an agent reports has changed, such as the leader. UNSET means that it cannot be read.
 
     `is_default` means that the agent's response lacked the value, so that it is the recipe's `default`.
     """
 
     agent: str
     name: str
-    value: str | None = None
+    value: Json | UnsetType = UNSET
     is_default: bool = False
+
+    @cached_property
+    def text(self) -> str | None:
+        """The whole value as text, which selectors, goals and built-in checkers compare. None if it is unreadable."""
+        return None if self.value is UNSET else text_of(self.value)
 
 
 class PollFailure(enum.StrEnum):

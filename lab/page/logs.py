@@ -138,7 +138,7 @@ def _names_of(history: History, member: str) -> set[str]:
     """The words by which a log can name a member. There are none if the cluster has no such member."""
     starts = [life for life in history.of(Life) if life.agent == member]
     names = {name for life in starts for name in (life.agent, life.pool_name)}
-    ids = {value.value for value in history.of(Value) if (value.agent, value.name) == (member, ID)}
+    ids = {value.text for value in history.of(Value) if (value.agent, value.name) == (member, ID)}
     return {name for name in names | ids if name}
 
 

@@ -334,7 +334,7 @@ class Epoch:
 
         def last_value(name: str) -> str | None:
             values = (value for each in self._world.by_agent[server.agent] for value in each.values.get(name, ()))
-            known = [each.value for each in values if each.value is not None and each.at <= self.began]
+            known = [each.text for each in values if each.text is not None and each.at <= self.began]
             return known[-1] if known else None
 
         return all(last_value(name) == value for name, value in server.start.coverage.voters)

@@ -11,6 +11,7 @@ from moot.common.text import count, natural, printable
 from moot.gossip.faults.model import FORGED_NAMES
 from moot.lab.history.coverage import Observable
 from moot.lab.history.symptoms import Claim, Obstacle, Symptom, Truth
+from moot.lab.history.values import abbreviated
 from moot.lab.language.errors import Unsupported
 from moot.lab.language.goals import (
     NO_VIEWS,
@@ -107,11 +108,11 @@ class GoalCheck:
             if agent not in values:
                 text = f"{self._describe(agent)}, and reports no {goal.name}"
                 yield Obstacle(text, Symptom(agent, goal.name, Truth.CONNECTED, Claim.EMPTY))
-            elif values[agent] is None:
+            elif (value := values[agent]) is None:
                 text = f"the {goal.name} of {agent} cannot be read"
                 yield Obstacle(text, Symptom(agent, goal.name, Truth.CONNECTED, Claim.UNREADABLE))
-            elif values[agent] != goal.value:
-                text = f"{agent} has the {goal.name} {values[agent]!r}"
+            elif value != goal.value:
+                text = f"{agent} has the {goal.name} {abbreviated(value)!r}"
                 yield Obstacle(text, Symptom(agent, goal.name, Truth.CONNECTED, Claim.DIFFERENT))
 
     def _missing_leader(self) -> Iterator[Obstacle]:

@@ -110,7 +110,7 @@ class Process:
     @property
     def id(self) -> str:
         """The program's own identifier of the member, if the recipe has the value `id`."""
-        return next((each.value for each in reversed(self.values.get(ID, ())) if each.value), "")
+        return next((each.text for each in reversed(self.values.get(ID, ())) if each.text), "")
 
 
 def _begin(spans: list[Span], at: float) -> None:

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, Protocol, TypeVar
 
 from moot.common.errors import ConfigError
 from moot.common.text import printable
+from moot.lab.history.values import abbreviated
 from moot.lab.language.errors import Unsupported
 from moot.lab.language.selectors import LEADER, Selector, is_by_value, original_of
 from moot.lab.language.views import host_of
@@ -96,7 +97,7 @@ class CurrentValues:
         """The members by value, such as `moot-1, moot-2: 'master'; moot-3: unreadable`."""
         agents: dict[str, list[str]] = {}
         for agent, value in self.of(name).items():
-            agents.setdefault("unreadable" if value is None else repr(value), []).append(agent)
+            agents.setdefault("unreadable" if value is None else repr(abbreviated(value)), []).append(agent)
         return printable("; ".join(f"{', '.join(names)}: {value}" for value, names in agents.items()))
 
     def pinned(self, selector: Selector) -> Selector:

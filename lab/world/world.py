@@ -391,7 +391,7 @@ class World:
         """The latest values of an agent that has been started."""
         process = self.latest[agent]
         unread = dict.fromkeys(sorted(self.value_names.get(process.start.coverage.program, ())))
-        values = {name: changes[-1].value for name, changes in process.values.items()}
+        values = {name: changes[-1].text for name, changes in process.values.items()}
         return Reporter(agent, process.pool_name, process.address, unread | values)
 
     def misplacement(self, seen: Seen, at: float) -> Claim | None:

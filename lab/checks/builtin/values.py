@@ -19,6 +19,7 @@ from moot.lab.checks.verdicts import Evidence, Verdict, holds, not_yet_due, took
 from moot.lab.history.coverage import Observable
 from moot.lab.history.records import Value
 from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.history.values import abbreviated
 from moot.lab.language.amounts import Seconds
 from moot.lab.world.epochs import Electorate, Epoch, System
 from moot.lab.world.processes import Process, Span
@@ -49,7 +50,7 @@ class SameValue(Checker):
     def judge(self, review: Review) -> Verdict:
         if (doubt := only_default(review, self.name)) is not None:
             return doubt
-        values = [record.value for record in review.history.of(Value) if record.name == self.name and record.value]
+        values = [record.text for record in review.history.of(Value) if record.name == self.name and record.text]
         if not values:
             known = ", ".join(review.value_names) or "none"
             return unknown(f"no member reported a value for `{self.name}`; the values are: {known}")
@@ -58,7 +59,7 @@ class SameValue(Checker):
         remark = "" if self.equals or named_by(values[-1], review.world.processes) else ", which names no member"
         success = holds(f"{subject} agreed at most {took(tally.slowest)} after a disturbance", slowest=tally.slowest)
         verdict = tally.agreement(
-            success.noting(f"the last one was {values[-1]!r}{remark}"),
+            success.noting(f"the last one was {abbreviated(values[-1])!r}{remark}"),
             failure=f"{subject} did not converge within {took(self.within)}",
         )
         return doubted(verdict, unreadable_value(review, self.name))
@@ -136,7 +137,7 @@ class _Vote:
         values: dict[str, Value] = {}
         began = self._epoch.began
         for value in sorted(changes, key=attrgetter("at")):
-            if value.value is not None and value.at < self._epoch.ended:
+            if value.text is not None and value.at < self._epoch.ended:
                 if value.at > began:
                     yield Span(began, value.at), values
                     began = value.at
@@ -146,9 +147,9 @@ class _Vote:
     def _has_majority(self, values: Mapping[str, Value]) -> bool:
         """Whether a majority has one correct value, and every voter that reaches all of it belongs to it."""
         links = self._epoch.intact_links
-        for value in {record.value for record in values.values()}:
+        for value in {record.text for record in values.values()}:
             if value and self._flaw(value) is None:
-                holders = {agent for agent, record in values.items() if record.value == value} | self._unreadable
+                holders = {agent for agent, record in values.items() if record.text == value} | self._unreadable
                 clique = links.clique(holders)
                 is_maximal = all(clique & links.cuts(agent).either_way for agent in self._electorate.voters - holders)
                 if is_maximal and self._electorate.is_majority(clique):
@@ -158,19 +159,19 @@ class _Vote:
     def _dissenters(self, at: float, values: Mapping[str, Value]) -> Iterator[tuple[str, Evidence]]:
         name = self._checker.name
         agents = sorted(self._electorate.majority - self._unreadable)
-        texts = {agent: values[agent].value if agent in values else None for agent in agents}
+        texts = {agent: values[agent].text if agent in values else None for agent in agents}
         correct = Counter(text for text in texts.values() if text and self._flaw(text) is None)
-        usual = next((text for text, _ in correct.most_common(1)), None)
+        usual = next((text for text, _ in correct.most_common(1)), "")
         for agent, text in texts.items():
             symptom = Symptom(agent, name, Truth.CONNECTED, Claim.DIFFERENT)
             if not text:
                 problem = f"{agent} has no {name}"
                 symptom = Symptom(agent, name, Truth.CONNECTED, Claim.EMPTY)
             elif flaw := self._flaw(text):
-                problem = f"{agent} has the {name} {text!r}, {flaw.reason}"
+                problem = f"{agent} has the {name} {abbreviated(text)!r}, {flaw.reason}"
                 symptom = Symptom(agent, flaw.subject, flaw.truth, flaw.claim)
             elif text != usual:
-                problem = f"{agent} has the {name} {text!r}, but others have {usual!r}"
+                problem = f"{agent} has the {name} {abbreviated(text)!r}, but others have {abbreviated(usual)!r}"
             else:
                 continue
             yield agent, Evidence(at, problem, values.get(agent), symptom)
@@ -242,7 +243,7 @@ class AtMost(Checker):
         """Yield the intervals in which a running process had the value. A value outlasts a brief gap."""
         since = review.world.ready_at  # before that, each member may lead a pool of its own
         values = process.values.get(self.name, ())
-        changes: list[tuple[float, str | None]] = [(each.at, each.value) for each in values if each.value is not None]
+        changes: list[tuple[float, str | None]] = [(each.at, each.text) for each in values if each.text is not None]
         changes += [(gap.began, None) for gap in value_gaps(review, process, self.name)]
         for (began, value), (ended, _) in pairwise([*sorted(changes, key=itemgetter(0)), (inf, None)]):
             if value == self.equals:

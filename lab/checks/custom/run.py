@@ -4,6 +4,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
 from operator import attrgetter
+from typing import Any
+
+from msgspec import UNSET, to_builtins
 
 from moot.common.errors import ConfigError
 from moot.common.text import count
@@ -45,7 +48,7 @@ class State:
     """The members that are running and not paused."""
     paused: list[str]
     _views: Views = field(repr=False)
-    _values: Mapping[str, Mapping[str, str | None]] = field(repr=False)
+    _values: Mapping[str, Mapping[str, Value]] = field(repr=False)
     _review: Review = field(repr=False)
     _usage: _Usage = field(repr=False, compare=False)
 
@@ -63,9 +66,10 @@ class State:
         self._usage.views = True
         return {name: self._views[name] for name in self._reporting(Observable.MEMBERS) if name in self._views}
 
-    def values(self, name: str) -> dict[str, str]:
+    def values(self, name: str) -> dict[str, Any]:
         """Each running member's value with this name, such as `leader`. Values that cannot be read are omitted.
 
+        A recipe's `path` gives a JSON value, such as True, a list or None. Other values are text.
         Raises ConfigError if no member ever reports a value with this name.
         """
         reporting = self._reporting(Observable.VALUES)
@@ -73,8 +77,9 @@ class State:
             known = ", ".join(self._review.value_names) or "none"
             raise ConfigError(f"no member reported a value `{name}`; the values are: {known}")
         self._usage.values.add(name)
-        values = {agent: self._values[agent].get(name) for agent in reporting}
-        return {agent: value for agent, value in values.items() if value is not None}
+        values = {agent: self._values[agent][name].value for agent in reporting if name in self._values[agent]}
+        # `to_builtins` copies, so that a checker cannot change the history
+        return {agent: to_builtins(value) for agent, value in values.items() if value is not UNSET}
 
     def connected(self, one: str, other: str) -> bool:
         """Whether the faults let UDP or TCP through between two members, in both directions."""
@@ -137,7 +142,9 @@ class Run:
         views = {
             agent: world.claims.snapshot(agent) for agent in running if self._has_view(world.latest[agent], began)
         }
-        values = {agent: world.reporter(agent).values for agent in running}
+        values = {
+            agent: {name: changes[-1] for name, changes in world.latest[agent].values.items()} for agent in running
+        }
         return State(began, ended, running, paused, views, values, self._review, self._usage)
 
     def _has_view(self, process: Process, at: float) -> bool:

@@ -1,20 +1,22 @@
 """Finds the members or a value in what a program has returned."""
 
-import hashlib
 import re
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from contextlib import suppress
+from typing import Final, NamedTuple, cast
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from moot.common.decoding import decode_json
 from moot.common.errors import MootError
 from moot.common.text import without_colours
+from moot.lab.history.values import Json, abbreviated, text_of
 from moot.lab.language.views import IP_ADDRESS
 from moot.lab.programs.recipe.model import JsonPath, ListedStatus, MemberList, ValueSource
 
-TEXT_MAX: Final = 200
-"""The maximum length of a name, an address or a value, in characters."""
+VALUE_MAX: Final = 64 * 1024
+"""The maximum size of a value's text, in bytes."""
 LINE_MAX: Final = 1000
 """Patterns see this many characters of each line of a member list."""
 EXCERPT_MAX: Final = 400
@@ -59,34 +61,37 @@ def parse_members(how: MemberList, output: bytes) -> list[Entry]:
     return [entry for entry in entries if entry.name or entry.address]
 
 
-def parse_value(how: ValueSource, output: bytes) -> str | None:
-    """A value as text, or None if `default` applies. JSON strings lose their quotes, and null is empty.
-
-    Raises Mismatch.
-    """
-    if how.path:
-        document = _decode(output, "remove `path`, or use `pattern`")
-        try:
-            text = _text(_follow(document, how.path, "path"))
-        except Mismatch as error:
-            if how.default is None:
-                raise Mismatch(f"{error}, or set `default` if the value can be absent") from None
-            return None
-    else:
-        text = output.decode(errors="replace").strip()
-        if not how.pattern and (text == "null" or text.startswith('"')):
-            try:
-                text = _text(decode_json(text, str | None))
-            except msgspec.DecodeError:
-                return _shortened(text)
+def parse_value(how: ValueSource, output: bytes) -> Json | UnsetType:
+    """The JSON value that `path` selects, or else text. UNSET means that `default` applies. Raises Mismatch."""
+    value = _at_path(how, output) if how.path else output.decode(errors="replace").strip()
+    if value is UNSET:
+        return UNSET
     if how.pattern:
-        match = re.search(how.pattern, text, re.MULTILINE)
+        match = re.search(how.pattern, text_of(value), re.MULTILINE)
         if match is None:
             if how.default is None:
                 raise Mismatch("`pattern` does not match; correct it, or set `default` if the value can be absent")
-            return None
-        text = (match[1] or "") if match.re.groups else match[0]
-    return _shortened(text)
+            return UNSET
+        value = (match[1] or "") if match.re.groups else match[0]
+    elif not how.path:
+        with suppress(msgspec.DecodeError):  # a JSON string loses its quotes, and null is empty
+            value = text_of(decode_json(text_of(value), str | None))
+    if (size := len(text_of(value).encode())) > VALUE_MAX:
+        raise Mismatch(
+            f"the value has {size} bytes, more than the limit of {VALUE_MAX // 1024} KiB; "
+            "select a part of it with `path` or `pattern`"
+        )
+    return value
+
+
+def _at_path(how: ValueSource, output: bytes) -> Json | UnsetType:
+    document = _decode(output, "remove `path`, or use `pattern`")
+    try:
+        return cast(Json, _follow(document, how.path, "path"))
+    except Mismatch as error:
+        if how.default is None:
+            raise Mismatch(f"{error}, or set `default` if the value can be absent") from None
+        return UNSET
 
 
 def _from_lines(how: MemberList, output: bytes) -> list[Entry]:
@@ -116,16 +121,16 @@ def _from_item(how: MemberList, key: str, item: object) -> Entry:
     """`key` is the item's key if the members are an object, and otherwise empty."""
     if isinstance(item, dict | list):
         if key and isinstance(item, list) and not (how.address or how.status):
-            raise Mismatch(f"{_shortened(key)!r} is an array; if it has the members, add it to `path`")
+            raise Mismatch(f"{abbreviated(key)!r} is an array; if it has the members, add it to `path`")
         if not (key or how.name or how.address):
             raise Mismatch(f"set `name` or `address` to the field that identifies a member{_choices(item)}")
-        name = _text(_follow(item, how.name, "name")) if how.name else key
-        address = _text(_follow(item, how.address, "address")) if how.address else ""
-        status = _text(_follow(item, how.status, "status")) if how.status else None
+        name = text_of(_follow(item, how.name, "name")) if how.name else key
+        address = text_of(_follow(item, how.address, "address")) if how.address else ""
+        status = text_of(_follow(item, how.status, "status")) if how.status else None
         return _entry(how, name, address, status)
     if how.name or how.address or how.status:
         raise Mismatch("the entries have no fields; correct `path`, or remove `name`, `address` and `status`")
-    text = _text(item)
+    text = text_of(item)
     if not key:
         return _entry(how, text, "", None)
     if IP_ADDRESS.search(text):
@@ -135,7 +140,7 @@ def _from_item(how: MemberList, key: str, item: object) -> Entry:
 
 
 def _entry(how: MemberList, name: str, address: str, status: str | None) -> Entry:
-    return Entry(_shortened(name), _shortened(address), "alive" if status is None else _status(how, status))
+    return Entry(abbreviated(name), abbreviated(address), "alive" if status is None else _status(how, status))
 
 
 def _status(how: MemberList, word: str) -> ListedStatus:
@@ -146,7 +151,7 @@ def _status(how: MemberList, word: str) -> ListedStatus:
             return status
     if "*" in how.statuses:
         return how.statuses["*"]
-    word = _shortened(word)
+    word = abbreviated(word)
     raise Mismatch(f'the status {word!r} is unknown; translate it, as in: statuses = {{ {word!r} = "alive" }}')
 
 
@@ -174,17 +179,3 @@ def _choices(document: object) -> str:
     if isinstance(document, dict) and document:
         return f" (the fields are {excerpt(', '.join(document).encode())})"
     return ""
-
-
-def _text(item: object) -> str:
-    if item is None:
-        return ""
-    return item if isinstance(item, str) else msgspec.json.encode(item, order="sorted").decode()
-
-
-def _shortened(text: str) -> str:
-    """A long text ends with a hash, so that different texts stay different."""
-    if len(text) <= TEXT_MAX:
-        return text
-    suffix = f"... {hashlib.sha256(text.encode()).hexdigest()[:12]}"
-    return text[: TEXT_MAX - len(suffix)] + suffix

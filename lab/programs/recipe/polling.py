@@ -6,10 +6,12 @@ from collections.abc import Callable, Iterable, Set
 from typing import Final
 
 import trio
+from msgspec import UNSET, UnsetType
 
 from moot.lab.cluster.discovery import SHARED_HOST
 from moot.lab.cluster.status import ClusterAgent
 from moot.lab.history.records import PollFailure, Seen, Value
+from moot.lab.history.values import Json, text_of
 from moot.lab.language.errors import ClusterError
 from moot.lab.language.views import IP_ADDRESS, Status
 from moot.lab.programs.list_gaps import ListGaps
@@ -264,7 +266,7 @@ class ClientPoller(MemberPoller):
 
 
 class ValuePoller(Poller):
-    """The value is None while it cannot be read."""
+    """The value is UNSET while it cannot be read."""
 
     def __init__(
         self, key: str, agent: ClusterAgent, caller: Caller, report: Report, how: ValueSource, name: str
@@ -272,8 +274,7 @@ class ValuePoller(Poller):
         super().__init__(key, agent, caller, report)
         self._how = how
         self._name = name
-        self._value: str | None = None
-        self._is_default = False
+        self._last = Value(0.0, agent.name, name)
         self.last_found: str | None = None
         """The latest value that was not the default, even if it can no longer be read."""
         self.is_optional = how.default is not None
@@ -281,10 +282,10 @@ class ValuePoller(Poller):
 
     def _on_output(self, now: float, output: bytes) -> None:
         value = parse_value(self._how, output)
-        if value is None:
+        if value is UNSET:
             self._set(now, self._how.default, is_default=True)
         else:
-            self.last_found = value
+            self.last_found = text_of(value)
             self._set(now, value)
 
     def _on_error(self, now: float, error: ActionFailed) -> None:
@@ -298,10 +299,11 @@ class ValuePoller(Poller):
             self._succeed(now, None)
 
     def _on_unreadable(self, now: float, failure: PollFailure, problem: str) -> None:
-        self._set(now, None)
+        self._set(now, UNSET)
 
-    def _set(self, now: float, value: str | None, *, is_default: bool = False) -> None:
-        if value != self._value or is_default != self._is_default:
-            self._value = value
-            self._is_default = is_default
-            self._report(Value(now, self._agent.name, self._name, value, is_default))
+    def _set(self, now: float, value: Json | UnsetType, *, is_default: bool = False) -> None:
+        record, last = Value(now, self._agent.name, self._name, value, is_default), self._last
+        # `true` equals 1 in Python, and "true" as text, so it takes both comparisons to notice every change.
+        if (value, record.text, is_default) != (last.value, last.text, last.is_default):
+            self._last = record
+            self._report(record)

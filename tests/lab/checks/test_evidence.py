@@ -25,7 +25,7 @@ from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, li
 from tests.support.simulated import do, scenario_of, wait
 
 ROLES = [Value(1, name, "role", "follower") for name in NAMES]
-LOST = Value(10, "a", "role", None)
+LOST = Value(10, "a", "role")
 RESTART = [crash(10, "a"), life(11, "a", "started")]
 
 

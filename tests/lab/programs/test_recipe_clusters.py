@@ -73,7 +73,7 @@ def cluster_of(folder: Path, recipe: str, size: int = 1, timeout: float = 60.0) 
 def values(cluster: BlockingCluster, name: str) -> dict[str, str | None]:
     """Each agent's latest value."""
     records = cluster.history().records
-    return {record.agent: record.value for record in records if isinstance(record, Value) and record.name == name}
+    return {record.agent: record.text for record in records if isinstance(record, Value) and record.name == name}
 
 
 def until_value(cluster: BlockingCluster, agent: str, name: str, value: str | None) -> None:
@@ -85,8 +85,8 @@ def test_a_service_is_observed_and_takes_operations(tmp_path: Path) -> None:
         cluster.do("call write hello by 2")
         until_value(cluster, "moot-2", "stored", "hello")
         assert values(cluster, "stored")["moot-1"] == "nothing"
-        stored = [value for value in cluster.history().of(Value) if value.name == "stored" and value.value]
-        assert {(value.value, value.is_default) for value in stored} == {("nothing", True), ("hello", False)}
+        stored = [value for value in cluster.history().of(Value) if value.name == "stored" and value.text]
+        assert {(value.text, value.is_default) for value in stored} == {("nothing", True), ("hello", False)}
         cluster.do("call copy out by 2")
         assert (tmp_path / "out").read_text() == "hello"
         with pytest.raises(ClusterError, match=r"exited with code 1: cp: .*stored"):

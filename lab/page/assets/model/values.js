@@ -13,7 +13,8 @@ export class Values {
     this.changes = []; // each time that an agent replaced a value other than `id` and `leader`
   }
 
-  add({ at, key, agent, name, value }) {
+  add({ at, key, agent, name, value: data, display }) {
+    const value = display?.text ?? data; // only a short string has no `display`
     if (!this.byName.has(name)) this.byName.set(name, { series: [], numbers: new Map(), common: [] });
     const lane = this.byName.get(name);
     const series = (lane.series[agent] ||= []);

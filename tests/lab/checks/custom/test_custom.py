@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 
 from moot.lab import Outcome, Run, State, Verdict, checker, holds
-from moot.lab.history.history import History
+from moot.lab.history.history import History, decode_record, encode_record
 from moot.lab.history.records import Value
+from moot.lab.history.values import Json
 from moot.lab.language.views import Status
 from moot.lab.page.recorded import find_histories
 from tests.cli.commands import moot
@@ -56,13 +57,19 @@ def test_a_checker_is_not_applicable_without_what_it_needs() -> None:
 
 def test_a_state_has_only_what_running_members_report() -> None:
     roles = [Value(2, name, "role", name) for name in "abc"]
-    changes = [life(10, "a", "paused"), crash(20, "b"), life(30, "b", "started"), Value(40, "c", "role", None)]
+    changes = [life(10, "a", "paused"), crash(20, "b"), life(30, "b", "started"), Value(40, "c", "role")]
     run = Run(covered(history(roles, changes, fault(5, 10, "partition c")), POLLED))
     assert [list(run.at(at).values("role")) for at in (3, 10, 20, 30, 40)] == [[*"abc"], [*"bc"], ["c"], ["c"], []]
     assert (run.at(30).running, run.at(30).paused) == (["b", "c"], ["a"])
     assert run.at(30).views == {"c": dict.fromkeys("abc", Status.ALIVE)}
     assert [(span.began, span.ended) for span in run.spans(lambda state: not state.connected("a", "c"))] == [(5, 10)]
     assert run.at(5).faults == ["partition c"]
+
+
+@pytest.mark.parametrize("value", [True, "true", None, 0, 1e-9, 2**64 - 1, {"shards": list(range(128))}])
+def test_a_value_reaches_a_checker_unchanged_through_the_history_file(value: Json) -> None:
+    records = [decode_record(encode_record(Value(2, "a", "x", value))), Value(2, "b", "x")]
+    assert repr(Run(covered(history(records), POLLED)).at(3).values("x")) == repr({"a": value})
 
 
 CHECKS = """\
