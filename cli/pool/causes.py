@@ -28,6 +28,7 @@ NETWORK_SITUATIONS = frozenset(
         Situation.CUT,
         Situation.SILENT,
         Situation.UDP,
+        Situation.ADDRESS,
         Situation.REFUTING,
         Situation.ACCUSING,
     }

@@ -81,11 +81,10 @@ class BlockingCluster(BaseCluster):
 
     def _remaining_history(self) -> History:
         try:
-            history, now = self.cluster.history(), self.now
+            history = self.cluster.history()
         except ClusterError:  # the cluster has died
-            history, now = SavedRun(self.cluster.folder).history(), 0.0
-        end = max([now, *(record.at for record in history.records)])
-        return replace(history, records=[*history.records, Ended(end)])
+            return SavedRun(self.cluster.folder).history()
+        return replace(history, records=[*history.records, Ended(self.now)])
 
     def _open(self) -> ProcessSession:
         self._cluster = Cluster.start(self._spec, "testing", Purpose.EXPERIMENT, numbered=True, measure_http=True)

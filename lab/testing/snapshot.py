@@ -12,7 +12,7 @@ from moot.common.text import printable, without_colours
 from moot.lab.checks.results import Result
 from moot.lab.checks.verdicts import Evidence, violated
 from moot.lab.history.history import History
-from moot.lab.history.records import Command, Life, LifeEvent
+from moot.lab.history.records import Command, Ended, Life, LifeEvent
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.syntax import format_operation
 from moot.lab.world.goals import describe_views
@@ -67,12 +67,13 @@ class Snapshot:
     def _result(self, error: BaseException) -> Result:
         failure = self.failure
         if failure is None or failure.error is not error:  # the test may have caught an earlier one
-            failure = Failure(error, self.history.records[-1].at)
+            failure = Failure(error, max((record.at for record in self.history.records), default=0.0))
         if failure.result is not None:
             return failure.result
         message, *details = without_colours(f"{type(error).__name__}: {error}").splitlines()[:MESSAGE_LINES]
         verdict = violated(message, [Evidence(failure.at, message)]).noting(*map(str.strip, details))
-        return Result(self.scenario, self.history, ((Expect(check="test"), verdict),))
+        abort_reason = next((end.abort_reason for end in self.history.of(Ended)), "")
+        return Result(self.scenario, self.history, ((Expect(check="test"), verdict),), error=abort_reason)
 
 
 def _describe_run(history: History) -> Iterator[str]:

@@ -14,6 +14,7 @@ from moot.lab.checks.builtin.http_api import Answered
 from moot.lab.checks.builtin.keys import KeyCoverage
 from moot.lab.checks.builtin.membership import NeverFalls, Resurrection
 from moot.lab.checks.builtin.removals import LeftStaysLeft, StaysOut, Zombie
+from moot.lab.checks.builtin.responsiveness import Responsiveness
 from moot.lab.checks.builtin.steps import Commands, Reached
 from moot.lab.checks.builtin.traffic import Quiet
 from moot.lab.checks.builtin.values import AtMost, SameValue
@@ -57,6 +58,7 @@ __all__ = [  # noqa: RUF022  # grouped by purpose
     "OperationResult",
     "Quiet",
     "Reached",
+    "Responsiveness",
     "Resurrection",
     "SameValue",
     "Settings",

@@ -144,3 +144,7 @@ def test_a_clone_does_not_take_the_number_of_an_agent_that_is_added_later() -> N
         do(cluster, "clone 1")
         do(cluster, "add 1 alone")
         assert do(cluster, "kill 2").agents == [cluster.status().agents[1].name] == ["cloned-2"]
+
+
+def test_an_unknown_option_is_not_taken_for_a_member() -> None:
+    assert "No such option" in moot("chaos", "partition", "1", "2", "--for", "5s").stderr

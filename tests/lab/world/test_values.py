@@ -3,6 +3,7 @@
 import re
 
 import pytest
+from msgspec import UNSET
 
 from moot.common.errors import ConfigError
 from moot.lab.history.records import FaultBegan, Record, Value
@@ -71,7 +72,9 @@ def state_with(values: CurrentValues, faults: ActiveFaults = ()) -> GoalCheck:
     """A run that ends with these values. The members without any have exited."""
     records: list[Record] = [crash(2, name) for name in NAMES if name not in values.of("id")]
     for name in ("id", "role", "state", "leader"):
-        records += [Value(3, agent, name, value) for agent, value in values.of(name).items()]
+        records += [
+            Value(3, agent, name, UNSET if value is None else value) for agent, value in values.of(name).items()
+        ]
     records += [FaultBegan(4, fault) for fault in faults]
     return at_the_end(covered(history(records, names=NAMES), POLLED, NAMES))
 

@@ -1,6 +1,7 @@
 """The checkers `same-value` and `at-most`."""
 
 import pytest
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from moot.lab.history.history import History
@@ -22,7 +23,7 @@ from tests.support.runs import (
 
 
 def leader(at: float, value: str | None, agents: str = "abc") -> list[Record]:
-    return [Value(at, agent, "leader", value) for agent in agents]
+    return [Value(at, agent, "leader", UNSET if value is None else value) for agent in agents]
 
 
 def led_by_c(*records: Record) -> History:
@@ -148,7 +149,7 @@ def test_a_value_can_name_a_member_by_its_id() -> None:
 
 
 def role(at: float, agent: str, value: str | None) -> Record:
-    return Value(at, agent, "role", value)
+    return Value(at, agent, "role", UNSET if value is None else value)
 
 
 ONE_LEADER = [role(1, "a", "leader"), role(1, "b", "follower"), role(1, "c", "follower")]
