@@ -119,6 +119,7 @@ def test_a_service_is_observed_and_takes_operations(tmp_path: Path) -> None:
         ("exit 0", 'run = "false"', "leaving stayed"),
     ],
 )
+@pytest.mark.filterwarnings("ignore:.* (exited unexpectedly|died of)")
 def test_the_history_says_how_a_leave_has_ended(tmp_path: Path, handler: str, leave: str, events: str) -> None:
     script = f"trap '{handler}' TERM; while :; do sleep 0.1; done"
     with cluster_of(tmp_path, f'command = ["sh", "-c", "{script}"]\npace = 0.1\noperations.leave.{leave}') as cluster:
@@ -133,6 +134,7 @@ def test_the_history_says_how_a_leave_has_ended(tmp_path: Path, handler: str, le
 @pytest.mark.parametrize(
     ("earlier", "handler", "is_crash"), [("cat trace", "true", False), ("true", "cat trace", True)]
 )
+@pytest.mark.filterwarnings("ignore:.* (exited unexpectedly|died of)")
 def test_only_an_exception_after_the_signal_is_a_crash_in_a_restart(
     tmp_path: Path, earlier: str, handler: str, is_crash: bool
 ) -> None:
@@ -491,6 +493,7 @@ def test_a_store_is_set_up_again_only_if_all_members_lose_their_files(tmp_path: 
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:.* (exited unexpectedly|died of)")
 def test_a_member_that_refuses_to_start_again_is_not_taken_for_a_daemon(tmp_path: Path) -> None:
     recipe = 'command = ["sh", "-c", "echo hello; mkdir once && exec sleep 600; exit 0"]'
     with cluster_of(tmp_path, recipe) as cluster, pytest.raises(ClusterError, match="code 0\n"):
@@ -498,10 +501,23 @@ def test_a_member_that_refuses_to_start_again_is_not_taken_for_a_daemon(tmp_path
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:.* (exited unexpectedly|died of)")
 def test_a_member_that_dies_at_once_is_not_reported_as_added(tmp_path: Path) -> None:
     recipe = 'command = ["sh", "-c", "[ $number = 1 ] && exec sleep 600; sleep 0.1; exit 3"]\nready.run = "true"'
     with cluster_of(tmp_path, recipe) as cluster, pytest.raises(ClusterError, match=r"moot-2 .* code 3"):
         cluster.do("add 1")
+
+
+@pytest.mark.slow
+def test_the_history_has_the_environment_and_the_log_has_no_colours(tmp_path: Path) -> None:
+    recipe = r"""
+        command = ["sh", "-c", "cat greeting; exec sleep 600"]
+        environment = { NODE = "$name", API_TOKEN = "hush-$number", LICENCE = "a-constant" }
+        files.greeting = "\u001b[32mINFO\u001b[0m started\n"
+    """
+    with cluster_of(tmp_path, recipe) as cluster:
+        assert cluster.history().of(Life)[0].command.startswith("NODE=moot-1 API_TOKEN='***' LICENCE='***' ")
+        cluster.until(lambda _: "INFO started" in cluster.log(1))
 
 
 @pytest.mark.slow
