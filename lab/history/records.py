@@ -124,7 +124,8 @@ class Life(_Record, frozen=True, tag="life"):
     `peers` are the members whose pool it was started to join, and `pool_name` is its name there. `location` is its
     group's region and datacenter. `role` is empty if its program does not tell servers from clients. `command` is
     its recipe's environment and its command line, without secrets. moot's own agents have neither that nor a `build`.
-    `files` are those that its recipe has generated. A program without a recipe has a `timing`, because the lab configures it.
+    `files` are those that its recipe has generated. A program without a recipe has a `timing`, because the lab
+    configures it.
     """
 
     agent: str
