@@ -56,7 +56,7 @@ REAL_SECONDS: Final = 600.0
 FIRST_ATTEMPTS: Final = 12
 """How often `shrink` runs a scenario on real agents until it fails for the first time."""
 FEW_CASES: Final = 10
-"""A search that runs out of time with fewer cases says so."""
+"""A search that runs out of time with fewer cases prints a warning."""
 KNOWN_FILE: Final = "known.txt"
 
 jobs_option = click.option(
