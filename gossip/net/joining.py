@@ -1,10 +1,12 @@
 """Applies a join policy to a running node."""
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 import trio
 from msgspec import Struct
 
+from moot.gossip.errors import CommandError
 from moot.gossip.join_policy import DEPARTURE_CHECK_INTERVAL, DepartureRetries, JoinPolicy, JoinSchedule
 from moot.gossip.net.node import Node
 from moot.gossip.net.targets import JoinOutcome
@@ -41,13 +43,16 @@ async def keep_joining(
         departures.watch(outcome.address for outcome in outcomes if outcome.address is not None)
         return outcomes
 
-    async def wait(seconds: float) -> None:
-        """Wait for the next step, and meanwhile retry the targets that have left or failed."""
-        deadline = trio.current_time() + seconds
-        while (now := trio.current_time()) < deadline:
-            await trio.sleep_until(min(deadline, now + DEPARTURE_CHECK_INTERVAL))
-            if policy.rejoin and departures.is_due(trio.current_time()):
-                await join()
+    async def retry() -> None:
+        with suppress(CommandError):  # the node is leaving or has stopped
+            await join()
+
+    async def retry_departed(nursery: trio.Nursery) -> None:
+        """Give each retry its own task, because an attempt lasts until its slowest target has timed out."""
+        while True:
+            await trio.sleep(DEPARTURE_CHECK_INTERVAL)
+            if departures.is_due(trio.current_time()):
+                nursery.start_soon(retry)
 
     async def step() -> float:
         """Make an attempt if one is due, and return the seconds until the next step."""
@@ -65,7 +70,17 @@ async def keep_joining(
 
     pause = await step()
     task_status.started()
-    while not schedule.is_over:
-        await wait(pause)
-        pause = await step()
+    failure: Exception | None = None
+    async with trio.open_nursery() as nursery:
+        if policy.rejoin:
+            nursery.start_soon(retry_departed, nursery)
+        try:
+            while not schedule.is_over:
+                await trio.sleep(pause)
+                pause = await step()
+        except Exception as error:  # the nursery would wrap this in an exception group
+            failure = error
+        nursery.cancel_scope.cancel()
+    if failure is not None:
+        raise failure
     return schedule

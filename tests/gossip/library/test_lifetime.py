@@ -62,10 +62,19 @@ def test_joins_are_retried_until_another_member_responds(caplog: pytest.LogCaptu
 
 def test_the_member_at_the_join_address_is_found_after_its_restart(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("moot.gossip.library.runner.JOIN_POLICY", JoinPolicy(merge_interval=None))
-    host = Net().host()
-    with moot.member("first", bind=host, join=[host]) as first, local_member("b", first), local_member("c", first):
+    monkeypatch.setattr("moot.gossip.swim.push_pull.JOIN_TIMEOUT_MIN", 10 * TIMEOUT)
+    net = Net()
+    host, unresponsive = seeds = [net.host(), net.host()]
+    with (
+        moot.member("first", bind=host, join=[host]) as first,
+        local_member("b", join=seeds),
+        local_member("c", join=seeds),
+        socket.create_server((unresponsive, 7946)) as listener,
+    ):
         first.leave()
-        with moot.member("first", bind=host, join=[host]) as restarted:
+        listener.settimeout(TIMEOUT)
+        # The first retries of both members hang at the other address, which must not delay their next ones.
+        with listener.accept()[0], listener.accept()[0], moot.member("first", bind=host, join=[host]) as restarted:
             read_until(restarted.watch(), "joined", "c")
 
 
