@@ -55,7 +55,7 @@ def right_statuses(first: Command, second: Command, lead: int, fate: Fate) -> se
     commands = {first, second}
     if fate == "keeps running" and "leave" not in commands:
         return {"alive"}
-    if commands == {"join", "prune"} and lead < 0 and fate == "crashes":  # the join seems to refute the prune
+    if commands == {"join", "prune"} and lead <= 0 and fate == "crashes":  # the join seems to refute the prune
         return {None, "failed"}
     if "prune" in commands:
         return {None}
