@@ -104,28 +104,46 @@ def unreadable_list(review: Review) -> Verdict | None:
 
 
 def _doubts_about_list(review: Review, process: Process) -> Iterator[Verdict]:
-    subject = f"the member list of {process.agent}"
-    brief = BRIEF_GAP + review.polling
-    for span, polls in failed_polls(process, is_silence=False):
-        for gap in while_running(review, process, span):
-            if gap.seconds > brief:
-                yield _unknown(subject, gap, polls[0].error)
-    start_time = START_ALLOWANCE * review.history.speed * max(1.0, review.world.pace)
+    yield from _useless_answers(review, process)
+    if process.first_answer_at == inf:
+        yield from _no_answer(review, process)
+        return
     for span, poll, last_answer_at, follows_excuse in silences(review, process):
-        doubt = _unknown(subject, span, poll.error)
-        is_open = span.ended == review.world.end
-        if process.first_answer_at == inf:
-            if is_open or span.seconds > brief:
-                summary = f"{process.agent} has not answered since its start at {process.began:.1f}s: {poll.error}"
-                yield too_early(summary, span.began + start_time if is_open else None)
-        elif last_answer_at is None:
-            if span.seconds > start_time:
+        doubt = _unknown(f"the member list of {process.agent}", span, poll.error)
+        if last_answer_at is None:
+            if span.seconds > _start_time(review):
                 yield doubt
         elif follows_excuse:
-            if is_open:
+            if span.ended == review.world.end:
                 yield replace(doubt, decided_at=span.began + SILENCE_MAX * review.world.pace)
-        elif span.seconds > brief:
+        elif span.seconds > BRIEF_GAP + review.polling:
             yield doubt
+
+
+def _useless_answers(review: Review, process: Process) -> Iterator[Verdict]:
+    """Nothing excuses a refused token, or output that does not fit the recipe."""
+    useless = list(failed_polls(process, is_silence=False))
+    for gap in list_gaps(review, process):
+        inside = [(span, polls[0]) for span, polls in useless if span.overlaps(*gap)]
+        seconds = sum(min(span.ended, gap.ended) - max(span.began, gap.began) for span, _ in inside)
+        if seconds > BRIEF_GAP + review.polling:
+            yield _unknown(f"the member list of {process.agent}", gap, inside[0][1].error)
+
+
+def _no_answer(review: Review, process: Process) -> Iterator[Verdict]:
+    """A process that has never answered is in doubt, unless it was stopped while it could still be starting."""
+    for gap in list_gaps(review, process, longer_than=-inf):
+        error = process.listings[-1].error.partition("\n")[0]
+        summary = f"{process.agent} has not answered since its start at {process.began:.1f}s: {error}"
+        unexcused = [silence.span for silence in silences(review, process)]
+        if gap.ended == review.world.end:
+            yield too_early(summary, max([gap, *unexcused]).began + _start_time(review))
+        elif gap.seconds > _start_time(review) or any(span.lasts(BRIEF_GAP + review.polling) for span in unexcused):
+            yield unknown(summary)
+
+
+def _start_time(review: Review) -> float:
+    return START_ALLOWANCE * review.history.speed * max(1.0, review.world.pace)
 
 
 # values

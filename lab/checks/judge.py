@@ -10,7 +10,7 @@ from moot.common.errors import ConfigError
 from moot.lab.checks.custom.loading import run_checker
 from moot.lab.checks.empty_passes import empty_pass
 from moot.lab.checks.idle_faults import idle_faults
-from moot.lab.checks.loose_ends import loose_end, unnoticed_partition
+from moot.lab.checks.loose_ends import excused_silence, loose_end, unnoticed_partition
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.results import Conclusion, Result
 from moot.lab.checks.review import Review
@@ -61,7 +61,11 @@ def judge(
         return replace(result, verdicts=(*result.verdicts, (Expect(check="steps"), unknown(advice))))
     if result.conclusion is Conclusion.PASSED:
         checks = {duty.expect.check for duty, _ in judged}
-        clauses = [loose_end(review.leniently(), checks) or result.open_end, unnoticed_partition(review)]
+        clauses = [
+            loose_end(review.leniently(), checks) or result.open_end,
+            excused_silence(review),
+            unnoticed_partition(review),
+        ]
         return replace(result, open_end="; ".join(filter(None, clauses)))
     return result
 

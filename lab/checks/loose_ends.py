@@ -1,4 +1,4 @@
-"""Says what a passed run has not shown: entries that are wrong at its end, and partitions that no view noticed."""
+"""Says what a passed run has not shown: wrong entries at its end, unread lists, and unnoticed partitions."""
 
 from collections.abc import Callable, Collection, Iterator
 from functools import cache
@@ -9,13 +9,15 @@ from moot.lab.checks.builtin.detection import Detection, LossIsNoticed
 from moot.lab.checks.builtin.removals import ForcedLeaveIsShown, LeaveIsShown, LeftStaysLeft, PrunedIsUnlisted, Zombie
 from moot.lab.checks.builtin.unheard import UnheardIsGone
 from moot.lab.checks.checker import Checker
+from moot.lab.checks.gaps import list_gaps
 from moot.lab.checks.promises import Hindrance, Term, ViewPromise
 from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import took
 from moot.lab.history.records import Seen
 from moot.lab.history.symptoms import Claim, Truth
+from moot.lab.language.operations import Fault
 from moot.lab.language.views import GONE
-from moot.lab.world.connectivity import is_block
+from moot.lab.world.connectivity import Connectivity, is_block
 from moot.lab.world.processes import Span
 
 
@@ -57,16 +59,27 @@ def loose_end(review: Review, checks: Collection[str]) -> str:
             else:
                 reason = f"of {hindrance.cause}" if hindrance else "the run ended too early"
             return f"in the end {text}; that was not judged, because {reason}"
-    last = review.epochs.last
-    if silent := sorted(agent for agent in last.awake if not last.up[agent].is_readable):
-        return f"in the end the member list of {silent[0]} could not be read, so it was not judged"
     return ""
+
+
+def excused_silence(review: Review) -> str:
+    """A clause about the longest time in which a list could not be read. Empty if there is none."""
+    gaps = [
+        (gap, process.agent)
+        for process in review.processes
+        for gap in list_gaps(review, process)
+        if gap.began > max(process.first_answer_at, review.world.ready_at)
+    ]
+    if not gaps:
+        return ""
+    gap, agent = max(gaps, key=lambda pair: pair[0].seconds)
+    return f"{agent} was not judged while it did not answer, from {gap.began:.1f}s to {gap.ended:.1f}s"
 
 
 def unnoticed_partition(review: Review) -> str:
     """A clause about a fault that separated members, although no view showed that. Empty if there is none."""
     for span, fault in review.epochs.faults:
-        if is_block(fault) and _is_unnoticed(review, span):
+        if is_block(fault) and _is_unnoticed(review, fault, span):
             seconds = round(min(span.ended, review.world.end) - span.began, 1)
             return (
                 f"no view changed in response to `{review.world.name_of(fault)}`, which lasted {took(seconds)}; "
@@ -75,18 +88,30 @@ def unnoticed_partition(review: Review) -> str:
     return ""
 
 
-def _is_unnoticed(review: Review, span: Span) -> bool:
-    """Whether running members were cut off from an observer, and all of them stayed alive and unsuspected."""
-    epoch = review.epochs.at(span.began)
-    has_separated = False
-    for observer in epoch.awake:
-        for member in epoch.unheard_by(observer) & epoch.awake:
-            first, *later = (seen for _, seen in review.world.claims.course(observer, member, span))
-            if first.status not in GONE:
-                if any(seen.suspected or seen.status in GONE for seen in later):
-                    return False
-                has_separated = True
-    return has_separated
+def _is_unnoticed(review: Review, fault: Fault, span: Span) -> bool:
+    """Whether a fault cut running members off from observers, and neither end suspected or dropped the other."""
+    world, epoch = review.world, review.epochs.at(span.began)
+    links = Connectivity([fault], world.by_agent, transports={})
+    watched = Span(span.began, span.ended + review.polling + review.shortest)
+
+    def has_reacted(observer: str, member: str) -> bool:
+        _, *changes = world.claims.course(observer, member, watched)
+        return any(seen.suspected or seen.status in GONE for _, seen in changes)
+
+    def could_show_it(observer: str, member: str) -> bool:
+        if world.needs_majority(observer, member) and not epoch.has_quorum(observer):
+            return False
+        is_readable = not any(gap.overlaps(*span) for gap in list_gaps(review, epoch.up[observer]))
+        return is_readable and world.claims.at(observer, member, span.began).status not in GONE
+
+    pairs = [
+        (observer, member)
+        for observer in epoch.awake
+        for member in links.cuts(observer).incoming & epoch.unheard_by(observer) & epoch.awake
+    ]
+    if any(has_reacted(observer, member) or has_reacted(member, observer) for observer, member in pairs):
+        return False
+    return any(could_show_it(observer, member) for observer, member in pairs)
 
 
 def _wrong_entries(review: Review, promise: ViewPromise) -> Iterator[tuple[str, Hindrance | None]]:

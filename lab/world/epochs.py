@@ -169,7 +169,9 @@ class Epoch:
         first = self
         for earlier in reversed(self._epochs.all[: self._epochs.index(self.began)]):
             unheard = earlier.unheard_by(observer)
-            if member not in unheard or first.resumed or not unheard <= first.unheard_by(observer):
+            if member not in unheard or not unheard <= first.unheard_by(observer):
+                break
+            if first.resumed and observer in earlier.open_links.reached_from(first.resumed, earlier.awake):
                 break
             first = earlier
         return first.disturbance

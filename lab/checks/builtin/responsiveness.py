@@ -58,7 +58,8 @@ class Responsiveness(Checker):
             if silence.span.ended == review.world.end:
                 return not_yet_due(f"the run ended while {process.agent} did not answer", silence.span.began + limit)
         # Answers alone say nothing about membership, so they must not pass a run.
-        return replace(holds(f"no member was silent for more than {took(limit)}", longest=longest), is_vacuous=True)
+        success = holds(f"no member was silent for more than {took(limit)} without an excuse", longest=longest)
+        return replace(success, is_vacuous=True)
 
 
 def _evidence(review: Review, process: Process, silence: Silence, limit: float) -> Evidence:

@@ -67,6 +67,7 @@ def test_the_deadline_starts_again_when_an_excuse_ends(excuse: str) -> None:
         return str(headline_of(judged(run)))
 
     assert headline(95).startswith("passed")
+    assert "c was not judged while it did not answer" in headline(95)
     assert headline(105) == (
         "failed: c is running, but did not answer for 35s (last answer at 11.5s): the poll's error (responsiveness)"
     )
@@ -93,6 +94,16 @@ def test_an_overload_explains_only_a_silence_that_ends(until: float, conclusion:
 def test_a_useless_answer_is_no_silence_and_has_no_excuse(failure: PollFailure) -> None:
     assert judged(run_of(silent(10, END, failure))).conclusion == "inconclusive"
     assert judged(run_of(fault(10, 70, "loss 20%"), silent(12, 60, failure))).conclusion == "inconclusive"
+
+
+def test_failures_of_alternating_kinds_count_together() -> None:
+    polls = [silent(at, END, PollFailure.DENIED if at % 4 else PollFailure.ERROR) for at in range(10, 50, 2)]
+    assert judged(run_of(*polls, silent(50, 51))).conclusion == "inconclusive"
+
+
+def test_noise_does_not_excuse_a_process_that_never_answers() -> None:
+    noticed: list[Record] = [crash(300, "c"), *(saw(301, peer, "c", "failed") for peer in "ab")]
+    assert judged(run_of(fault(5, 310, "loss 1%"), RESTART, silent(12), noticed)).conclusion == "inconclusive"
 
 
 def test_a_run_does_not_end_while_a_member_is_silent() -> None:

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from moot.lab.checks.judge import judge
 from moot.lab.history.history import History
-from moot.lab.history.records import Overload, Record
+from moot.lab.history.records import Ended, Overload, Record
 from moot.lab.runs.simulated import run
-from tests.support.runs import POLLED, covered, crash, fault, history, outcome, saw, symptoms, verdict
+from tests.support.runs import POLLED, covered, crash, fault, history, outcome, pause, saw, symptoms, verdict
 from tests.support.simulated import do, scenario_of
 
 FIVE = "abcde"
@@ -35,6 +35,20 @@ def test_a_minority_has_its_own_deadline_which_a_bound_can_only_extend() -> None
 def test_noise_that_comes_and_goes_does_not_start_the_time_again() -> None:
     noise = [record for at in range(20, 400, 100) for record in fault(at, at + 50, "loss 1%")]
     assert outcome(partitioned(noise, minority_at=300), "convergence", lenient=True) == "violated"
+
+
+def test_pauses_on_the_other_side_do_not_start_the_time_again() -> None:
+    pauses = [*pause(100, 102, "e"), *pause(200, 202, "e")]
+    assert outcome(partitioned(pauses, minority_at=300), "convergence") == "violated"
+
+
+def test_a_run_waits_for_the_deadline_only_until_its_timeout() -> None:
+    lasting = history(fault(10, 999, "partition a,b c,d,e")[0], all_see(20, "cde", "ab", "failed"), names=FIVE)
+    assert judge(scenario_of(), lasting, lambda _: ()).undecided == (("convergence", 160.0),)
+    lasting.records[-1] = Ended(100.0, is_cut_short=True)
+    result = judge(scenario_of(), lasting, lambda _: ())
+    assert result.as_expected
+    assert "a sees c as alive although it is unreachable" in result.open_end
 
 
 def test_a_list_that_needs_a_majority_may_stay_as_it_is() -> None:
@@ -81,6 +95,8 @@ def test_a_result_names_a_partition_that_no_view_has_shown() -> None:
     brief = history(fault(10, 30, "partition a,b c,d,e"), names=FIVE)
     assert judge(scenario_of(), brief, lambda _: ()).open_end.startswith("no view changed in response to `partition")
     assert judge(scenario_of(), partitioned(), lambda _: ()).open_end == ""
+    by_sender = history(fault(10, 30, "cut a>b,c"), all_see(20, "a", "bc", "failed"), all_see(31, "a", "bc", "alive"))
+    assert judge(scenario_of(), by_sender, lambda _: ()).open_end == ""
 
 
 def test_fast_probes_may_notice_a_brief_partition() -> None:
