@@ -42,7 +42,7 @@ def sent_requests(history: History) -> Iterator[Command]:
 
 
 def _was_prevented(request: op.Request, command: Command, world: World) -> bool:
-    """Whether a member was stopped during its request, or was cut off from all members that it should join."""
+    """Whether a member was stopped during its request, or could reach none of the members that it should join."""
     asked = request.by if isinstance(request, op.PoolRequest) else request.members
     began, ended = command.began, command.at
     for process in (process for name in asked for process in world.by_agent.get(name, ())):
@@ -50,8 +50,14 @@ def _was_prevented(request: op.Request, command: Command, world: World) -> bool:
             return True
     if not isinstance(request, op.Join):
         return False
+    targets = {name for name in request.targets if _could_answer(name, command, world)}
     links = Connectivity([*world.faults_at(began), *world.faults_at(ended)], world.by_agent, {}, any_block=True)
-    return any(links.cuts(name).either_way.issuperset(request.targets) for name in asked)
+    return any(targets - {name} <= links.cuts(name).either_way for name in asked)
+
+
+def _could_answer(member: str, command: Command, world: World) -> bool:
+    process = world.process_at(member, command.began)
+    return process is not None and process.covers(command.at) and not process.is_paused(command.at)
 
 
 def never_succeeded(requests: Iterable[Command]) -> list[FailedRequest]:
