@@ -55,7 +55,7 @@ from moot.lab.runs.dask import run_on_workers
 from moot.lab.runs.headlines import format_tally, headline_of, tally
 from moot.lab.runs.processes import RunOptions, check_on_agents, check_speed, executables_of, run_on_agents
 from moot.lab.runs.recipes import recipes_of
-from moot.lab.runs.requests import never_succeeded, sent_requests, unproven_passes
+from moot.lab.runs.requests import never_succeeded, sent_requests, unproven_passes, with_doubts
 from moot.lab.runs.resize import resized
 from moot.lab.runs.simulated import check_in_simulator, run_trial
 from moot.lab.runs.workers import workers
@@ -321,14 +321,15 @@ def _print_line(label: str, colour: str | None, detail: str) -> None:
 
 def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool) -> int:
     """Print the summary, write a report if a folder is given, and return the exit code."""
-    unproven = list(unproven_passes(finished))
-    code = exit_code(finished) or (2 if unproven else 0)
+    unproven = unproven_passes(finished)
+    finished = [with_doubts(result, unproven) for result in finished]
+    for reason in unproven.values():
+        echo(f"inconclusive: {reason}", err=as_json)
+    code = exit_code(finished)
     if as_json:
         print_json({"as_expected": code == 0, "counts": tally(finished), "runs": list(map(_run_json, finished))})
     elif len(finished) > 1:
         _print_summary(finished)
-    for name, failed in unproven:
-        echo(f"inconclusive: {name} may have passed only because `{failed.kind}` never succeeded", err=as_json)
     if folder is not None:
         echo(f"report: {write_report(finished, folder)}", err=True)
         if code == 1:

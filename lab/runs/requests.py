@@ -4,15 +4,18 @@ A lenient step may fail. So if force-leave is broken, a bug that needs a force-l
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from moot.common.text import count
 from moot.lab.checks.results import Conclusion, Result
+from moot.lab.checks.verdicts import unknown
 from moot.lab.history.history import History
 from moot.lab.history.records import Command
 from moot.lab.language import operations as op
-from moot.lab.language.scenario import Scenario, Step
+from moot.lab.language.scenario import Expect, Scenario, Step
 from moot.lab.world.connectivity import Connectivity
 from moot.lab.world.world import World
 
@@ -82,13 +85,23 @@ def is_all_lenient(scenario: Scenario) -> bool:
     return all(isinstance(step, Step) and step.lenient for step in scenario.steps)
 
 
-def unproven_passes(results: Iterable[Result]) -> Iterator[tuple[str, FailedRequest]]:
-    """The name of each all-lenient scenario that has passed although a request never succeeded, and that request."""
+def unproven_passes(results: Iterable[Result]) -> dict[str, str]:
+    """The all-lenient scenarios that have passed although a request never succeeded, by name, each with a reason."""
     repeats: dict[str, list[Result]] = defaultdict(list)
     for result in results:
         if is_all_lenient(result.scenario):
             repeats[result.scenario.name].append(result)
+    reasons = {}
     for name, runs in repeats.items():
-        if all(run.conclusion is Conclusion.PASSED for run in runs):
-            for failed in never_succeeded(request for run in runs for request in sent_requests(run.history)):
-                yield name, failed
+        failed = never_succeeded(request for run in runs for request in sent_requests(run.history))
+        if failed and all(run.conclusion is Conclusion.PASSED for run in runs):
+            kinds = " and ".join(f"`{request.kind}`" for request in failed)
+            reasons[name] = f"{name} may have passed only because {kinds} never succeeded"
+    return reasons
+
+
+def with_doubts(result: Result, unproven: Mapping[str, str]) -> Result:
+    """Make a run inconclusive if its scenario is among the `unproven_passes`."""
+    if reason := unproven.get(result.scenario.name):
+        return replace(result, verdicts=(*result.verdicts, (Expect(check="commands"), unknown(reason))))
+    return result

@@ -396,7 +396,7 @@ def test_a_command_names_and_runs_the_given_binary(command: str, monkeypatch: py
     assert started == {str(binary)}
 
 
-@pytest.mark.parametrize("command", ["run --sim --repeat=3", "explore --seeds=3"])
+@pytest.mark.parametrize("command", ["run --sim --repeat=3 --report=report", "explore --seeds=3"])
 def test_a_broken_request_is_not_a_fix(command: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(*_: object, **__: object) -> NoReturn:
         raise ClusterError("out of order")
@@ -406,6 +406,9 @@ def test_a_broken_request_is_not_a_fix(command: str, monkeypatch: pytest.MonkeyP
     lab_prints(0, *arguments)
     monkeypatch.setattr("moot.lab.session.simulator.SimulatedBackend.call", broken)
     assert re.search("`force-leave` never succeeded .*out of order", lab_prints(2, *arguments))
+    if "--report" in command:
+        assert Path("report/junit.xml").read_text().count("<error ") == 3
+        assert "0 passed" in Path("report/index.html").read_text()
 
 
 def test_a_search_says_when_its_time_was_too_short() -> None:
