@@ -134,7 +134,9 @@ ready = { run = "test -e done" }
 @pytest.mark.parametrize("before", ["true", "mount -n --bind /dev/null /proc/version"], ids=["plain", "like-docker"])
 def test_there_is_a_warning_exactly_where_members_get_the_wrong_proc(before: str, tmp_path: Path) -> None:
     (tmp_path / "recipe.toml").write_text(PROC_RECIPE)
-    errors = run_script(f"{before}; moot cluster run 1 --program recipe.toml -- true", tmp_path, user=0)
+    (tmp_path / "idle.toml").write_text('name = "idle"\nsettle = "0s"\ncluster.size = 1')
+    errors = run_script(f"{before}; moot lab run idle.toml --program recipe.toml || true", tmp_path, user=0)
+    assert "ready after" in errors
     assert ("forbids mounting /proc" in errors) == (tmp_path / "wrong").exists()
 
 
