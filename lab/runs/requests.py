@@ -54,12 +54,17 @@ def _was_prevented(request: op.Request, command: Command, world: World) -> bool:
     if not isinstance(request, op.Join):
         return False
     targets = {name for name in request.targets if _could_answer(name, command, world)}
-    links = Connectivity([*world.faults_at(began), *world.faults_at(ended)], world.by_agent, {}, any_block=True)
+    faults = [*world.faults_at(began), *world.faults_at(ended)]
+    # a join sends a whole member list, which a small MTU blocks
+    faults += [op.Cut(links=fault.links) for fault in faults if isinstance(fault, op.Mtu)]
+    links = Connectivity(faults, world.by_agent, {}, any_block=True)
     return any(targets - {name} <= links.cuts(name).either_way for name in asked)
 
 
-def _could_answer(member: str, command: Command, world: World) -> bool:
-    process = world.process_at(member, command.began)
+def _could_answer(target: str, command: Command, world: World) -> bool:
+    if target not in world.by_agent:  # an address, about which the lab knows nothing
+        return True
+    process = world.process_at(target, command.began)
     return process is not None and process.covers(command.at) and not process.is_paused(command.at)
 
 
