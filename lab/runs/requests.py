@@ -5,7 +5,8 @@ A lenient step may fail. So if force-leave is broken, a bug that needs a force-l
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from typing import NamedTuple
+from textwrap import shorten
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -18,6 +19,8 @@ from moot.lab.language import operations as op
 from moot.lab.language.scenario import Expect, Scenario, Step
 from moot.lab.world.connectivity import Connectivity
 from moot.lab.world.world import World
+
+ERROR_MAX: Final = 200
 
 
 class FailedRequest(NamedTuple):
@@ -73,7 +76,7 @@ def never_succeeded(requests: Iterable[Command]) -> list[FailedRequest]:
     for request in requests:
         errors[_kind_of(request.operation)].append(request.error)
     return [
-        FailedRequest(kind, len(texts), texts[0].partition("\n")[0]) for kind, texts in errors.items() if all(texts)
+        FailedRequest(kind, len(texts), shorten(texts[0], ERROR_MAX)) for kind, texts in errors.items() if all(texts)
     ]
 
 

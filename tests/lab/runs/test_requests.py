@@ -38,5 +38,10 @@ def test_requests_that_never_succeeded(records: list[Record], kinds: list[str]) 
     assert [failed.kind for failed in never_succeeded(sent_requests(history(records)))] == kinds
 
 
+def test_the_cause_of_an_error_is_shown_even_if_it_is_on_a_later_line() -> None:
+    (failed,) = never_succeeded([replace(JOIN, error="1 error occurred:\n\t* i/o timeout\n")])
+    assert failed.error == "1 error occurred: * i/o timeout"
+
+
 def test_a_program_may_refuse_the_lenient_requests_of_built_in_scenarios() -> None:
     assert not [name for name in library.names() if is_all_lenient(library.scenario(name))]
