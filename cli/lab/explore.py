@@ -215,7 +215,8 @@ def explore(
         try:
             follow(search, inf if seconds is None else seconds, file_of)
         finally:
-            _conclude(search, subject, file_of, known_findings, _few_cases_warning(search, setting), as_json=as_json)
+            warning = _few_cases_warning(search, setting, wanted=(seeds or inf) * max(1, len(scenarios)))
+            _conclude(search, subject, file_of, known_findings, warning, as_json=as_json)
     if any(is_new(finding.name) for finding in search.findings):
         return 1
     if search.broken_requests:
@@ -251,9 +252,9 @@ def _generated(target: cases.Target, seeds: Iterable[int]) -> Source:
     return lambda findings: next(trials, None)
 
 
-def _few_cases_warning(search: Search, setting: _Setting) -> str:
+def _few_cases_warning(search: Search, setting: _Setting, *, wanted: float) -> str:
     """Why a search has finished few cases in its time, and what would help. Empty if it has finished enough."""
-    if not search.is_out_of_time or search.categories.total() >= FEW_CASES:
+    if not search.is_out_of_time or search.categories.total() >= min(wanted, FEW_CASES):
         return ""
     reason, cures = "the time ran out", ["a longer --for"]
     if setting.programs:

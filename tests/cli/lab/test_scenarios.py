@@ -32,6 +32,7 @@ from moot.lab.runs.library import run_names
 from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulated import run, run_trial
 from moot.lab.runs.workers import workers
+from moot.lab.search.search import Search
 from tests.cli.commands import moot
 from tests.support.processes import MOOT, TIMEOUT, Child, Piped, is_running, ps, start, until
 
@@ -414,6 +415,15 @@ def test_a_broken_request_is_not_a_fix(command: str, monkeypatch: pytest.MonkeyP
 def test_a_search_says_when_its_time_was_too_short() -> None:
     assert "try a longer --for" in moot("lab", "explore", "--jobs=1", "--for=1ms").stdout
     assert "--for" not in lab_prints(0, "explore", "sound.toml", "--jobs=1", "--for=1h", "--seeds=1")
+
+
+def test_more_time_is_no_cure_once_all_seeds_have_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    def run_out_of_time(search: Search, *_: object) -> None:
+        list(search.run(60))
+        search.is_out_of_time = True  # as happens while a finding is shrunk
+
+    monkeypatch.setattr("moot.cli.lab.explore.follow", run_out_of_time)
+    assert "--for" not in lab_prints(0, "explore", "sound.toml", "--jobs=1", "--seeds=1")
 
 
 def test_an_exploration_with_inconclusive_runs_does_not_succeed() -> None:
