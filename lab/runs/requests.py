@@ -4,17 +4,23 @@ A lenient step may fail. So if force-leave is broken, a bug that needs a force-l
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
-from typing import NamedTuple
+from collections.abc import Iterable, Iterator, Mapping
+from textwrap import shorten
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
 
 from moot.common.text import count
 from moot.lab.checks.results import Conclusion, Result
+from moot.lab.checks.verdicts import unknown
 from moot.lab.history.history import History
 from moot.lab.history.records import Command
 from moot.lab.language import operations as op
-from moot.lab.language.scenario import Scenario, Step
+from moot.lab.language.scenario import Expect, Scenario, Step
 from moot.lab.world.connectivity import Connectivity
 from moot.lab.world.world import World
+
+ERROR_MAX: Final = 200
 
 
 class FailedRequest(NamedTuple):
@@ -42,7 +48,7 @@ def sent_requests(history: History) -> Iterator[Command]:
 
 
 def _was_prevented(request: op.Request, command: Command, world: World) -> bool:
-    """Whether a member was stopped during its request, or was cut off from all members that it should join."""
+    """Whether a member was stopped during its request, or could reach none of the members that it should join."""
     asked = request.by if isinstance(request, op.PoolRequest) else request.members
     began, ended = command.began, command.at
     for process in (process for name in asked for process in world.by_agent.get(name, ())):
@@ -50,8 +56,19 @@ def _was_prevented(request: op.Request, command: Command, world: World) -> bool:
             return True
     if not isinstance(request, op.Join):
         return False
-    links = Connectivity([*world.faults_at(began), *world.faults_at(ended)], world.by_agent, {}, any_block=True)
-    return any(links.cuts(name).either_way.issuperset(request.targets) for name in asked)
+    targets = {name for name in request.targets if _could_answer(name, command, world)}
+    faults = [*world.faults_at(began), *world.faults_at(ended)]
+    # a join sends a whole member list, which a small MTU blocks
+    faults += [op.Cut(links=fault.links) for fault in faults if isinstance(fault, op.Mtu)]
+    links = Connectivity(faults, world.by_agent, {}, any_block=True)
+    return any(targets - {name} <= links.cuts(name).either_way for name in asked)
+
+
+def _could_answer(target: str, command: Command, world: World) -> bool:
+    if target not in world.by_agent:  # an address, about which the lab knows nothing
+        return True
+    process = world.process_at(target, command.began)
+    return process is not None and process.covers(command.at) and not process.is_paused(command.at)
 
 
 def never_succeeded(requests: Iterable[Command]) -> list[FailedRequest]:
@@ -59,7 +76,7 @@ def never_succeeded(requests: Iterable[Command]) -> list[FailedRequest]:
     for request in requests:
         errors[_kind_of(request.operation)].append(request.error)
     return [
-        FailedRequest(kind, len(texts), texts[0].partition("\n")[0]) for kind, texts in errors.items() if all(texts)
+        FailedRequest(kind, len(texts), shorten(texts[0], ERROR_MAX)) for kind, texts in errors.items() if all(texts)
     ]
 
 
@@ -76,13 +93,23 @@ def is_all_lenient(scenario: Scenario) -> bool:
     return all(isinstance(step, Step) and step.lenient for step in scenario.steps)
 
 
-def unproven_passes(results: Iterable[Result]) -> Iterator[tuple[str, FailedRequest]]:
-    """The name of each all-lenient scenario that has passed although a request never succeeded, and that request."""
+def unproven_passes(results: Iterable[Result]) -> dict[str, str]:
+    """The all-lenient scenarios that have passed although a request never succeeded, by name, each with a reason."""
     repeats: dict[str, list[Result]] = defaultdict(list)
     for result in results:
         if is_all_lenient(result.scenario):
             repeats[result.scenario.name].append(result)
+    reasons = {}
     for name, runs in repeats.items():
-        if all(run.conclusion is Conclusion.PASSED for run in runs):
-            for failed in never_succeeded(request for run in runs for request in sent_requests(run.history)):
-                yield name, failed
+        failed = never_succeeded(request for run in runs for request in sent_requests(run.history))
+        if failed and all(run.conclusion is Conclusion.PASSED for run in runs):
+            kinds = " and ".join(f"`{request.kind}`" for request in failed)
+            reasons[name] = f"{name} may have passed only because {kinds} never succeeded"
+    return reasons
+
+
+def with_doubts(result: Result, unproven: Mapping[str, str]) -> Result:
+    """Make a run inconclusive if its scenario is among the `unproven_passes`."""
+    if reason := unproven.get(result.scenario.name):
+        return replace(result, verdicts=(*result.verdicts, (Expect(check="commands"), unknown(reason))))
+    return result

@@ -23,12 +23,24 @@ WRITE = replace(JOIN, operation=Custom("write", by=("a",)))
         pytest.param([JOIN, crash(18, "a")], [], id="killed meanwhile"),
         pytest.param([JOIN, crash(21, "a")], ["join"], id="killed later"),
         pytest.param([JOIN, *pause(18, 30, "a")], [], id="paused meanwhile"),
+        pytest.param([JOIN, crash(10, "b")], [], id="the target is dead"),
+        pytest.param([JOIN, crash(21, "b")], ["join"], id="the target is killed later"),
+        pytest.param([JOIN, *pause(10, 30, "b")], [], id="the target is paused"),
+        pytest.param([JOIN, *pause(10, 12, "b")], ["join"], id="the target was paused earlier"),
+        pytest.param([replace(JOIN, operation=Join(("a",), ("host:1",)))], ["join"], id="the target is an address"),
+        pytest.param([JOIN, *fault(10, 30, "mtu 250")], [], id="small MTU"),
+        pytest.param([JOIN, *fault(10, 30, "mtu 250 c")], ["join"], id="another member has a small MTU"),
         pytest.param([JOIN, *fault(10, 18, "partition b")], [], id="cut off"),
         pytest.param([JOIN, *fault(10, 30, "partition c")], ["join"], id="another member is cut off"),
     ],
 )
 def test_requests_that_never_succeeded(records: list[Record], kinds: list[str]) -> None:
     assert [failed.kind for failed in never_succeeded(sent_requests(history(records)))] == kinds
+
+
+def test_the_cause_of_an_error_is_shown_even_if_it_is_on_a_later_line() -> None:
+    (failed,) = never_succeeded([replace(JOIN, error="1 error occurred:\n\t* i/o timeout\n")])
+    assert failed.error == "1 error occurred: * i/o timeout"
 
 
 def test_a_program_may_refuse_the_lenient_requests_of_built_in_scenarios() -> None:
