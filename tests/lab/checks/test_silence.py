@@ -48,7 +48,7 @@ def test_silence_is_judged_by_its_length(until: float, conclusion: str) -> None:
     assert judged(run_of(silent(10, until))).conclusion == conclusion
 
 
-EXCUSES = {
+EXCUSES: dict[str, list[Record]] = {
     "noise": fault(10, 70, "loss 20%"),
     "a pause": pause(10, 70, "c"),
     "a leave": [life(10, "c", "leaving"), life(70, "c", "stayed")],
