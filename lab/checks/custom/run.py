@@ -24,6 +24,7 @@ from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, too_earl
 from moot.lab.history.coverage import Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import FaultBegan, FaultEnded, Introduced, Life, Listing, Seen, Value
+from moot.lab.language.amounts import Duration, Seconds
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.views import Views
 from moot.lab.world.processes import Process
@@ -179,13 +180,14 @@ class Run:
             was_true = is_true
         return spans
 
-    def never(self, problem: Callable[[State], str | None], *, longer_than: float = 0.0) -> Verdict:
-        """Judge that a problem never lasts longer than `longer_than` seconds.
+    def never(self, problem: Callable[[State], str | None], *, longer_than: Duration = 0.0) -> Verdict:
+        """Judge that a problem never lasts longer than `longer_than`, which is in seconds or text such as `"2s"`.
 
         `problem(state)` describes what is wrong with a state, or returns None. The verdict is unknown if polling
         is too coarse to decide, or if the run ends during a problem that has not yet lasted too long. It is also
         unknown if the problem could have hidden while a running member's value or view was unreadable.
         """
+        longer_than = Seconds(longer_than)
         if not self.members:
             return unknown("no member was started")
         spans = self.spans(problem)

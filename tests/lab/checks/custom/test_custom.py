@@ -40,6 +40,12 @@ def test_a_problem_is_measured_across_states_and_to_within_the_polling_interval(
     assert bool(verdict) == (expected == "holds")
 
 
+@pytest.mark.parametrize(("allowed", "expected"), [("5s", "holds"), ("500ms", "violated")])
+def test_the_time_that_a_problem_may_last_can_be_text(allowed: str, expected: str) -> None:
+    run = Run(history(fault(10, 13, "cut c")))
+    assert run.never(lambda state: "a fault" if state.faults else None, longer_than=allowed).outcome == expected
+
+
 def test_a_problem_at_the_end_asks_for_more_time() -> None:
     assert one_leader(Run(two_leaders(50, end=12)), overlap=5).decided_at == 15.5
     assert one_leader(two_leaders(50, end=20), overlap=5).summary == "a and b lead, for 10s"
