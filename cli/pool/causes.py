@@ -28,7 +28,6 @@ NETWORK_SITUATIONS = frozenset(
         Situation.CUT,
         Situation.SILENT,
         Situation.UDP,
-        Situation.ADDRESS,
         Situation.REFUTING,
         Situation.ACCUSING,
     }

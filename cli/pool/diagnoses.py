@@ -230,7 +230,7 @@ def _wrong_addresses(facts: Facts) -> Iterator[Problem]:
     for name, host in hosts.items():
         if host in ("0.0.0.0", "::") or (name in local and len(local) < len(hosts)):
             yield Problem(Situation.ADDRESS, [name], f"its address is {host}")
-        elif name in heard and name in facts.view:
+        elif name in heard and name in facts.view and name not in facts.processes:  # the lab chose their addresses
             contacts = [facts.view[name].udp, facts.view[name].tcp]
             if all(contact.state == "silent" and not contact.answered for contact in contacts):
                 yield Problem(Situation.ADDRESS, [name], f"it sends messages, but has never answered at {host}")

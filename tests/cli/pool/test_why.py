@@ -119,6 +119,10 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         facts([event("flapped", "c")], c="failed", view=view("c", NO_ANSWER, NO_ANSWER)),
         [("address", "c", "")],
     ),
+    "an address that a local cluster has chosen": (
+        facts([event("flapped", "c")], c="failed", view=view("c", NO_ANSWER, NO_ANSWER), processes=processes()),
+        [("cut", "c", "moot join 10.0.0.3:4648")],
+    ),
     "an address of the machine itself": (facts(hosts={**HOSTS, "b": "127.0.0.1"}), [("address", "b", "")]),
     "two agents with one id": (facts(ids="1223"), [("id", "b c", "")]),
     "two agents with one name": (
