@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import string
 import tempfile
 from collections.abc import Iterator
 from typing import Final
@@ -17,7 +16,7 @@ from moot.lab.page.logs import CUT
 from moot.lab.processes.secrets import SHORT, Secrets, hide_values, is_plain, settings_in
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.model import Recipe, word_groups
-from moot.lab.programs.recipe.variables import fill, names_in
+from moot.lab.programs.recipe.variables import fill, names_in, possible_secrets
 from moot.lab.runs.recipes import recipes_of
 
 _LIKE_A_KEY: Final = re.compile(
@@ -113,10 +112,10 @@ def _secrets_of(recipe: Recipe) -> Iterator[str]:
     environment = {name: _with_gaps(text) for name, text in recipe.environment.items()}
     named = Secrets(list(map(_with_gaps, words)), environment).values
     yield from (value for value in named if _GAP not in value)
-    for value in named.union(environment.values()):
+    for value in named:
         parts = map(str.strip, value.replace(_GAP, "\n").splitlines())
-        padding = string.punctuation if _GAP in value and value not in named else ""  # as in `https://$host`
-        yield from (part for part in parts if len(part.strip(padding)) > SHORT)
+        yield from (part for part in parts if len(part) > SHORT)
+    yield from possible_secrets(recipe)
 
 
 def _with_gaps(text: str) -> str:

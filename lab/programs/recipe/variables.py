@@ -5,12 +5,13 @@ import math
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from string import Template
+from string import Template, punctuation
 from typing import Final, TypeAlias
 
 from moot.lab.cluster.status import AclTokens, ClusterAgent
 from moot.lab.language.selectors import original_of
 from moot.lab.language.spec import AgentSpec, ClusterSpec
+from moot.lab.processes.secrets import SHORT
 from moot.lab.programs.recipe.model import Recipe, Words, word_groups
 
 Variables: TypeAlias = Mapping[str, str | list[str]]
@@ -43,6 +44,15 @@ def names_in(text: str) -> list[str]:
 def fill(text: str, variables: Variables) -> str:
     """Fill in a text that has no repeating variable. A `$` that no name follows stays as it is."""
     return Template(text).safe_substitute(variables)
+
+
+def possible_secrets(recipe: Recipe) -> Iterator[str]:
+    """The longer constants in a recipe's environment, also between variables. Any of them may be a secret."""
+    for text in recipe.environment.values():
+        names = names_in(text)
+        parts = map(str.strip, fill(text, dict.fromkeys(names, "\n")).splitlines())
+        padding = punctuation if names else ""  # as in `https://$host`
+        yield from (part for part in parts if len(part.strip(padding)) > SHORT)
 
 
 def fill_words(words: Words, variables: Variables) -> list[str]:

@@ -512,11 +512,12 @@ def test_a_member_that_dies_at_once_is_not_reported_as_added(tmp_path: Path) -> 
 def test_the_history_has_the_environment_and_the_log_has_no_colours(tmp_path: Path) -> None:
     recipe = r"""
         command = ["sh", "-c", "cat greeting; exec sleep 600"]
-        environment = { NODE = "$name", API_TOKEN = "hush-$number", LICENCE = "a-constant" }
+        environment = { NODE = "$name", API_TOKEN = "hush-$number", LICENCE = "a-con$$tant", URL = "hush-hush/$name" }
         files.greeting = "\u001b[32mINFO\u001b[0m started\n"
     """
     with cluster_of(tmp_path, recipe) as cluster:
-        assert cluster.history().of(Life)[0].command.startswith("NODE=moot-1 API_TOKEN='***' LICENCE='***' ")
+        command = cluster.history().of(Life)[0].command
+        assert command.startswith("NODE=moot-1 API_TOKEN='***' LICENCE='***' URL='***moot-1' ")
         cluster.until(lambda _: "INFO started" in cluster.log(1))
 
 
