@@ -19,7 +19,7 @@ from moot.lab.history.records import FaultBegan, FaultEnded, Life, LifeEvent, Re
 from moot.lab.language.operations import Partition
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.views import Status, Views, alive_in, groups
-from moot.lab.runs.processes import RunOptions, run_on_agents
+from moot.lab.runs.real import RunOptions, run_on_agents
 from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulated import run
 from moot.lab.world.world import World

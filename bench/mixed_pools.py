@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from moot.lab.checks.results import Result, Trial
 from moot.lab.language.scenario import Scenario
 from moot.lab.runs import scenario_file
-from moot.lab.runs.processes import RunOptions, run_on_agents
+from moot.lab.runs.real import RunOptions, run_on_agents
 from moot.lab.search.cases import examine, generate
 from moot.lab.search.failures import failures_of
 

@@ -13,7 +13,7 @@ from moot.lab.checks.judge import judge
 from moot.lab.cluster.client import Cluster
 from moot.lab.report.report import write_report
 from moot.lab.runs import library
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from tests.lab.page.pages import shows, until
 from tests.support.agents import do, run_cluster
 from tests.support.chromium import Chromium, chromium
@@ -65,7 +65,7 @@ async def live_pictures(browser: Chromium) -> None:
 
 
 async def report_picture(browser: Chromium) -> None:
-    result = judge(library.scenario("servers-return"), library.history_of(CONSUL_RUN), promised_by_recipes)
+    result = judge(library.scenario("servers-return"), library.history_of(CONSUL_RUN), checks_of_recipes)
     with tempfile.TemporaryDirectory() as folder:
         await browser.open(write_report([result], Path(folder)).as_uri())
         await shows(browser, "#cell", "✗")

@@ -17,7 +17,7 @@ from moot.lab.testing.watchers import WATCHERS, WatchedCluster
 
 if TYPE_CHECKING:
     from moot.lab.testing.asynchronous import LocalCluster
-    from moot.lab.testing.processes import BlockingCluster
+    from moot.lab.testing.real import BlockingCluster
     from moot.lab.testing.simulated import SimulatedCluster
     from moot.lab.testing.snapshot import Snapshot
 
@@ -93,7 +93,7 @@ def _moot_failed_runs(request: pytest.FixtureRequest) -> Iterator[None]:
 def moot_cluster(request: pytest.FixtureRequest) -> "Iterator[BlockingCluster]":
     """A `moot.testing.BlockingCluster` whose agents have all seen each other."""
     from moot.lab.testing.options import with_paths_from
-    from moot.lab.testing.processes import BlockingCluster
+    from moot.lab.testing.real import BlockingCluster
 
     marker = request.node.get_closest_marker("moot", pytest.mark.moot.mark)
     with BlockingCluster(*marker.args, **with_paths_from(request.path.parent, marker.kwargs)) as cluster:

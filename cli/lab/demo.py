@@ -14,9 +14,9 @@ from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.discovery import Purpose
 from moot.lab.cluster.status import ClusterAgent
-from moot.lab.language.abilities import abilities_of
 from moot.lab.language.errors import ClusterError
 from moot.lab.language.operations import Add, Kill
+from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.programs.description import local_spec
 
 AGENTS = 5
@@ -98,7 +98,7 @@ def _wait_until(goal: str, check: Callable[[], bool]) -> None:
 def _members(agent: ClusterAgent) -> dict[str, str]:
     """The status of each member in an agent's view. The result is empty if the agent does not respond."""
     try:
-        if abilities_of(agent.program).has_serf_rpc:
+        if kind_of_program(agent.program).has_serf_rpc:
             with RpcClient(agent.rpc, timeout=TIMEOUT) as client:
                 return {member.name: member.status for member in client.members()}
         return {member["Name"]: member["Status"] for member in ApiClient(agent.url).members()["Members"]}

@@ -36,13 +36,13 @@ from moot.common import text
 from moot.common.errors import ConfigError
 from moot.lab.checks.results import Trial
 from moot.lab.history.symptoms import TEMPORARILY
-from moot.lab.language.abilities import abilities_of
+from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.scenario import Scenario
 from moot.lab.programs.catalog import look_up
 from moot.lab.programs.known_findings import KnownFindings, parse_known_findings
 from moot.lab.runs import library
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.processes import check_speed, executables_of
+from moot.lab.runs.real import check_speed, executables_of
 from moot.lab.runs.workers import workers
 from moot.lab.search import cases, runners
 from moot.lab.search.categories import Category, format_categories
@@ -267,7 +267,7 @@ def _few_cases_warning(search: Search, setting: _Setting, *, wanted: float) -> s
         else:
             reason += f", and this machine had room for at most {at_once}"
             cures.append(f"--jobs {2 * search.most_running}")
-        if setting.speed == 1 and not any(abilities_of(program).is_native for program in setting.programs):
+        if setting.speed == 1 and not any(kind_of_program(program).is_native for program in setting.programs):
             cures.insert(0, "--speed 5")
     return f"too few cases to rely on: {reason}; try {' or '.join(cures)}"
 

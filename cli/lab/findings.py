@@ -27,7 +27,7 @@ from moot.lab.search.categories import Category
 from moot.lab.search.findings import Example, Finding
 from moot.lab.search.search import Search
 from moot.lab.search.shrink import Size
-from moot.lab.search.stories import story_of, title_of
+from moot.lab.search.timeline import timeline_of, title_of
 
 SUGGESTED_REPEATS: Final = 10
 ERASE_LINE: Final = "\r\x1b[K"
@@ -197,7 +197,7 @@ def print_finding(
         return
     title = click.style(text.printable(title_of(finding.example)), bold=True)
     click.echo(f"\n{title}    {'; '.join([*remarks, rate])}")
-    story = story_of(finding.example)
+    story = timeline_of(finding.example)
     width = max((len(line.operation) for line in story), default=0)
     for line in story:
         echo(f"  {line.at:4.0f} s  {line.operation:{width}}    {line.effect}".rstrip())
@@ -216,7 +216,7 @@ def finding_json(finding: Finding, file: Path, report: Path) -> dict[str, object
         "failed_repeats": case.failed_repeats,
         "size": Size.of(case.scenario)._asdict(),
         "speed": finding.example.result.history.speed,
-        "story": [line._asdict() for line in story_of(finding.example)],
+        "story": [line._asdict() for line in timeline_of(finding.example)],
         "scenario": str(file),
         "report": str(report),
         "command": command_for(finding, file),

@@ -12,7 +12,7 @@ from moot.common.system import usable_cores
 from moot.lab.language.scenario import Scenario
 from moot.lab.programs.builds import Executable
 from moot.lab.runs import library
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 
 
 def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
@@ -58,7 +58,7 @@ def valid_scenario(name: str) -> Scenario:
     """Load a scenario with its own checkers and its recipes, so that mistakes show early. Raises ConfigError."""
     note_hidden_file(name)
     scenario = library.scenario(name, import_checkers=True)
-    promised_by_recipes(scenario, import_checkers=True)
+    checks_of_recipes(scenario, import_checkers=True)
     library.check_value_names(scenario)
     for warning in scenario.cluster.warnings():
         echo(f"warning: {warning}", err=True)

@@ -53,7 +53,7 @@ from moot.lab.runs import library
 from moot.lab.runs.applicability import skip_reasons
 from moot.lab.runs.dask import run_on_workers
 from moot.lab.runs.headlines import format_tally, headline_of, tally
-from moot.lab.runs.processes import RunOptions, check_on_agents, check_speed, executables_of, run_on_agents
+from moot.lab.runs.real import RunOptions, check_on_agents, check_speed, executables_of, run_on_agents
 from moot.lab.runs.recipes import recipes_of
 from moot.lab.runs.requests import never_succeeded, sent_requests, unproven_passes, with_doubts
 from moot.lab.runs.resize import resized

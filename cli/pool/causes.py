@@ -15,7 +15,7 @@ from moot.lab.interpreter.backend import ProcessState
 from moot.lab.language import operations as op
 from moot.lab.language.selectors import original_of
 from moot.lab.language.syntax import format_operation
-from moot.lab.world.present import EndedFault
+from moot.lab.world.current_state import EndedFault
 
 NETWORK_SITUATIONS = frozenset(
     {

@@ -18,7 +18,7 @@ from moot.http.client.nomad import Member
 from moot.lab.cluster.client import Cluster, find
 from moot.lab.cluster.discovery import selected_cluster
 from moot.lab.cluster.status import ClusterAgent, ClusterStatus
-from moot.lab.language.abilities import abilities_of
+from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.selectors import parse_selector
 
 
@@ -38,7 +38,7 @@ class LocalAgent(NamedTuple):
     @property
     def has_serf_rpc(self) -> bool:
         """Whether `serf_members` can ask it."""
-        return abilities_of(self.agent.program).has_serf_rpc
+        return kind_of_program(self.agent.program).has_serf_rpc
 
     def select(self, text: str) -> list[ClusterAgent]:
         """The cluster's agents that an argument selects. Raises ConfigError for a number that is out of range."""

@@ -20,7 +20,7 @@ from moot.common.text import address_of, tag_text
 from moot.http.client.inspection import MemberList, member_list
 from moot.http.client.nomad import Member
 from moot.lab.cluster.access import programs_in
-from moot.lab.language.abilities import abilities_of
+from moot.lab.language.program_kinds import kind_of_program
 
 NOMAD_COLUMNS = {"Build": "build", "Datacenter": "dc", "Region": "region"}
 CONSUL_COLUMNS = {"Role": "role", "Build": "build", "Datacenter": "dc"}
@@ -97,7 +97,7 @@ def _cell(member: Member, tag: str) -> str:
 def _ask(address: str | None, *, needs_tags: bool) -> tuple[MemberList, str]:
     """An agent's members, and its address. Raises ClickException or ConfigError."""
     programs = [program for cluster in clusters_for(find_target(address)) for program in programs_in(cluster)]
-    if not all(abilities_of(program).is_native for program in programs):
+    if not all(kind_of_program(program).is_native for program in programs):
         from moot.cli.pool.local import local_agent  # imported on demand, because it loads msgspec
 
         if local := local_agent(address):

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final, Self, TypeAlias, dataclass_transform, 
 from msgspec import Meta
 
 from moot.common.text import count
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import (
     BRIEF_GAP,
     all_in_gaps,
@@ -18,10 +19,9 @@ from moot.lab.checks.gaps import (
     explained,
     unreadable_list,
 )
-from moot.lab.checks.promises import Slowdown, TimeLimit
-from moot.lab.checks.review import Review
+from moot.lab.checks.properties import Slowdown, TimeLimit
 from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, end_not_judged, took
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.language.amounts import Seconds
 from moot.lab.language.scenario import TIME_DIGITS
 from moot.lab.language.toml import TomlValue
@@ -61,59 +61,59 @@ class Checker:
         """The observables that an agent must supply in order to be one of the `observers` that `judge` gets."""
         return []
 
-    def judge(self, review: Review) -> Verdict:
+    def judge(self, context: CheckContext) -> Verdict:
         """Judge a run as if every change had been recorded at once. May raise NotApplicable."""
         raise NotImplementedError
 
-    def verdict(self, review: Review) -> Verdict:
+    def verdict(self, context: CheckContext) -> Verdict:
         """Judge a run by the agents that supply what this checker needs, and allow for the lab's own limits.
 
         A violation that polling, a stall or lost packets could explain is unknown. So is a success while a member
         list was unreadable without an excuse.
         """
         try:
-            observed = review.observed_by(self.needs())
+            observed = context.observed_by(self.needs())
             verdict = self.judge(observed)
         except NotApplicable as reason:
             return reason.verdict
         if verdict.outcome is Outcome.VIOLATED:
             verdict = self._beyond_doubt(observed, verdict)
         if Observable.MEMBERS in self.needs():
-            if verdict and review.is_lenient and review.epochs.last.noise:
+            if verdict and context.is_lenient and context.epochs.last.noise:
                 verdict = end_not_judged(
                     "the end of the run could not be judged, because the network was still noisy"
                 )
             verdict = doubted(verdict, unreadable_list(observed)).noting(describe_list_gaps(observed))
-        unobserved = set(review.observers).difference(observed.observers)
-        if ignored := sum(not review.world.coverage[agent].sends_heartbeats for agent in unobserved):
+        unobserved = set(context.observers).difference(observed.observers)
+        if ignored := sum(not context.world.coverage[agent].sends_heartbeats for agent in unobserved):
             needs = " and ".join(need.noun for need in self.needs())
             verdict = verdict.noting(f"not judged: {count(ignored, 'member')} whose {needs} the lab cannot observe")
         if verdict.outcome is Outcome.HOLDS:
-            verdict = verdict.noting(describe_overloads(review.serious_overloads))
+            verdict = verdict.noting(describe_overloads(context.serious_overloads))
         return verdict
 
-    def _beyond_doubt(self, review: Review, violation: Verdict) -> Verdict:
+    def _beyond_doubt(self, context: CheckContext, violation: Verdict) -> Verdict:
         """Judge a run again in the program's favour, and return the violation only if it remains."""
-        if review.overloads:
-            review = review.doubting_lab()
-            excused = self.judge(review)
+        if context.overloads:
+            context = context.with_overloads_excused()
+            excused = self.judge(context)
             if excused.outcome is not Outcome.VIOLATED:
-                return explained(violation, describe_overloads(review.overloads), excused.decided_at)
+                return explained(violation, describe_overloads(context.overloads), excused.decided_at)
             violation = excused
         delays = {}
-        serious = review.serious_overloads
-        if stalls := [each for each in review.overloads if each not in serious]:
+        serious = context.serious_overloads
+        if stalls := [each for each in context.overloads if each not in serious]:
             delays[describe_overloads(stalls)] = sum(stall.seconds for stall in stalls)
-        if review.polling and not _POLLED.isdisjoint(self.needs()):
-            delays[f"the lab polls only every {took(review.polling)}"] = review.polling
-            if all_in_gaps(review, violation.evidence):
+        if context.polling and not _POLLED.isdisjoint(self.needs()):
+            delays[f"the lab polls only every {took(context.polling)}"] = context.polling
+            if all_in_gaps(context, violation.evidence):
                 delays["a poll timed out"] = 2 * BRIEF_GAP
         limits = {name: seconds for name, seconds in self.durations().items() if name in _LIMITS}
         if not delays or not limits:
             return violation
         cause = max(delays, key=delays.__getitem__)
         slack = sum(delays.values())
-        lenient = self._with_durations({name: seconds + slack for name, seconds in limits.items()}).judge(review)
+        lenient = self._with_durations({name: seconds + slack for name, seconds in limits.items()}).judge(context)
         return violation if lenient.outcome is Outcome.VIOLATED else explained(violation, cause, lenient.decided_at)
 
     def at_pace(self, pace: float) -> Self:

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from moot.common.text import count
-from moot.lab.checks.review import Review
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.silence import SILENCE_MAX, failed_polls, silences
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, too_early, took, unknown
 from moot.lab.history.records import Overload, Value
@@ -54,19 +54,19 @@ def describe_overloads(overloads: Sequence[Overload]) -> str:
     return str(worst) if len(overloads) == 1 else f"{worst}, the worst of {len(overloads)} overloads"
 
 
-def describe_outsiders(review: Review) -> str:
+def describe_outsiders(context: CheckContext) -> str:
     """A remark about the real members that the lab cannot observe, or an empty string if there are none."""
-    outsiders = review.world.outsiders
+    outsiders = context.world.outsiders
     return f"not judged: {count(len(outsiders), 'member')} that the cluster did not start" if outsiders else ""
 
 
-def all_in_gaps(review: Review, evidence: Sequence[Evidence]) -> bool:
+def all_in_gaps(context: CheckContext, evidence: Sequence[Evidence]) -> bool:
     """Whether the observer of each piece of evidence can have had an outdated list or value at that time."""
 
     def is_in_gap(piece: Evidence) -> bool:
-        processes = review.world.by_agent.get(piece.symptom.observer, ()) if piece.symptom else ()
-        gaps = [gap for process in processes for gap in list_gaps(review, process, longer_than=-inf)]
-        gaps += [gap for each in processes for name in each.values for gap in value_gaps(review, each, name, -inf)]
+        processes = context.world.by_agent.get(piece.symptom.observer, ()) if piece.symptom else ()
+        gaps = [gap for process in processes for gap in list_gaps(context, process, longer_than=-inf)]
+        gaps += [gap for each in processes for name in each.values for gap in value_gaps(context, each, name, -inf)]
         # a gap is recorded only once its first poll has timed out
         return any(gap.overlaps(piece.at, piece.at + BRIEF_GAP) for gap in gaps)
 
@@ -76,20 +76,20 @@ def all_in_gaps(review: Review, evidence: Sequence[Evidence]) -> bool:
 # member lists
 
 
-def list_gaps(review: Review, process: Process, longer_than: float = BRIEF_GAP) -> list[Span]:
+def list_gaps(context: CheckContext, process: Process, longer_than: float = BRIEF_GAP) -> list[Span]:
     """The intervals in which a running process's member list was unreadable for too long."""
     readings = [_Reading(listing.at, listing.is_readable) for listing in process.listings]
     if readings and readings[0].at < process.first_answer_at:  # its first poll has failed, so it had no view before
         readings.insert(0, _Reading(process.began, is_readable=False))
-    return [gap for gap in _gaps(review, process, readings) if gap.seconds > longer_than + review.polling]
+    return [gap for gap in _gaps(context, process, readings) if gap.seconds > longer_than + context.polling]
 
 
-def describe_list_gaps(review: Review) -> str:
+def describe_list_gaps(context: CheckContext) -> str:
     """A remark about the gaps in member lists after their first answers, or an empty string if there are none."""
     seconds = [
         gap.seconds
-        for process in review.processes
-        for gap in list_gaps(review, process, longer_than=-inf)
+        for process in context.processes
+        for gap in list_gaps(context, process, longer_than=-inf)
         if gap.began > process.first_answer_at
     ]
     if not seconds:
@@ -97,68 +97,68 @@ def describe_list_gaps(review: Review) -> str:
     return f"a member list was unreadable {count(len(seconds), 'time')}, for {took(sum(seconds))} in all"
 
 
-def unreadable_list(review: Review) -> Verdict | None:
+def unreadable_list(context: CheckContext) -> Verdict | None:
     """An unknown verdict if an observer's member list was unreadable without an excuse, and otherwise None."""
-    doubts = [doubt for process in review.processes for doubt in _doubts_about_list(review, process)]
+    doubts = [doubt for process in context.processes for doubt in _doubts_about_list(context, process)]
     return min(doubts, key=lambda doubt: doubt.decided_at is not None, default=None)  # prefer one that is final
 
 
-def _doubts_about_list(review: Review, process: Process) -> Iterator[Verdict]:
-    yield from _useless_answers(review, process)
+def _doubts_about_list(context: CheckContext, process: Process) -> Iterator[Verdict]:
+    yield from _useless_answers(context, process)
     if process.first_answer_at == inf:
-        yield from _no_answer(review, process)
+        yield from _no_answer(context, process)
         return
-    for span, poll, last_answer_at, follows_excuse in silences(review, process):
+    for span, poll, last_answer_at, follows_excuse in silences(context, process):
         doubt = _unknown(f"the member list of {process.agent}", span, poll.error)
         if last_answer_at is None:
-            if span.seconds > _start_time(review):
+            if span.seconds > _start_time(context):
                 yield doubt
         elif follows_excuse:
-            if span.ended == review.world.end:
-                yield replace(doubt, decided_at=span.began + SILENCE_MAX * review.world.pace)
-        elif span.seconds > BRIEF_GAP + review.polling:
+            if span.ended == context.world.end:
+                yield replace(doubt, decided_at=span.began + SILENCE_MAX * context.world.pace)
+        elif span.seconds > BRIEF_GAP + context.polling:
             yield doubt
 
 
-def _useless_answers(review: Review, process: Process) -> Iterator[Verdict]:
+def _useless_answers(context: CheckContext, process: Process) -> Iterator[Verdict]:
     """Nothing excuses a refused token, or output that does not fit the recipe."""
     useless = list(failed_polls(process, is_silence=False))
-    for gap in list_gaps(review, process):
+    for gap in list_gaps(context, process):
         inside = [(span, polls[0]) for span, polls in useless if span.overlaps(*gap)]
         seconds = sum(min(span.ended, gap.ended) - max(span.began, gap.began) for span, _ in inside)
-        if seconds > BRIEF_GAP + review.polling:
+        if seconds > BRIEF_GAP + context.polling:
             yield _unknown(f"the member list of {process.agent}", gap, inside[0][1].error)
 
 
-def _no_answer(review: Review, process: Process) -> Iterator[Verdict]:
+def _no_answer(context: CheckContext, process: Process) -> Iterator[Verdict]:
     """A process that has never answered is in doubt, unless it was stopped while it could still be starting."""
-    for gap in list_gaps(review, process, longer_than=-inf):
+    for gap in list_gaps(context, process, longer_than=-inf):
         error = process.listings[-1].error.partition("\n")[0]
         summary = f"{process.agent} has not answered since its start at {process.began:.1f}s: {error}"
-        unexcused = [silence.span for silence in silences(review, process)]
-        if gap.ended == review.world.end:
-            yield too_early(summary, max([gap, *unexcused]).began + _start_time(review))
-        elif gap.seconds > _start_time(review) or any(span.lasts(BRIEF_GAP + review.polling) for span in unexcused):
+        unexcused = [silence.span for silence in silences(context, process)]
+        if gap.ended == context.world.end:
+            yield too_early(summary, max([gap, *unexcused]).began + _start_time(context))
+        elif gap.seconds > _start_time(context) or any(span.lasts(BRIEF_GAP + context.polling) for span in unexcused):
             yield unknown(summary)
 
 
-def _start_time(review: Review) -> float:
-    return START_ALLOWANCE * review.history.speed * max(1.0, review.world.pace)
+def _start_time(context: CheckContext) -> float:
+    return START_ALLOWANCE * context.history.speed * max(1.0, context.world.pace)
 
 
 # values
 
 
-def reporters(review: Review, name: str) -> list[Process]:
+def reporters(context: CheckContext, name: str) -> list[Process]:
     """The processes of the observers whose programs have a value with this name."""
-    names = review.world.value_names
-    return [process for process in review.processes if name in names.get(process.start.coverage.program, ())]
+    names = context.world.value_names
+    return [process for process in context.processes if name in names.get(process.start.coverage.program, ())]
 
 
-def value_gaps(review: Review, process: Process, name: str, longer_than: float = BRIEF_GAP) -> list[Span]:
+def value_gaps(context: CheckContext, process: Process, name: str, longer_than: float = BRIEF_GAP) -> list[Span]:
     """The intervals in which a value that a running process had reported before was unreadable for too long."""
-    gaps = _gaps(review, process, _value_readings(process, name))
-    return [gap for gap in gaps if gap.seconds > longer_than + review.polling]
+    gaps = _gaps(context, process, _value_readings(process, name))
+    return [gap for gap in gaps if gap.seconds > longer_than + context.polling]
 
 
 def _value_readings(process: Process, name: str) -> list[_Reading]:
@@ -167,28 +167,28 @@ def _value_readings(process: Process, name: str) -> list[_Reading]:
     return list(dropwhile(lambda reading: not reading.is_readable, readings))
 
 
-def unreadable_value(review: Review, name: str, longer_than: float = BRIEF_GAP) -> Verdict | None:
+def unreadable_value(context: CheckContext, name: str, longer_than: float = BRIEF_GAP) -> Verdict | None:
     """An unknown verdict if a problem of `longer_than` seconds could hide in a gap of a value, and otherwise None."""
-    end = review.world.end
-    allowance = START_ALLOWANCE * review.history.speed
+    end = context.world.end
+    allowance = START_ALLOWANCE * context.history.speed
     undecided = None
-    for process in reporters(review, name):
+    for process in reporters(context, name):
         subject = f"`{name}` of {process.agent}"
-        for gap in value_gaps(review, process, name, longer_than):
+        for gap in value_gaps(context, process, name, longer_than):
             return _unknown(subject, gap)
         readings = _value_readings(process, name)
         first_read_at = readings[0].at if readings else inf
-        for start in while_running(review, process, Span(process.startup.ended, first_read_at)):
-            if start.seconds > max(allowance, longer_than + review.polling):
+        for start in while_running(context, process, Span(process.startup.ended, first_read_at)):
+            if start.seconds > max(allowance, longer_than + context.polling):
                 return _unknown(subject, start)
             if not readings and start.ended == end:
                 undecided = too_early(f"{subject} has not been readable since its start", end + allowance)
     return undecided
 
 
-def only_default(review: Review, name: str) -> Verdict | None:
+def only_default(context: CheckContext, name: str) -> Verdict | None:
     """An unknown verdict if a value was never anything but its recipe's `default`, and otherwise None."""
-    values = [value for value in review.history.of(Value) if value.name == name and value.text is not None]
+    values = [value for value in context.history.of(Value) if value.name == name and value.text is not None]
     if not values or not all(value.is_default for value in values):
         return None
     return unknown(
@@ -205,26 +205,26 @@ def _unknown(subject: str, gap: Span, error: str = "") -> Verdict:
     return unknown(f"{summary}: {error.splitlines()[0]}" if error else summary)
 
 
-def _gaps(review: Review, process: Process, readings: Sequence[_Reading]) -> Iterator[Span]:
+def _gaps(context: CheckContext, process: Process, readings: Sequence[_Reading]) -> Iterator[Span]:
     """Yield the intervals from a failed reading to the next successful one, in which the process was running."""
     began = inf
     for at, is_readable in readings:
         if is_readable:
-            yield from while_running(review, process, Span(began, at))
+            yield from while_running(context, process, Span(began, at))
             began = inf
         else:
             began = min(began, at)
-    yield from while_running(review, process, Span(began, inf))
+    yield from while_running(context, process, Span(began, inf))
 
 
-def while_running(review: Review, process: Process, span: Span) -> Iterator[Span]:
+def while_running(context: CheckContext, process: Process, span: Span) -> Iterator[Span]:
     """Yield the parts of an interval in which a process was neither paused, nor leaving, nor gone."""
     began = span.began
-    ended = min(span.ended, process.stopped_at, review.world.end)
+    ended = min(span.ended, process.stopped_at, context.world.end)
     for pause in process.pauses:
         if began < pause.began < ended:
             yield Span(began, pause.began)
         if pause.began < ended:
-            began = max(began, pause.ended + review.polling)  # it is polled again only after an interval
+            began = max(began, pause.ended + context.polling)  # it is polled again only after an interval
     if began < ended:
         yield Span(began, ended)

@@ -7,14 +7,14 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.custom.loading import Loaded, run_checker
-from moot.lab.checks.empty_passes import empty_pass
-from moot.lab.checks.idle_faults import idle_faults
-from moot.lab.checks.loose_ends import excused_silence, loose_end, unnoticed_partition
+from moot.lab.checks.ineffective_faults import ineffective_faults
+from moot.lab.checks.ineffective_steps import ineffective_step
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.results import Conclusion, Result
-from moot.lab.checks.review import Review
-from moot.lab.checks.standing import Duty, duties
+from moot.lab.checks.selection import SelectedCheck, select_checks
+from moot.lab.checks.unchecked_ends import excused_silence, unchecked_end, unnoticed_partition
 from moot.lab.checks.verdicts import Outcome, Verdict, unknown
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Ended
@@ -24,16 +24,16 @@ from moot.lab.language.scenario import Expect, Scenario
 def judge(
     scenario: Scenario,
     history: History,
-    read_promises: Callable[[Scenario], Sequence[Expect]],
+    read_recipe_checks: Callable[[Scenario], Sequence[Expect]],
     *,
     trusted: bool = True,
     loaded: Loaded | None = None,
 ) -> Result:
-    """Judge a run by its scenario's expectations and its program's standing promises; see `standing`.
+    """Judge a run by its scenario's expectations and its program's standing promises; see `selection`.
 
     The run may have been aborted, or may still be going on. The result says which checkers would need more time.
 
-    `read_promises` returns the `[[expect]]` tables of the scenario's recipes, or raises ConfigError.
+    `read_recipe_checks` returns the `[[expect]]` tables of the scenario's recipes, or raises ConfigError.
     Pass `trusted=False` for a scenario that the user has not named. Its own checkers are then not imported.
     A test passes its own checker in `loaded`.
     """
@@ -43,55 +43,62 @@ def judge(
         return result  # a checker could blame the program for the state in which a timeout or Ctrl-C has left it
     doubts = list(_doubts(scenario, history))
     try:
-        promised = read_promises(scenario)
+        recipe_checks = read_recipe_checks(scenario)
     except ConfigError as error:  # a history can be judged on a machine that lacks the recipe
-        promised = []
+        recipe_checks = []
         doubts.append((Expect(check="recipe"), unknown(f"its promises were not judged: {error}")))
     try:
-        review = Review(history)
+        context = CheckContext(history)
     except Exception as error:  # this says nothing about the program
         return replace(result, verdicts=((Expect(check="history"), _bug(error)),))
     judged = [
-        (duty, _verdict(duty, review, end, loaded or {}, trusted=trusted))
-        for duty in duties(scenario, promised, review)
+        (selected, _verdict(selected, context, end, loaded or {}, trusted=trusted))
+        for selected in select_checks(scenario, recipe_checks, context)
     ]
     result = replace(
         result,
-        verdicts=(*((duty.expect, verdict) for duty, verdict in judged if _counts(duty, verdict)), *doubts),
-        undecided=tuple((duty.expect.name, each.decided_at) for duty, each in judged if each.decided_at is not None),
-        open_end=next((verdict.summary for _, verdict in judged if verdict.misses_end), ""),
+        verdicts=(
+            *((selected.expect, verdict) for selected, verdict in judged if _counts(selected, verdict)),
+            *doubts,
+        ),
+        undecided=tuple(
+            (selected.expect.name, each.decided_at) for selected, each in judged if each.decided_at is not None
+        ),
+        unchecked_end=next((verdict.summary for _, verdict in judged if verdict.misses_end), ""),
     )
     has_found_nothing = result.conclusion is Conclusion.PASSED or result.outcome is Outcome.NOT_APPLICABLE
-    if has_found_nothing and (advice := empty_pass(scenario, history, review.world)):
+    if has_found_nothing and (advice := ineffective_step(scenario, history, context.world)):
         return replace(result, verdicts=(*result.verdicts, (Expect(check="steps"), unknown(advice))))
     if result.conclusion is Conclusion.PASSED:
-        checks = {duty.expect.check for duty, _ in judged}
+        checks = {selected.expect.check for selected, _ in judged}
         clauses = [
-            loose_end(review.leniently(), checks) or result.open_end,
-            excused_silence(review),
-            unnoticed_partition(review),
+            unchecked_end(context.leniently(), checks) or result.unchecked_end,
+            excused_silence(context),
+            unnoticed_partition(context),
         ]
-        return replace(result, open_end="; ".join(filter(None, clauses)))
+        return replace(result, unchecked_end="; ".join(filter(None, clauses)))
     return result
 
 
 def _doubts(scenario: Scenario, history: History) -> Iterator[tuple[Expect, Verdict]]:
     """Yield an unknown verdict for each way in which the run was not the experiment that its scenario describes."""
-    if idle := idle_faults(scenario, history):
+    if idle := ineffective_faults(scenario, history):
         yield Expect(check="faults"), unknown("; ".join(idle))
     if unready := [command for command in history.of(Command) if command.is_unready]:
         yield Expect(check="ready"), unknown(unready[0].error.partition("\n")[0])
 
 
-def _verdict(duty: Duty, review: Review, end: Ended, loaded: Loaded, *, trusted: bool) -> Verdict:
-    expect = replace(duty.expect, bounds=duty.bounds)
+def _verdict(selected: SelectedCheck, context: CheckContext, end: Ended, loaded: Loaded, *, trusted: bool) -> Verdict:
+    expect = replace(selected.expect, bounds=selected.bounds)
     if expect.is_own:
         if not trusted:
             return unknown(f"{expect.check} was not run, because it is code; name the scenario with --scenario")
-        return run_checker(expect.check, expect.bounds, review.history, loaded)
+        return run_checker(expect.check, expect.bounds, context.history, loaded)
     checker = checker_for(expect)
     try:
-        verdict = checker.at_pace(review.world.pace).verdict(review.leniently() if duty.expect.lenient else review)
+        verdict = checker.at_pace(context.world.pace).verdict(
+            context.leniently() if selected.expect.lenient else context
+        )
     except Exception as error:  # this says nothing about the program
         verdict = _bug(error)
     if end.is_cut_short and verdict.is_vacuous and verdict.decided_at is not None:
@@ -99,9 +106,9 @@ def _verdict(duty: Duty, review: Review, end: Ended, loaded: Loaded, *, trusted:
     return verdict.described_by(checker)
 
 
-def _counts(duty: Duty, verdict: Verdict) -> bool:
+def _counts(selected: SelectedCheck, verdict: Verdict) -> bool:
     """A lenient checker is left out if it does not apply to the program, or had nothing to judge."""
-    return not duty.expect.lenient or not (verdict.is_vacuous or verdict.outcome is Outcome.NOT_APPLICABLE)
+    return not selected.expect.lenient or not (verdict.is_vacuous or verdict.outcome is Outcome.NOT_APPLICABLE)
 
 
 def _bug(error: Exception) -> Verdict:

@@ -10,8 +10,8 @@ from math import inf
 from operator import itemgetter
 
 from moot.gossip.faults.model import MessageKind
-from moot.lab.checks.promises import Hindrance
-from moot.lab.checks.review import Review
+from moot.lab.checks.context import CheckContext
+from moot.lab.checks.properties import Exemption
 from moot.lab.history.records import RESOLUTION
 from moot.lab.language.views import Status
 from moot.lab.world.connectivity import is_block
@@ -28,22 +28,22 @@ class News:
 
     def __init__(
         self,
-        review: Review,
+        context: CheckContext,
         disturbance: Disturbance,
         sources: Collection[Process],
         shown_at: Mapping[Process, float],
         kind: MessageKind | None = None,
     ) -> None:
         self.disturbance = disturbance
-        self._review = review
+        self._context = context
         self._sources = sources
         self._shown_at = shown_at
         self._kind = kind
         self._within_reach: Callable[[Epoch], dict[str, Disturbance]] = cache(self._find_within_reach)
-        self._hindrance: Callable[[Epoch], Hindrance] = cache(self._find_hindrance)
+        self._exemption: Callable[[Epoch], Exemption] = cache(self._find_exemption)
 
-    def premise(self, epoch: Epoch, observer: str) -> Disturbance | Hindrance:
-        return self._within_reach(epoch).get(observer) or self._hindrance(epoch)
+    def precondition(self, epoch: Epoch, observer: str) -> Disturbance | Exemption:
+        return self._within_reach(epoch).get(observer) or self._exemption(epoch)
 
     def _find_within_reach(self, epoch: Epoch) -> dict[str, Disturbance]:
         """The agents that the news can reach during an epoch, each with the time from which it can."""
@@ -65,16 +65,16 @@ class News:
     def _reached_from(self, holder: str, epoch: Epoch) -> set[str]:
         """No news crosses a split that nobody can repair."""
         connected = epoch.links_for(self._kind).connected_to([holder], epoch.gossiping)
-        return connected.intersection(self._review.sides(epoch).of(holder))
+        return connected.intersection(self._context.sides(epoch).of(holder))
 
-    def _find_hindrance(self, epoch: Epoch) -> Hindrance:
+    def _find_exemption(self, epoch: Epoch) -> Exemption:
         for source in self._sources:
             if not source.covers(epoch.began):
-                return Hindrance(f"the exit of {source.agent}")
+                return Exemption(f"the exit of {source.agent}")
             if source.agent not in epoch.awake:
-                return Hindrance(f"pause {source.agent}")
+                return Exemption(f"pause {source.agent}")
         blocking = (fault for fault in epoch.faults if is_block(fault) or fault in epoch.drops(self._kind))
-        return Hindrance(next(map(self._review.world.name_of, blocking), "news that no process has"))
+        return Exemption(next(map(self._context.world.name_of, blocking), "news that no process has"))
 
 
 def shown_after(

@@ -57,7 +57,7 @@ class Result(Struct, frozen=True):
     """Set, along with `error`, if the engine raised an exception. This counts as a violation."""
     logs: Mapping[str, Path] = field(default_factory=dict)
     """The log file of each real agent."""
-    open_end: str = ""
+    unchecked_end: str = ""
     """A clause about what was not judged, such as a wrong entry at the end that has an excuse."""
     undecided: tuple[tuple[str, float], ...] = ()
     """The checkers that more time would decide, each with the time until which the run would have to continue."""

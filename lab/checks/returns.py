@@ -10,13 +10,13 @@ from itertools import dropwhile, pairwise
 from math import inf
 from typing import NamedTuple
 
-from moot.lab.checks.review import Review
+from moot.lab.checks.context import CheckContext
 from moot.lab.history.records import RESOLUTION, Seen
 from moot.lab.history.symptoms import Truth
 from moot.lab.language.views import GONE, RUNNING, Status
 from moot.lab.world.epochs import Epoch
+from moot.lab.world.excuses import ExcuseKind
 from moot.lab.world.processes import Process, Span
-from moot.lab.world.rumours import Doubt
 from moot.lab.world.world import World
 
 
@@ -33,16 +33,16 @@ class Absence(NamedTuple):
         return cls(exited, span, Truth.LEFT if exited.has_left else Truth.DEAD)
 
 
-def absences(review: Review) -> Iterator[Absence]:
-    world = review.world
+def absences(context: CheckContext) -> Iterator[Absence]:
+    world = context.world
     yield from (Absence.after(world, process) for process in world.processes if process.exit)
     for member in world.by_member:
-        yield from _silences(review, member)
+        yield from _silences(context, member)
 
 
-def _silences(review: Review, member: str) -> Iterator[Absence]:
+def _silences(context: CheckContext, member: str) -> Iterator[Absence]:
     series: list[list[Epoch]] = [[]]
-    for epoch in review.epochs:
+    for epoch in context.epochs:
         is_silent = epoch.silence_of(member) is not None
         if not is_silent or member in epoch.resumed:
             series.append([])
@@ -51,20 +51,20 @@ def _silences(review: Review, member: str) -> Iterator[Absence]:
     for epochs in filter(None, series):
         truth = Truth.PAUSED if epochs[0].truth(member) is Truth.PAUSED else Truth.UNREACHABLE
         # a member is heard again a moment before the lab records the end of its pause or its fault
-        span = Span(epochs[0].began, epochs[-1].ended - review.shortest)
+        span = Span(epochs[0].began, epochs[-1].ended - context.shortest)
         yield Absence(epochs[0].processes_of(member)[-1], span, truth)
 
 
 class Returns:
     """Finds the returns that have no excuse. Late news can be on its way for `grace` seconds."""
 
-    def __init__(self, review: Review, grace: float) -> None:
+    def __init__(self, context: CheckContext, grace: float) -> None:
         self.judged = 0
         """How many views have shown a member as absent."""
         self.excused: Counter[str] = Counter()
         """How many returns each cause has excused."""
-        self._review = review
-        self._world = review.world
+        self._context = context
+        self._world = context.world
         self._grace = grace
 
     def first_wrong(
@@ -74,10 +74,12 @@ class Returns:
 
         `absence` is None for a member that must stay out although it can be heard.
         """
-        course = self._course(observer, member, span, absent)
-        self.judged += any(seen.status in absent for seen in course)
-        returns = [seen for before, seen in pairwise(course) if before.status in absent and seen.status not in absent]
-        returns = [seen for seen in returns if not self._review.blames_lab(seen.at)]
+        timeline = self._course(observer, member, span, absent)
+        self.judged += any(seen.status in absent for seen in timeline)
+        returns = [
+            seen for before, seen in pairwise(timeline) if before.status in absent and seen.status not in absent
+        ]
+        returns = [seen for seen in returns if not self._context.blames_lab(seen.at)]
         if absence is not None:
             returns = [seen for seen in returns if not self._is_within_earshot(absence.process, seen)]
             if returns and (cause := self._late_news(absence, returns[0])):
@@ -90,36 +92,36 @@ class Returns:
         span = Span(max(span.began, observer.began), min(span.ended, observer.ended))
         if span.seconds <= 0 or observer.member == member:
             return []
-        course = [seen for _, seen in claims.course(observer.agent, member, span)]
-        before = claims.course(observer.agent, member, Span(observer.began, span.began))
+        timeline = [seen for _, seen in claims.timeline(observer.agent, member, span)]
+        before = claims.timeline(observer.agent, member, Span(observer.began, span.began))
         if all(seen.status in absent for _, seen in before):  # it has yet to hear of the member
-            return list(dropwhile(lambda seen: seen.status in absent, course))
-        return course
+            return list(dropwhile(lambda seen: seen.status in absent, timeline))
+        return timeline
 
     def _is_within_earshot(self, process: Process, back: Seen) -> bool:
         """A member that is cut off from a majority can still be heard in its minority."""
-        epoch = self._review.epochs.at(back.at)
+        epoch = self._context.epochs.at(back.at)
         is_awake = process.agent in epoch.awake
         return is_awake and back.observer in epoch.open_links.reached_from([process.agent], epoch.awake)
 
     def _late_news(self, absence: Absence, back: Seen) -> str | None:
         """Why a return can be news that the member sent before its absence, if it can."""
-        rumours, member, since = self._review.rumours, back.subject, absence.span.began
+        excuses, member, since = self._context.excuses, back.subject, absence.span.began
         if back.status not in RUNNING:  # no member announces its own failure
             return None
-        for rumour in rumours.during(member, back.at - self._grace, back.at):
-            if rumour.doubt is Doubt.NOISE and self._review.is_lenient:
-                return rumour.cause.text
+        for excuse in excuses.during(member, back.at - self._grace, back.at):
+            if excuse.kind is ExcuseKind.NOISE and self._context.is_lenient:
+                return excuse.cause.text
         if self._knew_of_leave(absence.process, back) or not self._may_be_on_its_way(absence, back):
             return None
-        for rumour in rumours.during(member, since - self._grace, self._last_news_at(absence, back)):
-            had_to_refute = rumour.span.began < min(since, absence.process.stopped_at)
+        for excuse in excuses.during(member, since - self._grace, self._last_news_at(absence, back)):
+            had_to_refute = excuse.span.began < min(since, absence.process.stopped_at)
             # a process that is paused later passes on its old news when it resumes
-            was_kept = rumour.doubt is Doubt.CONFUSION and rumour.cause.about != absence.process.agent
-            if (had_to_refute or was_kept) and rumours.has_heard(back.observer, rumour, back.at):
-                return rumour.cause.text
+            was_kept = excuse.kind is ExcuseKind.MISSED_MESSAGES and excuse.cause.about != absence.process.agent
+            if (had_to_refute or was_kept) and excuses.has_heard(back.observer, excuse, back.at):
+                return excuse.cause.text
         was_unaware = self._world.claims.at(back.observer, member, since).status in GONE
-        if was_unaware or back.at < since + self._review.shortest:
+        if was_unaware or back.at < since + self._context.shortest:
             return "news that was still on its way"
         return None
 
@@ -135,7 +137,7 @@ class Returns:
         recently = Span(back.at - self._grace, back.at)
         return absence.span.began >= recently.began or any(
             epoch.faults or epoch.agents_up - epoch.awake - {absence.process.agent}
-            for epoch in self._review.epochs.during(recently)
+            for epoch in self._context.epochs.during(recently)
         )
 
     def _last_news_at(self, absence: Absence, back: Seen) -> float:
@@ -144,7 +146,7 @@ class Returns:
         Usually that is the member's last message. But to a view that has forgotten the member, any news looks new.
         """
         claims, since = self._world.claims, absence.span.began
-        last_message_at = since + self._review.shortest
+        last_message_at = since + self._context.shortest
         if claims.at(back.observer, back.subject, back.at - 2 * RESOLUTION).status is not Status.NONE:
             return last_message_at
         return max(last_message_at, claims.first_time(back.observer, back.subject, GONE, Span(since, back.at)))

@@ -16,7 +16,7 @@ from itertools import groupby
 from math import inf
 from typing import Final, NamedTuple
 
-from moot.lab.checks.review import Review
+from moot.lab.checks.context import CheckContext
 from moot.lab.history.records import Listing
 from moot.lab.language.views import Status
 from moot.lab.world.processes import Process, Span
@@ -37,14 +37,14 @@ class Silence(NamedTuple):
     """Whether the silence began with an excuse, which has ended since."""
 
 
-def silences(review: Review, process: Process) -> Iterator[Silence]:
+def silences(context: CheckContext, process: Process) -> Iterator[Silence]:
     """Yield each silence of a process, without the parts that are excused."""
     for span, polls in failed_polls(process, is_silence=True):
-        excuses = list(_excuses(review, process, span))
+        excuses = list(_excuses(context, process, span))
         last_answer_at = polls[0].at - polls[0].age if process.first_answer_at < span.began else None
         # the failure of a poll is recorded only once it has timed out
         onset = span.began if last_answer_at is None else last_answer_at
-        for part in _without(Span(span.began, min(span.ended, process.ended, review.world.end)), excuses):
+        for part in _without(Span(span.began, min(span.ended, process.ended, context.world.end)), excuses):
             latest = [poll for poll in polls if poll.at <= part.ended][-1]
             follows_excuse = any(excuse.overlaps(onset, part.began) for excuse in excuses)
             yield Silence(part, latest, last_answer_at, follows_excuse)
@@ -63,27 +63,27 @@ def failed_polls(process: Process, *, is_silence: bool) -> Iterator[tuple[Span, 
             yield Span(listings[0].at, ended), listings
 
 
-def _excuses(review: Review, process: Process, silence: Span) -> Iterator[Span]:
+def _excuses(context: CheckContext, process: Process, silence: Span) -> Iterator[Span]:
     """Yield the times in which a correct program may be silent."""
-    yield Span(-inf, max(review.world.ready_at, process.startup.ended))
+    yield Span(-inf, max(context.world.ready_at, process.startup.ended))
     yield from process.leaves
-    yield from (pause for pause in process.pauses if pause.lasts(review.shortest))
-    yield from review.excusing_overloads
-    for removal in review.world.removals:
+    yield from (pause for pause in process.pauses if pause.lasts(context.shortest))
+    yield from context.excusing_overloads
+    for removal in context.world.removals:
         if removal.member == process.member:
-            yield Span(removal.at, _back_at(review, removal))
-    for epoch in review.epochs.during(Span(process.began, silence.ended)):
+            yield Span(removal.at, _back_at(context, removal))
+    for epoch in context.epochs.during(Span(process.began, silence.ended)):
         if epoch.noise or (process.start.coverage.needs_majority and not epoch.has_quorum(process.agent)):
             yield epoch.span
 
 
-def _back_at(review: Review, removal: Removal) -> float:
+def _back_at(context: CheckContext, removal: Removal) -> float:
     """When all peers list a removed member as alive, although they have had time to show the removal."""
-    world, member = review.world, removal.member
+    world, member = context.world, removal.member
     shown_by = removal.done_at + world.aftermath
     changes = (seen for observer in world.by_agent for seen in world.claims.changes(observer, member))
     returns = sorted(seen.at for seen in changes if seen.status is Status.ALIVE and seen.at > shown_by)
-    pool = review.epochs.at(removal.at).pool_of(member)
+    pool = context.epochs.at(removal.at).pool_of(member)
     return next((at for at in (shown_by, *returns) if world.is_back(member, pool, at)), inf)
 
 

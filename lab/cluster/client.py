@@ -31,7 +31,7 @@ from moot.lab.language.goals import Goal
 from moot.lab.language.operations import Fault, Operation
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.spec import ClusterSpec
-from moot.lab.world.present import EndedFault
+from moot.lab.world.current_state import EndedFault
 
 T = TypeVar("T")
 START_TIMEOUT: Final = 120.0

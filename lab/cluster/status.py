@@ -15,7 +15,7 @@ from moot.lab.history.builds import Build
 from moot.lab.history.history import History, decode_record
 from moot.lab.history.records import Life, LifeEvent
 from moot.lab.interpreter.backend import ProcessState
-from moot.lab.language.goals import Agreed, Goal, Groups
+from moot.lab.language.goals import Agreed, Goal, PoolCount
 from moot.lab.language.selectors import Selector, select, with_agent_names
 from moot.lab.language.spec import ClusterSpec, Role
 from moot.lab.language.views import Status
@@ -253,7 +253,7 @@ class ClusterStatus(Struct, kw_only=True):
         """The goal that is reached once each pool with a running member has agreed."""
         running = {agent.name for agent in self.members if not agent.has_ended}
         count = sum(not running.isdisjoint(pool) for pool in self.pools)
-        return Groups(count) if count > 1 else Agreed()
+        return PoolCount(count) if count > 1 else Agreed()
 
     def select(self, selector: Selector) -> list[ClusterAgent]:
         """The agents with these numbers, names, names in the pool, or values. Raises ConfigError."""

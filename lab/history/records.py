@@ -14,7 +14,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 from moot.common.text import count
 from moot.gossip.address import Transport
 from moot.lab.history.builds import Build
-from moot.lab.history.coverage import MOOT, Coverage
+from moot.lab.history.capabilities import MOOT, Coverage
 from moot.lab.history.crashes import LastOutput
 from moot.lab.history.symptoms import Obstacle
 from moot.lab.history.values import Json, text_of

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
-from moot.lab.history.coverage import Coverage
+from moot.lab.history.capabilities import Coverage
 from moot.lab.language.errors import Refused, Unsupported
 from moot.lab.language.faults import ActiveFaults
 from moot.lab.language.keys import without_key

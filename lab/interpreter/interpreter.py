@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from moot.common.errors import ConfigError, MootError
 from moot.lab.history.builds import Build
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import (
     Command,
     EventDelivered,
@@ -47,10 +47,10 @@ from moot.lab.language.selectors import ALL, CLONE, original_of, starts_from_all
 from moot.lab.language.spec import ClusterSpec
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.views import Views
+from moot.lab.world.current_state import CurrentState
 from moot.lab.world.epochs import following
 from moot.lab.world.exits import Exit
 from moot.lab.world.goals import GoalCheck
-from moot.lab.world.present import Present
 from moot.lab.world.values import CurrentValues, Reporter, no_values
 from moot.lab.world.world import World
 
@@ -163,12 +163,12 @@ class Interpreter:
                 changes.append(op.Kill((name,)))
         return changes
 
-    def present(self) -> Present:
-        return Present(self.world, self.epochs().last, self._scheduler.now)
+    def current_state(self) -> CurrentState:
+        return CurrentState(self.world, self.epochs().last, self._scheduler.now)
 
     def goal_check(self) -> GoalCheck:
         starting = self.in_state(ProcessState.NEW, self.roster.names)
-        return GoalCheck(self.present(), self.roster.members, starting, self.roster.by_member)
+        return GoalCheck(self.current_state(), self.roster.members, starting, self.roster.by_member)
 
     @property
     def has_views(self) -> bool:
@@ -213,7 +213,7 @@ class Interpreter:
             command=command,
             build=build,
             files=files,
-            timing=None if agent.group.abilities.has_recipe else self._timing,
+            timing=None if agent.group.program_kind.has_recipe else self._timing,
         )
         self._record(start)
 

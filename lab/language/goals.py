@@ -29,7 +29,7 @@ class Agreed(_Goal, frozen=True, tag="agreed"):
     """
 
 
-class Groups(_Goal, frozen=True, tag="groups"):
+class PoolCount(_Goal, frozen=True, tag="groups"):
     """The running agents form this many pools, each of which has agreed."""
 
     count: int
@@ -62,7 +62,7 @@ class HasLeader(_Goal, frozen=True, tag="leader"):
 
 MemberGoal: TypeAlias = HasStatus | HasValue
 ValueGoal: TypeAlias = HasValue | HasLeader
-Goal: TypeAlias = Agreed | Groups | HasStatus | HasValue | HasLeader
+Goal: TypeAlias = Agreed | PoolCount | HasStatus | HasValue | HasLeader
 
 
 def value_name_of(goal: ValueGoal) -> str:
@@ -77,7 +77,7 @@ def parse_goal(text: str) -> Goal:
         case ["leader"]:
             return HasLeader()
         case ["groups", count] if re.fullmatch("[1-9][0-9]{0,4}", count):
-            return Groups(int(count))
+            return PoolCount(int(count))
         case [members, "alive" | "failed" | "left" as status]:
             return HasStatus(_parse_members(members), Status(status))
         case [members, "gone"]:
@@ -102,7 +102,7 @@ def format_goal(goal: Goal) -> str:
     match goal:
         case Agreed():
             return "agreed"
-        case Groups(count):
+        case PoolCount(count):
             return f"groups {count}"
         case HasStatus(members, status):
             return f"{format_selector(members)} {'gone' if status is Status.NONE else status}"

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
 from moot.lab.language import operations as op
-from moot.lab.language.abilities import abilities_of
 from moot.lab.language.errors import Refused
 from moot.lab.language.goals import Goal, MemberGoal
 from moot.lab.language.operations import Operation, map_selectors
 from moot.lab.language.pools import Pools
+from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.selectors import (
     ALL,
     CLONE,
@@ -126,7 +126,7 @@ class Roster:
         if program is None:
             return groups[0]
         matches = [group for group in groups if group.program == program]
-        if not matches and abilities_of(program).has_recipe:
+        if not matches and kind_of_program(program).has_recipe:
             matches = [group for group in groups if group.name == program]
         return matches[0] if matches else Group(name=groups[0].name, program=program)
 
@@ -137,7 +137,7 @@ class Roster:
         islands = pools.split([agent.name for agent in members])
         labels = tuple(self.agents[island[0]].label for island in islands) if self._spec.labels else ()
         join = self._spec.join or len(islands) < len(members)
-        is_native = all(agent.group.abilities.is_native for agent in members)
+        is_native = all(agent.group.program_kind.is_native for agent in members)
         return replace(
             self._spec,
             groups=tuple(replace(group, size=len(list(run))) for group, run in runs),

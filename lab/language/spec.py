@@ -14,9 +14,9 @@ from msgspec.structs import replace
 from moot.common.errors import ConfigError
 from moot.gossip.config import PROFILES, SerfConfig, SwimConfig
 from moot.gossip.serf.pools import PoolKind, pool_label
-from moot.lab.language.abilities import Abilities, abilities_of
 from moot.lab.language.errors import InvalidField, UnsupportedOption
-from moot.lab.language.goals import Agreed, Goal, Groups
+from moot.lab.language.goals import Agreed, Goal, PoolCount
+from moot.lab.language.program_kinds import ProgramKind, kind_of_program
 from moot.lab.language.selectors import Name, Selector, original_of, select
 from moot.lab.language.settings import SETTING_TYPES
 
@@ -66,14 +66,14 @@ class Group(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """With `client`, the members follow the `[clients]` of their recipe."""
 
     def __post_init__(self) -> None:
-        if self.role == "client" and not self.abilities.has_recipe:
+        if self.role == "client" and not self.program_kind.has_recipe:
             raise InvalidField("role", f"only programs with a recipe have groups of clients, not {self.program}")
-        if self.binary is not None and self.abilities.is_native:
+        if self.binary is not None and self.program_kind.is_native:
             raise InvalidField("binary", "moot's own agents have no binary; only other programs do")
 
     @property
-    def abilities(self) -> Abilities:
-        return abilities_of(self.program)
+    def program_kind(self) -> ProgramKind:
+        return kind_of_program(self.program)
 
     @property
     def location(self) -> dict[str, str]:
@@ -179,7 +179,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     @property
     def moot_clients(self) -> int:
         """The number of `clients` that are client-only moot agents, because the first group has no recipe."""
-        return 0 if self.groups[0].abilities.has_recipe else self.clients
+        return 0 if self.groups[0].program_kind.has_recipe else self.clients
 
     @property
     def member_groups(self) -> tuple[Group, ...]:
@@ -196,7 +196,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     @property
     def is_native(self) -> bool:
         """Whether all initial members are moot's own agents."""
-        return all(group.abilities.is_native for group in self.groups)
+        return all(group.program_kind.is_native for group in self.groups)
 
     @property
     def network_kind(self) -> NetworkKind:
@@ -234,7 +234,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     @property
     def formed(self) -> Goal:
         """The goal that is reached once each initial pool has formed."""
-        return Groups(len(self.pools)) if len(self.pools) > 1 else Agreed()
+        return PoolCount(len(self.pools)) if len(self.pools) > 1 else Agreed()
 
     @property
     def start_timeout(self) -> float:
@@ -303,7 +303,7 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
                 "where link faults work only between moot agents"
             )
         for group in self.groups:
-            if not group.abilities.has_labels and (self.pool != "serf" or self.label or self.labels):
+            if not group.program_kind.has_labels and (self.pool != "serf" or self.label or self.labels):
                 raise UnsupportedOption(f"real {group.program} agents need a serf pool without labels (--pool serf)")
 
     def map_groups(self, change: Callable[[Group], Group]) -> "ClusterSpec":
@@ -343,7 +343,7 @@ def build_spec(*, in_scenario: bool = True, serf: int = 0, **given: Any) -> Clus
         given["groups"] = (Group(name=short.pop("prefix", "moot"), **short),)
     groups = given["groups"] = with_serf(given["groups"], serf)
     if not in_scenario:
-        given.setdefault("pool", "nomad" if all(group.abilities.is_native for group in groups) else "serf")
+        given.setdefault("pool", "nomad" if all(group.program_kind.is_native for group in groups) else "serf")
         given.setdefault("profile", "local" if sum(group.size for group in groups) <= LOCAL_SIZE_MAX else "wan")
         if given["profile"] == "local":
             given["settings"] = {**LOCAL_SETTINGS, **given.get("settings", {})}

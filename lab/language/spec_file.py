@@ -29,9 +29,9 @@ from moot.lab.language.selectors import format_selector, parse_selector
 from moot.lab.language.settings import SETTING_TYPES
 from moot.lab.language.spec import SHORT_FORM, ClusterSpec, Group, build_spec, is_recipe_file
 from moot.lab.language.toml import (
-    Mistake,
     Reader,
     Tables,
+    TomlError,
     TomlValue,
     each,
     errors_at,
@@ -56,7 +56,7 @@ def load_cluster(text: str, path: str, build: Build) -> ClusterSpec:
     def read(file: TomlValue) -> ClusterSpec:
         tables = file.table()
         if "cluster" not in tables:
-            raise Mistake((), "needs a [cluster] table")
+            raise TomlError((), "needs a [cluster] table")
         is_scenario = "name" in tables
         if not is_scenario:
             file.table(["cluster"])  # refuses other keys
@@ -66,7 +66,7 @@ def load_cluster(text: str, path: str, build: Build) -> ClusterSpec:
 
 
 def read_cluster(table: TomlValue, folder: Path, build: Build = build_spec) -> ClusterSpec:
-    """Read a `[cluster]` table, whose paths are relative to `folder`. Raises Mistake."""
+    """Read a `[cluster]` table, whose paths are relative to `folder`. Raises TomlError."""
     paths = {
         "program": parsed(lambda program: locate_program(program, folder)),
         "binary": parsed(partial(_located, folder=folder)),

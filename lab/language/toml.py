@@ -25,7 +25,7 @@ Tables: TypeAlias = Mapping[str, Collection[str]]
 Reader: TypeAlias = Callable[["TomlValue"], object]
 
 
-class Mistake(ConfigError):
+class TomlError(ConfigError):
     """A problem with the value at a place. `read_file` adds the file and the line."""
 
     def __init__(self, place: Place, problem: str) -> None:
@@ -34,14 +34,14 @@ class Mistake(ConfigError):
         self.place = place
 
 
-class UnknownKey(Mistake):
+class UnknownKey(TomlError):
     """The last key of the place is not one of the `known` keys of its table."""
 
     def __init__(self, place: Place, known: Collection[str]) -> None:
         super().__init__(place, f"unknown{suggestion(str(place[-1]), list(known))}")
         self.known = known
 
-    def among(self, tables: Tables) -> Mistake:
+    def among(self, tables: Tables) -> TomlError:
         """A mistake that names the other tables that have this key, if there are any."""
         *parents, key = (part for part in self.place if isinstance(part, str))
         others = [
@@ -50,24 +50,24 @@ class UnknownKey(Mistake):
         if not others:
             return self
         where = " or ".join(f"in {header}" if header else "at the top of the file" for header in others)
-        return Mistake(self.place, f"belongs {where}; the keys here are: {', '.join(self.known) or 'none'}")
+        return TomlError(self.place, f"belongs {where}; the keys here are: {', '.join(self.known) or 'none'}")
 
 
 @contextmanager
 def errors_at(place: Place) -> Iterator[None]:
-    """Turn errors about a value into a Mistake at its place."""
+    """Turn errors about a value into a TomlError at its place."""
     try:
         yield
-    except Mistake:
+    except TomlError:
         raise
     except InvalidField as error:
-        raise Mistake((*place, error.key), error.problem) from None
+        raise TomlError((*place, error.key), error.problem) from None
     except (ConfigError, msgspec.ValidationError) as error:
-        raise Mistake(place, str(error)) from None
+        raise TomlError(place, str(error)) from None
 
 
 class TomlValue:
-    """A value in a TOML file. Its methods raise Mistake if it is not what they expect."""
+    """A value in a TOML file. Its methods raise TomlError if it is not what they expect."""
 
     def __init__(self, raw: object, place: Place = ()) -> None:
         self.raw = raw
@@ -76,7 +76,7 @@ class TomlValue:
     def convert(self, kind: Any) -> Any:  # noqa: ANN401  # mypy has no type for Literals and unions
         choices = _choices(kind)
         if choices and isinstance(self.raw, str) and self.raw not in choices:
-            raise Mistake(self.place, f"invalid value {self.raw!r}{suggestion(self.raw, choices)}")
+            raise TomlError(self.place, f"invalid value {self.raw!r}{suggestion(self.raw, choices)}")
         with errors_at(self.place):
             return convert(self.raw, kind, dec_hook=decode_seconds)
 
@@ -112,7 +112,7 @@ class TomlValue:
             if key in table:
                 arguments[info.name] = readers[key](table[key]) if key in readers else table[key].convert(info.type)
             elif info.required:
-                raise Mistake(self.place, f"needs the key `{key}`")
+                raise TomlError(self.place, f"needs the key `{key}`")
         with errors_at(self.place):
             return kind(**arguments)
 
@@ -187,6 +187,6 @@ def read_file(text: str, path: str, read: Callable[[TomlValue], T], tables: Tabl
         raise ConfigError(f"{path}: a number has too many digits") from None
     try:
         return read(TomlValue(document))
-    except Mistake as error:
+    except TomlError as error:
         mistake = error.among(tables) if isinstance(error, UnknownKey) else error
         raise ConfigError(f"{path}:{_line_of(mistake.place, lines)}: {mistake}") from None

@@ -1,4 +1,4 @@
-"""Views: the statuses that an observer gives the members. `world.present` says whether they agree."""
+"""Views: the statuses that an observer gives the members. `world.current_state` says whether they agree."""
 
 import enum
 import re

@@ -13,13 +13,13 @@ from msgspec import Struct, to_builtins
 
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, EventDelivered, HttpProbe, Record, Refuted, Sample, Seen, Value
-from moot.lab.language.goals import Groups
+from moot.lab.language.goals import PoolCount
 from moot.lab.language.selectors import LEADER
 from moot.lab.language.syntax import format_operation
 from moot.lab.world.causes import Causes, Trigger
+from moot.lab.world.current_state import CurrentState
 from moot.lab.world.epochs import following
 from moot.lab.world.goals import GoalCheck
-from moot.lab.world.present import Present
 from moot.lab.world.values import named_by
 from moot.lab.world.world import World
 
@@ -125,19 +125,19 @@ class Commentary:
     def _look(self) -> Iterator[Note]:
         """Yield a note for each way in which the present differs from the last look."""
         world = self._world
-        present = Present(world, self._epochs().last, world.end)
+        state = CurrentState(world, self._epochs().last, world.end)
         at = self._looked_at = round(world.end, 6)
-        if (pools := _count_pools(present)) != self._pools:
+        if (pools := _count_pools(state)) != self._pools:
             self._pools = pools
             yield Agreement(at, pools)
         if not any(LEADER in names for names in world.value_names.values()):
             return
-        for value in set(filter(None, present.values.of(LEADER).values())):
+        for value in set(filter(None, state.values.of(LEADER).values())):
             named = named_by(value, world.processes)
             if named and self._named.get(value) != named[-1].agent:
                 self._named[value] = named[-1].agent
                 yield Named(value, named[-1].agent)
-        if (leader := present.leader or "") != self._leader:
+        if (leader := state.leader or "") != self._leader:
             self._leader = leader
             note = Leader(at, leader)
             self._effects.append(note)
@@ -174,11 +174,11 @@ class Commentary:
                 return Change("leader", at, effect.agent), self._causes.of_value(effect.at)
 
 
-def _count_pools(present: Present) -> int:
-    if present.is_agreed:
+def _count_pools(state: CurrentState) -> int:
+    if state.is_agreed:
         return 1
-    count = len(present.groups)
-    return count if count > 1 and GoalCheck(present, members=()).is_reached(Groups(count)) else 0
+    count = len(state.groups)
+    return count if count > 1 and GoalCheck(state, members=()).is_reached(PoolCount(count)) else 0
 
 
 def notes_on(history: History) -> list[str]:

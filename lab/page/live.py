@@ -15,9 +15,9 @@ from moot.http.messages import JSON, TEXT, HttpError, Parameters, Request, Respo
 from moot.lab.cluster.lines import encode_line
 from moot.lab.cluster.status import ClusterAgent
 from moot.lab.interpreter.backend import Scheduler, supported
-from moot.lab.language.abilities import abilities_of
 from moot.lab.language.errors import Refused
 from moot.lab.language.operations import Add, Restart
+from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.syntax import parse_operation
 from moot.lab.page.server import Handler, Page, int_parameter, listen, records_handlers
 from moot.lab.processes.logs import read_newest
@@ -128,7 +128,7 @@ class LivePage:
         """The tags of a member, how some of the moot agents see it, and why it does not support some operations."""
         subject = self._agent(request.query)
         running = [agent for agent in self._supervisor.members if agent.is_running and agent is not subject]
-        others = [agent for agent in running if abilities_of(agent.program).is_native]
+        others = [agent for agent in running if kind_of_program(agent.program).is_native]
         views: dict[str, Any] = {}
         tags: dict[str, str] = {}
 

@@ -16,7 +16,7 @@ from moot.http.client.api import ApiClient, ApiError, EventFollower
 from moot.http.client.inspection import MemberList, member_list
 from moot.http.schema import Event, EventKind, MemberView
 from moot.lab.cluster.access import connect
-from moot.lab.history.coverage import MOOT
+from moot.lab.history.capabilities import MOOT
 from moot.lab.history.records import Life, LifeEvent, Seen
 from moot.lab.language.views import Status, View
 from moot.lab.page.server import records_handlers

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Literal, NamedTuple, Protocol, TypeAlias
 
 from moot.lab.cluster.status import ClusterAgent, HostNeeds
-from moot.lab.history.coverage import Coverage
+from moot.lab.history.capabilities import Coverage
 from moot.lab.history.records import Record
 from moot.lab.interpreter.backend import Startup
 from moot.lab.language.operations import Operation, Reply, Request

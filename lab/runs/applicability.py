@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.discovery import Purpose
-from moot.lab.language.abilities import abilities_of
 from moot.lab.language.errors import ClusterError, Unsupported
+from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.spec import build_spec
 from moot.lab.programs.recipe.file import load_recipe
@@ -23,7 +23,7 @@ def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:
     size, *_ = possible_sizes(program, least=2)
     spec = build_spec(size=size, program=program)
     with Cluster.start(spec, "lab", Purpose.EXPERIMENT, numbered=True) as cluster:
-        if abilities_of(program).has_recipe and not load_recipe(program).speaks_memberlist:
+        if kind_of_program(program).has_recipe and not load_recipe(program).speaks_memberlist:
             cluster.start_agents()
             if cluster.wait(spec.formed, spec.start_timeout * load_recipe(program).pace, starting=True) is None:
                 obstacles = "; ".join(map(str, cluster.obstacles(spec.formed)))
@@ -33,7 +33,7 @@ def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:
 
 def possible_sizes(program: str, least: int) -> list[int]:
     """The three smallest sizes from `least` on that a program's pool can have, or else its largest one."""
-    if not abilities_of(program).has_recipe:
+    if not kind_of_program(program).has_recipe:
         return list(range(least, least + 3))
     recipe = load_recipe(program)
     first = max(least, recipe.size_min)

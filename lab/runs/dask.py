@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from moot.common.errors import ConfigError
 from moot.lab.checks.results import Result, Trial
 from moot.lab.runs.library import run_names
-from moot.lab.runs.processes import RunOptions, run_trial_on_agents
+from moot.lab.runs.real import RunOptions, run_trial_on_agents
 from moot.lab.runs.workers import workers
 
 CANCEL_INTERVAL: Final = 0.5

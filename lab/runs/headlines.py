@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from moot.common.errors import ConfigError
 from moot.lab.checks.results import INCONCLUSIVE, Conclusion, Result
-from moot.lab.checks.standing import ABOUT_STEPS
+from moot.lab.checks.selection import ABOUT_STEPS
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.language.scenario import Expect
 from moot.lab.programs.catalog import look_up
@@ -96,8 +96,8 @@ def _doubt(result: Result) -> str:
     for expect, verdict in result.verdicts:
         if verdict.outcome in INCONCLUSIVE:
             return f"{verdict.summary} ({expect.name})"
-    if result.open_end:
-        return result.open_end
+    if result.unchecked_end:
+        return result.unchecked_end
     return (
         "no checker is applicable"
         if result.verdicts
@@ -113,4 +113,4 @@ def _kept(result: Result) -> str:
         kept = f"the promise {names[0]} was kept"
     else:
         kept = f"the promises {', '.join(names[:-1])} and {names[-1]} were kept"
-    return f"{kept}, but {result.open_end}" if result.open_end else kept
+    return f"{kept}, but {result.unchecked_end}" if result.unchecked_end else kept

@@ -22,15 +22,15 @@ from moot.lab.checks.builtin.values import AtMost, SameValue
 from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.results import Result
-from moot.lab.checks.standing import is_switched_off
+from moot.lab.checks.selection import is_switched_off
 from moot.lab.history import history
 from moot.lab.history.history import History
-from moot.lab.language.abilities import abilities_of
 from moot.lab.language.operations import StartOperation
+from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.scenario import TIME_DIGITS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.language.spec import program_name
 from moot.lab.programs.recipe.file import joins_peers, load_recipe
-from moot.lab.runs.recipes import promised_by_recipes, recipes_of
+from moot.lab.runs.recipes import checks_of_recipes, recipes_of
 from moot.lab.runs.scenario_file import load
 
 SCENARIOS: Final = files("moot.lab.runs") / "scenarios"
@@ -100,13 +100,15 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
     if others:
         raise ConfigError(f"{scenario.name} has groups; set their programs in the file")
     changed = replace(scenario, cluster=replace(scenario.cluster, groups=(replace(first, program=program),)))
-    if not abilities_of(program).has_recipe:
+    if not kind_of_program(program).has_recipe:
         return changed
     recipe = load_recipe(program)
     if not built_in:
         return changed
-    promised = promised_by_recipes(changed)
-    changed = replace(changed, expects=tuple(each for each in changed.expects if not is_switched_off(each, promised)))
+    recipe_checks = checks_of_recipes(changed)
+    changed = replace(
+        changed, expects=tuple(each for each in changed.expects if not is_switched_off(each, recipe_checks))
+    )
     if recipe.scenario_servers is not None:
         changed = replace(changed, cluster=changed.cluster.with_servers(recipe.scenario_servers))
     if not joins_peers(recipe) and len(changed.cluster.pools) == 1:
@@ -117,12 +119,14 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
 def with_binary(scenario: Scenario, binary: str) -> Scenario:
     """A copy in which all members but moot's own agents run another executable. Raises ConfigError."""
     cluster = scenario.cluster
-    replaced = {(group.program, group.binary) for group in cluster.groups if not group.abilities.is_native}
+    replaced = {(group.program, group.binary) for group in cluster.groups if not group.program_kind.is_native}
     if not replaced:
         raise ConfigError(f"{scenario.name} runs moot's own agents, which have no binary; name another --program")
     if len(replaced) > 1:
         raise ConfigError(f"{scenario.name} runs several executables; set each group's `binary` in the file")
-    cluster = cluster.map_groups(lambda group: group if group.abilities.is_native else replace(group, binary=binary))
+    cluster = cluster.map_groups(
+        lambda group: group if group.program_kind.is_native else replace(group, binary=binary)
+    )
     return replace(scenario, cluster=cluster)
 
 
@@ -168,7 +172,7 @@ def _values_in(scenario: Scenario) -> Iterator[tuple[str, str]]:
     """Yield each place that uses a value, and the value's name."""
     for number, step in enumerate(scenario.steps, 1):
         yield from ((f"step {number}", name) for name in step.needed_values)
-    for expect in [*scenario.expects, *promised_by_recipes(scenario)]:
+    for expect in [*scenario.expects, *checks_of_recipes(scenario)]:
         checker = None if expect.is_own or expect.off else checker_for(expect)
         if isinstance(checker, SameValue | AtMost):
             yield expect.check, checker.name
@@ -267,7 +271,7 @@ def judge_file(file: Path, by: str | None = None) -> Result:
     recorded = history_of(file)
     judge_by = scenario(by) if by else _scenario_recorded_in(file, recorded)
     try:
-        return replace(judge(judge_by, recorded, promised_by_recipes, trusted=bool(by)), logs=logs_beside(file))
+        return replace(judge(judge_by, recorded, checks_of_recipes, trusted=bool(by)), logs=logs_beside(file))
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from None
 

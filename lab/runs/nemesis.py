@@ -21,7 +21,7 @@ from moot.lab.language.operations import Links, Operation
 from moot.lab.language.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step
 from moot.lab.language.selectors import ALL, Selector, select
 from moot.lab.language.walk import walk
-from moot.lab.runs.outlook import Outlook
+from moot.lab.runs.predicted_state import PredictedState
 
 ATTEMPTS: Final = 50
 """How many operations are drawn until one makes sense."""
@@ -32,7 +32,7 @@ OVERLAP_MAX: Final = 3
 """In a `random` step, a fault lasts for up to this many intervals."""
 
 
-class Cast(NamedTuple):
+class Operands(NamedTuple):
     """The material for one operation: its target, another member, and the target's side of a partition."""
 
     target: Selector
@@ -58,33 +58,33 @@ class Cast(NamedTuple):
         return Links(source, to, protocol=protocol)
 
 
-KINDS: Final[Mapping[str, Callable[[Cast], Operation]]] = {
-    "kill": lambda cast: op.Kill(cast.target),
-    "pause": lambda cast: op.Pause(cast.target),
-    "restart": lambda cast: op.Restart(cast.target),
-    "leave": lambda cast: op.Leave(cast.target),
-    "partition": lambda cast: op.Partition((cast.side,)),
-    "cut": lambda cast: op.Cut(links=cast.links()),
-    "cut-udp": lambda cast: op.Cut(links=cast.links("udp")),
-    "cut-tcp": lambda cast: op.Cut(links=cast.links("tcp")),
-    "drop-intent": lambda cast: op.Drop(cast.rng.choice(INTENTS), links=cast.all_paths()),
-    "drop": lambda cast: op.Drop(cast.rng.choice(DROPPED), links=cast.all_paths()),
-    "reject": lambda cast: op.Reject(links=Links(ALL, cast.target)),
-    "mtu": lambda cast: op.Mtu(cast.rng.randint(200, 1200)),
-    "loss": lambda cast: op.Loss(cast.share()),
-    "delay": lambda cast: op.Delay(cast.delay()),
-    "duplicate": lambda cast: op.Duplicate(cast.share()),
-    "reorder": lambda cast: op.Reorder(cast.share(), cast.delay()),
-    "straggle": lambda cast: op.Reorder(0.5, float(cast.rng.randint(1, 20)), links=cast.all_paths("udp")),
-    "slow": lambda cast: op.Slow(cast.target, cast.rng.randint(100, 2000) / 1000),
-    "clock": lambda cast: op.SetClock(cast.target, Clock(offset=float(cast.rng.randint(1, 60)))),
+KINDS: Final[Mapping[str, Callable[[Operands], Operation]]] = {
+    "kill": lambda operands: op.Kill(operands.target),
+    "pause": lambda operands: op.Pause(operands.target),
+    "restart": lambda operands: op.Restart(operands.target),
+    "leave": lambda operands: op.Leave(operands.target),
+    "partition": lambda operands: op.Partition((operands.side,)),
+    "cut": lambda operands: op.Cut(links=operands.links()),
+    "cut-udp": lambda operands: op.Cut(links=operands.links("udp")),
+    "cut-tcp": lambda operands: op.Cut(links=operands.links("tcp")),
+    "drop-intent": lambda operands: op.Drop(operands.rng.choice(INTENTS), links=operands.all_paths()),
+    "drop": lambda operands: op.Drop(operands.rng.choice(DROPPED), links=operands.all_paths()),
+    "reject": lambda operands: op.Reject(links=Links(ALL, operands.target)),
+    "mtu": lambda operands: op.Mtu(operands.rng.randint(200, 1200)),
+    "loss": lambda operands: op.Loss(operands.share()),
+    "delay": lambda operands: op.Delay(operands.delay()),
+    "duplicate": lambda operands: op.Duplicate(operands.share()),
+    "reorder": lambda operands: op.Reorder(operands.share(), operands.delay()),
+    "straggle": lambda operands: op.Reorder(0.5, float(operands.rng.randint(1, 20)), links=operands.all_paths("udp")),
+    "slow": lambda operands: op.Slow(operands.target, operands.rng.randint(100, 2000) / 1000),
+    "clock": lambda operands: op.SetClock(operands.target, Clock(offset=float(operands.rng.randint(1, 60)))),
     # these cannot be undone
-    "join": lambda cast: op.Join(cast.target, cast.other),
-    "force-leave": lambda cast: op.ForceLeave(cast.target, by=cast.other),
-    "prune": lambda cast: op.Prune(cast.target, by=cast.other),
-    "move": lambda cast: op.Move(cast.target),
-    "fresh": lambda cast: op.Restart(cast.target, fresh=True),
-    "clone": lambda cast: op.Clone(cast.target),
+    "join": lambda operands: op.Join(operands.target, operands.other),
+    "force-leave": lambda operands: op.ForceLeave(operands.target, by=operands.other),
+    "prune": lambda operands: op.Prune(operands.target, by=operands.other),
+    "move": lambda operands: op.Move(operands.target),
+    "fresh": lambda operands: op.Restart(operands.target, fresh=True),
+    "clone": lambda operands: op.Clone(operands.target),
 }
 
 
@@ -101,30 +101,30 @@ def check_kinds(kinds: Sequence[str]) -> None:
 class Nemesis:
     """Draws operations of some `kinds` on the `targets`. Half of them hit one victim, so that they interact.
 
-    The caller applies the operations that it uses to `outlook`.
+    The caller applies the operations that it uses to `predicted`.
     """
 
-    def __init__(self, rng: Random, kinds: Sequence[str], outlook: Outlook, targets: Sequence[str]) -> None:
+    def __init__(self, rng: Random, kinds: Sequence[str], predicted: PredictedState, targets: Sequence[str]) -> None:
         self._rng = rng
         self._kinds = kinds
-        self._outlook = outlook
+        self._predicted = predicted
         self._targets = targets
         self._victim = rng.choice(targets)
 
     def draw(self) -> Operation | None:
         """An operation that the outlook allows, or None if none was found."""
-        drawn = (KINDS[self._rng.choice(self._kinds)](self.cast(self.target())) for _ in range(ATTEMPTS))
-        return next(filter(self._outlook.allows, drawn), None)
+        drawn = (KINDS[self._rng.choice(self._kinds)](self.operands(self.target())) for _ in range(ATTEMPTS))
+        return next(filter(self._predicted.allows, drawn), None)
 
     def target(self) -> str:
         return self._rng.choice([self._victim, self._rng.choice(self._targets)])
 
-    def cast(self, target: str) -> Cast:
+    def operands(self, target: str) -> Operands:
         rng = self._rng
-        others = [name for name in self._outlook.members if name != target]
+        others = [name for name in self._predicted.members if name != target]
         fellows = [name for name in self._targets if name != target]
         side = [target, *rng.sample(fellows, rng.randrange(max(1, len(fellows))))]
-        return Cast((target,), (rng.choice(others),) if others else ALL, tuple(sorted(side)), rng)
+        return Operands((target,), (rng.choice(others),) if others else ALL, tuple(sorted(side)), rng)
 
 
 def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()) -> Scenario:
@@ -134,7 +134,7 @@ def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()
     """
     rng = Random(f"nemesis/{seed}")
     members = names or scenario.cluster.names
-    outlook = Outlook(members)
+    predicted = PredictedState(members)
     steps: list[AnyStep] = []
     remaining = 0.0  # of a random step's last fault, from whose end the next step counts
     changes = _process_changes(scenario)
@@ -142,7 +142,7 @@ def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()
         delayed = step.with_delay(step.after + remaining) if step.at is None else step
         remaining = 0.0
         if isinstance(delayed, RandomFaults):
-            drawn = list(_draw_steps(delayed, rng, deepcopy(outlook)))
+            drawn = list(_draw_steps(delayed, rng, deepcopy(predicted)))
             if not drawn:
                 raise ConfigError(f"the cluster is too small for the random faults {', '.join(delayed.faults)}")
             steps += [replace(drawn[0], at=delayed.at, after=delayed.after), *drawn[1:]]
@@ -150,7 +150,7 @@ def expand_random_steps(scenario: Scenario, seed: int, names: Sequence[str] = ()
         else:
             steps.append(delayed)
             for operation in changes[number]:
-                outlook.apply_where_possible(operation)
+                predicted.apply_where_possible(operation)
     return replace(scenario, steps=tuple(steps))
 
 
@@ -168,17 +168,17 @@ def _process_changes(scenario: Scenario) -> defaultdict[int, list[Operation]]:
     return changes
 
 
-def _draw_steps(random: RandomFaults, rng: Random, outlook: Outlook) -> Iterator[Step]:
+def _draw_steps(random: RandomFaults, rng: Random, predicted: PredictedState) -> Iterator[Step]:
     """Yield a step for each interval in which an operation is possible. All faults end with the last interval."""
-    nemesis = Nemesis(rng, random.faults, outlook, select(random.members, outlook.members))
+    nemesis = Nemesis(rng, random.faults, predicted, select(random.members, predicted.members))
     undos: dict[int, list[Operation]] = {}
     previous = 0
     for interval in range(max(1, ceil(round(random.lasts / random.every, TIME_DIGITS)))):
-        for undo in filter(outlook.allows, undos.pop(interval, ())):
-            outlook.apply(undo)
+        for undo in filter(predicted.allows, undos.pop(interval, ())):
+            predicted.apply(undo)
         if (operation := nemesis.draw()) is None:
             continue
-        outlook.apply(operation)
+        predicted.apply(operation)
         length = rng.randint(1, OVERLAP_MAX)
         if (inverse := op.inverse(operation)) is not None:
             undos.setdefault(interval + length, []).append(inverse)

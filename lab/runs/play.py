@@ -15,7 +15,7 @@ from moot.lab.language.operations import Operation, Request, inverse
 from moot.lab.language.scenario import TIME_DIGITS, Scenario, Step, Wait
 from moot.lab.language.syntax import format_operation
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.session.injections import Injection
 from moot.lab.session.session import Session
 
@@ -64,7 +64,7 @@ class Player:
     def result(self, within: float, *, trusted: bool = True) -> Result:
         """Judge the run, which goes on for up to `within` seconds if it is undecided. `trusted` is as for `judge`."""
         result = self._session.decide(
-            lambda history: judge(self._scenario, self.labelled(history), promised_by_recipes, trusted=trusted),
+            lambda history: judge(self._scenario, self.labelled(history), checks_of_recipes, trusted=trusted),
             within,
         )
         return replace(result, omitted=tuple(self.omitted))

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from moot.lab.language.abilities import abilities_of
+from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.walk import final_roster
 from moot.lab.programs.recipe.file import load_recipe
@@ -12,10 +12,10 @@ from moot.lab.runs.scenario_file import expects_of
 def recipes_of(scenario: Scenario) -> list[str]:
     """The recipes that a scenario's members run, including members that its steps add."""
     programs = dict.fromkeys(agent.program for agent in final_roster(scenario).agents.values() if agent.is_member)
-    return [program for program in programs if abilities_of(program).has_recipe]
+    return [program for program in programs if kind_of_program(program).has_recipe]
 
 
-def promised_by_recipes(scenario: Scenario, *, import_checkers: bool = False) -> list[Expect]:
+def checks_of_recipes(scenario: Scenario, *, import_checkers: bool = False) -> list[Expect]:
     """The `[[expect]]` tables of a scenario's recipes. `import_checkers` runs the user's code. Raises ConfigError."""
     recipes = map(load_recipe, recipes_of(scenario))
     return [expect for recipe in recipes for expect in expects_of(recipe, import_checkers=import_checkers)]

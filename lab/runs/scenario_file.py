@@ -19,8 +19,8 @@ from moot.lab.language.spec import SIZE_MAX, ClusterSpec
 from moot.lab.language.spec_file import CLUSTER_TABLES, cluster_table, locate_paths, read_cluster
 from moot.lab.language.syntax import format_operation, parse_operation
 from moot.lab.language.toml import (
-    Mistake,
     Tables,
+    TomlError,
     TomlValue,
     each,
     errors_at,
@@ -63,7 +63,7 @@ def expects_of(recipe: Recipe, *, import_checkers: bool = False) -> list[Expect]
         expects = [_read_expect(table, recipe.file.parent) for table in tables]
         if import_checkers:
             _import_checkers(expects)
-    except Mistake as error:
+    except TomlError as error:
         raise ConfigError(f"{recipe.file}: {error}") from None
     return expects
 
@@ -78,7 +78,7 @@ def check(scenario: Scenario) -> None:
 
 def _read_scenario(file: TomlValue, folder: Path, *, import_checkers: bool) -> Scenario:
     if "command" in file.table() and "step" not in file.table():
-        raise Mistake(
+        raise TomlError(
             ("command",), "this file is a recipe, not a scenario; try it with `moot cluster up --program FILE`"
         )
     scenario = file.struct(
@@ -89,7 +89,7 @@ def _read_scenario(file: TomlValue, folder: Path, *, import_checkers: bool) -> S
         expect=each(lambda expect: _read_expect(expect, folder)),
     )
     if len(scenario.steps) > STEPS_MAX:
-        raise Mistake(("step",), f"a scenario can have at most {STEPS_MAX} steps")
+        raise TomlError(("step",), f"a scenario can have at most {STEPS_MAX} steps")
     scenario = rewrite(scenario, lambda visit: _checked(visit, scenario.cluster))
     if import_checkers:
         _import_checkers(scenario.expects)
@@ -113,7 +113,7 @@ def _read_step(step: TomlValue, folder: Path) -> AnyStep:
         return step.struct(Wait, until=parsed(parse_goal))
     if "random" in keys:
         return step.struct(RandomFaults, random=_read_kinds, members=parsed(parse_selector))
-    raise Mistake(step.place, "needs one of the keys `do`, `until` or `random`")
+    raise TomlError(step.place, "needs one of the keys `do`, `until` or `random`")
 
 
 def _read_kinds(value: TomlValue) -> tuple[str, ...]:
@@ -126,7 +126,7 @@ def _read_kinds(value: TomlValue) -> tuple[str, ...]:
 def _read_expect(expect: TomlValue, folder: Path) -> Expect:
     table = expect.table()
     if "check" not in table:
-        raise Mistake(expect.place, "needs the key `check`")
+        raise TomlError(expect.place, "needs the key `check`")
     check = table["check"].parse(lambda text: _locate_checker(text, folder))
     given = TomlValue({key: value.raw for key, value in table.items() if key not in EXPECT_KEYS}, expect.place)
     if check in CHECKERS:
@@ -150,7 +150,7 @@ def _locate_checker(text: str, folder: Path) -> str:
 
 
 def _checked(visit: Visit, cluster: ClusterSpec) -> Part:
-    """Check that a part of a step names only members that exist by then. Raises Mistake.
+    """Check that a part of a step names only members that exist by then. Raises TomlError.
 
     In the result, agents' names replace the names in the pool, such as `moot-3.global`.
     """

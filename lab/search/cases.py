@@ -17,28 +17,28 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.lab.checks.builtin.convergence import REPAIR_TIME
-from moot.lab.checks.standing import is_same_promise
+from moot.lab.checks.selection import is_same_check
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.discovery import Purpose
 from moot.lab.language import operations as op
-from moot.lab.language.abilities import abilities_of
 from moot.lab.language.errors import Unsupported
 from moot.lab.language.operations import Operation
+from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.scenario import Expect, Scenario, Step
 from moot.lab.language.selectors import LEADER
 from moot.lab.language.spec import ClusterSpec, build_spec, program_name
 from moot.lab.programs.recipe.file import has_fixed_peers, load_recipe
 from moot.lab.runs.applicability import possible_sizes
-from moot.lab.runs.nemesis import ATTEMPTS, KINDS, Cast, Nemesis
-from moot.lab.runs.outlook import ISOLATE_LEADER, Outlook
+from moot.lab.runs.nemesis import ATTEMPTS, KINDS, Nemesis, Operands
+from moot.lab.runs.predicted_state import ISOLATE_LEADER, PredictedState
 from moot.lab.runs.scenario_file import expects_of
 from moot.lab.search.variations import renumber
-from moot.lab.world.fates import Fate
+from moot.lab.world.prior_events import PriorEvent
 
 RETURN: Final = "return"
 """Stands for the `start` or `resume` of an absent member, which every search can draw."""
 _RETURNS: Final = {RETURN: 3.0, "fresh": 1.0, "move": 0.7}
-MEMBER_WEIGHTS: Final[Mapping[Fate | None, Mapping[str, float]]] = {
+MEMBER_WEIGHTS: Final[Mapping[PriorEvent | None, Mapping[str, float]]] = {
     None: {
         "kill": 6,
         "leave": 5,
@@ -51,11 +51,11 @@ MEMBER_WEIGHTS: Final[Mapping[Fate | None, Mapping[str, float]]] = {
         "move": 0.3,
         "prune": 0.3,  # these are mistakes, and programs may react drastically
     },
-    Fate.PAUSE: {RETURN: 4, "kill": 1, "force-leave": 2},
-    Fate.CRASH: {**_RETURNS, "force-leave": 4, "prune": 3},
-    Fate.LEAVE: {**_RETURNS, "force-leave": 2, "prune": 3},
-    Fate.FORCE_LEAVE: {**_RETURNS, "force-leave": 1.5, "prune": 2},
-    Fate.PRUNE: {**_RETURNS, "force-leave": 1.5, "prune": 1.5},
+    PriorEvent.PAUSE: {RETURN: 4, "kill": 1, "force-leave": 2},
+    PriorEvent.CRASH: {**_RETURNS, "force-leave": 4, "prune": 3},
+    PriorEvent.LEAVE: {**_RETURNS, "force-leave": 2, "prune": 3},
+    PriorEvent.FORCE_LEAVE: {**_RETURNS, "force-leave": 1.5, "prune": 2},
+    PriorEvent.PRUNE: {**_RETURNS, "force-leave": 1.5, "prune": 1.5},
 }
 """For each reason why a member is absent, how often each kind of operation follows. None is a running member."""
 FAULT_WEIGHTS: Final = {
@@ -134,12 +134,12 @@ class Target(Struct, frozen=True):
     sizes: Sequence[int] = (3, 4, 5)
     has_members: bool = True
     has_leader: bool = False
-    promised: tuple[Expect, ...] = ()
+    recipe_checks: tuple[Expect, ...] = ()
     """The `[[expect]]` tables of its recipe."""
     binary: str | None = None
 
     def cluster(self, size: int, *, snapshots: bool = False) -> ClusterSpec:
-        if not abilities_of(self.program).has_recipe:
+        if not kind_of_program(self.program).has_recipe:
             return build_spec(size=size, program=self.program, binary=self.binary, profile="lan", snapshots=snapshots)
         return build_spec(size=size, program=self.program, binary=self.binary)
 
@@ -158,11 +158,11 @@ class Target(Struct, frozen=True):
 def examine(program: str, binary: str | None = None) -> Target:
     """Find out what a real program supports. This starts a supervisor, but no member. Raises MootError."""
     target = Target(program, sizes=possible_sizes(program, SIZE_MIN), binary=binary)
-    if abilities_of(program).has_recipe:
+    if kind_of_program(program).has_recipe:
         recipe = load_recipe(program)
         has_members = recipe.members is not None
         target = replace(target, pace=recipe.pace, has_members=has_members, has_leader=LEADER in recipe.values)
-        target = replace(target, promised=tuple(expects_of(recipe)))
+        target = replace(target, recipe_checks=tuple(expects_of(recipe)))
         if has_fixed_peers(recipe):  # the others may keep sending to the old address
             target = replace(target, kinds=tuple(kind for kind in target.kinds if kind != "move"))
     if not (target.has_members or target.has_leader):
@@ -180,7 +180,7 @@ def examine(program: str, binary: str | None = None) -> Target:
 
 def _supports(cluster: Cluster, spec: ClusterSpec, kind: str) -> bool:
     first, second, *_ = spec.names
-    operation = KINDS[kind](Cast((first,), (second,), (first,), Random(0)))
+    operation = KINDS[kind](Operands((first,), (second,), (first,), Random(0)))
     try:
         cluster.check_scenario(Scenario(name=kind, cluster=spec, steps=(Step(do=(operation,)),)))
     except Unsupported:
@@ -211,30 +211,30 @@ def generate(target: Target, seed: int) -> Scenario:
         start_within=120.0 * max(1.0, target.pace),
         cluster=cluster,
         steps=steps,
-        expects=tuple(_expectations(target, [*incident, *cleanup], operator.outlook)),
+        expects=tuple(_expectations(target, [*incident, *cleanup], operator.predicted)),
     )
     scenario = replace(scenario, timeout=round(scenario.least_seconds + 1200.0 * max(1.0, target.pace)))
     return renumber(scenario, {number: number for number in range(1, size + 1)})  # numbers are easier to read
 
 
 class _Operator:
-    """Draws the operations of one case, and follows their effects in `outlook`."""
+    """Draws the operations of one case, and follows their effects in `predicted`."""
 
     def __init__(self, rng: Random, target: Target, members: Sequence[str]) -> None:
-        self.outlook = Outlook(members)
+        self.predicted = PredictedState(members)
         self._rng = rng
         self._target = target
         faults = {kind: weight for kind, weight in FAULT_WEIGHTS.items() if kind in target.kinds}
         self._has_only_faults = len(faults) == len(target.kinds)
         count = max(rng.choice(FAULT_KINDS), 1 if self._has_only_faults else 0)
         self._faults = rng.choices(list(faults), list(faults.values()), k=count) if faults else []
-        self._nemesis = Nemesis(rng, self._faults, self.outlook, members)
+        self._nemesis = Nemesis(rng, self._faults, self.predicted, members)
 
     def perform(self, plan: Iterator[Operation | None]) -> Iterator[Operation]:
         """Apply each operation of a plan before the next one is drawn."""
         for operation in plan:
             if operation is not None:
-                self.outlook.apply(operation)
+                self.predicted.apply(operation)
                 yield operation
 
     def incident(self, length: int) -> Iterator[Operation | None]:
@@ -244,24 +244,27 @@ class _Operator:
                 yield self._attempt(partial(self._draw_fault, kind))
         for _ in range(length):
             yield self._draw()
-        yield from self.outlook.ending()
+        yield from self.predicted.ending()
 
     def cleanup(self) -> Iterator[Operation | None]:
-        for member in self.outlook.members:
-            absence = self.outlook.absence(member)
-            if absence in (Fate.CRASH, Fate.LEAVE, Fate.FORCE_LEAVE) and self._rng.random() < CLEANUP_SHARE:
+        for member in self.predicted.members:
+            absence = self.predicted.absence(member)
+            if (
+                absence in (PriorEvent.CRASH, PriorEvent.LEAVE, PriorEvent.FORCE_LEAVE)
+                and self._rng.random() < CLEANUP_SHARE
+            ):
                 yield self._attempt(partial(self._draw_for, member, REMOVING_KINDS))
 
     def returns(self) -> Iterator[Operation]:
         """The leader is judged only if all members run."""
-        return (self._return_of(member) for member in self.outlook.members if self.outlook.absence(member))
+        return (self._return_of(member) for member in self.predicted.members if self.predicted.absence(member))
 
     def _attempt(self, draw: Callable[[], Operation | None]) -> Operation | None:
         drawn = (draw() for _ in range(ATTEMPTS))
-        return next((each for each in drawn if each is not None and self.outlook.allows(each)), None)
+        return next((each for each in drawn if each is not None and self.predicted.allows(each)), None)
 
     def _draw(self) -> Operation | None:
-        heals = self.outlook.heals()
+        heals = self.predicted.heals()
         if heals and self._rng.random() < HEAL_SHARE:
             return self._rng.choice(heals)
         if self._has_only_faults or (self._faults and self._rng.random() < FAULT_SHARE):
@@ -269,24 +272,24 @@ class _Operator:
         return self._attempt(lambda: self._draw_for(self._member(), (RETURN, *SEARCHED_KINDS)))
 
     def _draw_fault(self, kind: str) -> Operation:
-        return KINDS[kind](self._nemesis.cast(self._nemesis.target()))
+        return KINDS[kind](self._nemesis.operands(self._nemesis.target()))
 
     def _member(self) -> str:
-        absent = [name for name in self.outlook.members if self.outlook.absence(name)]
+        absent = [name for name in self.predicted.members if self.predicted.absence(name)]
         return self._rng.choice(absent) if absent and self._rng.random() < ABSENT_SHARE else self._nemesis.target()
 
     def _draw_for(self, member: str, kinds: Collection[str]) -> Operation | None:
         """An operation that suits a member's state, or None if the one drawn is unwanted or unsupported."""
-        weights = MEMBER_WEIGHTS[self.outlook.absence(member)]
+        weights = MEMBER_WEIGHTS[self.predicted.absence(member)]
         (kind,) = self._rng.choices(list(weights), list(weights.values()))
         if kind not in kinds:
             return None
         if kind == RETURN:
             return self._return_of(member)
-        return KINDS[kind](self._nemesis.cast(member)) if kind in self._target.kinds else None
+        return KINDS[kind](self._nemesis.operands(member)) if kind in self._target.kinds else None
 
     def _return_of(self, member: str) -> Operation:
-        return op.Resume((member,)) if self.outlook.absence(member) is Fate.PAUSE else op.Start((member,))
+        return op.Resume((member,)) if self.predicted.absence(member) is PriorEvent.PAUSE else op.Start((member,))
 
 
 def _failover(rng: Random, target: Target) -> Iterator[Step]:
@@ -312,7 +315,7 @@ def _timed(rng: Random, operations: Sequence[Operation], wait: Wait, tempo: Temp
             wait = OUTAGE_WAIT
 
 
-def _expectations(target: Target, operations: Sequence[Operation], end: Outlook) -> Iterator[Expect]:
+def _expectations(target: Target, operations: Sequence[Operation], end: PredictedState) -> Iterator[Expect]:
     absent = [member for member in end.members if end.absence(member)]
     if target.has_members:
         yield Expect(check="never-falls", lenient=True)
@@ -325,7 +328,7 @@ def _expectations(target: Target, operations: Sequence[Operation], end: Outlook)
     if target.has_leader and not absent and not any(map(_replaces_member, operations)):
         # servers may have to find each other again before they can elect a leader
         one_leader = Expect(check="same-value", bounds={"within": REPAIR_TIME * target.pace, "calm-only": True})
-        if not any(is_same_promise(one_leader, own) for own in target.promised):
+        if not any(is_same_check(one_leader, own) for own in target.recipe_checks):
             yield one_leader
 
 

@@ -4,8 +4,8 @@ import enum
 from collections import Counter
 from collections.abc import Iterable
 
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.results import Conclusion, Result
-from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Outcome
 
 
@@ -30,7 +30,7 @@ def category_of(result: Result) -> Category:
 
 def was_overloaded(result: Result) -> bool:
     """Whether the lab stalled or dropped packets in a run on real agents."""
-    return result.history.source == "processes" and bool(Review(result.history).serious_overloads)
+    return result.history.source == "processes" and bool(CheckContext(result.history).serious_overloads)
 
 
 def count_categories(categories: Iterable[Category]) -> dict[Category, int]:

@@ -14,7 +14,7 @@ from moot.common.system import usable_cores
 from moot.lab.checks.results import Result, Trial
 from moot.lab.cluster.resources import Resources
 from moot.lab.runs.dask import run_on_worker
-from moot.lab.runs.processes import RunOptions, run_trial_on_agents
+from moot.lab.runs.real import RunOptions, run_trial_on_agents
 from moot.lab.runs.simulated import run_trial
 from moot.lab.runs.workers import dask_threads, workers
 from moot.lab.search.throttle import Throttle

@@ -13,7 +13,7 @@ from moot.lab.language.scenario import TIME_DIGITS, AnyStep, Scenario, Step, sch
 from moot.lab.language.selectors import CLONE, original_of
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs import scenario_file
-from moot.lab.runs.outlook import Outlook
+from moot.lab.runs.predicted_state import PredictedState
 from moot.lab.runs.recipes import recipes_of
 from moot.lab.search.cases import GOSSIP_WAIT, SIZE_MIN
 from moot.lab.search.failures import Failure
@@ -71,16 +71,16 @@ def _worth_trying(original: Scenario, candidates: Iterator[Scenario]) -> Iterato
 
 def _tidied(scenario: Scenario) -> Scenario | None:
     """Drop the steps that make no sense. Returns None if a fault remains, or if a case would not have such steps."""
-    outlook = Outlook(scenario.cluster.names)
+    predicted = PredictedState(scenario.cluster.names)
     kept = []
     for index, step in enumerate(scenario.steps):
         if not (isinstance(step, Step) and step.lenient and step.lasts is None and len(step.do) == 1):
             return None
         operation = _resolved(scenario, step.do[0])
-        if outlook.allows(operation):
-            outlook.apply(operation)
+        if predicted.allows(operation):
+            predicted.apply(operation)
             kept.append(index)
-    return None if outlook.ending() else _keeping(scenario, kept)
+    return None if predicted.ending() else _keeping(scenario, kept)
 
 
 def _resolved(scenario: Scenario, operation: Operation) -> Operation:

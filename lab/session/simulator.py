@@ -19,7 +19,7 @@ from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.sim.host import Done, Host
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import JoinDone, Ticket
-from moot.lab.history.coverage import MOOT, Coverage
+from moot.lab.history.capabilities import MOOT, Coverage
 from moot.lab.history.observer import Observer
 from moot.lab.history.records import Introduced, Record, Sample
 from moot.lab.interpreter.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup, check_operations
@@ -349,7 +349,7 @@ def _check_agent(agent: AgentSpec) -> None:
 
 def _check_group(group: Group) -> None:
     """Raises Unsupported if the simulator cannot stand in for a group. For serf, it runs moot's engine."""
-    if group.abilities.has_recipe:
+    if group.program_kind.has_recipe:
         raise Unsupported(f"the simulator cannot run {program_name(group.program)}; leave out --sim")
     if group.binary is not None:
         raise Unsupported("the simulator runs no binaries; leave out --sim")

@@ -89,9 +89,9 @@ class ControlServer:
             case control.GetObstacles(goal):
                 return supervisor.interpreter.goal_check().obstacles(goal)
             case control.GetFaultsAgainst(members, observer):
-                return supervisor.interpreter.present().faults_against(members, observer)
+                return supervisor.interpreter.current_state().faults_against(members, observer)
             case control.GetLastFaultAgainst(members, observer):
-                return supervisor.interpreter.present().last_fault_against(members, observer)
+                return supervisor.interpreter.current_state().last_fault_against(members, observer)
             case control.GetChanges():
                 return supervisor.interpreter.changes()
             case control.GetHistory():

@@ -28,7 +28,7 @@ from moot.lab.cluster.status import (
     RunSummary,
     SavedCluster,
 )
-from moot.lab.history.coverage import Coverage, Observable
+from moot.lab.history.capabilities import Coverage, Observable
 from moot.lab.history.records import Command, GeneratedFile, Overload, Record, Sample, Sockets
 from moot.lab.interpreter.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
 from moot.lab.interpreter.interpreter import Interpreter
@@ -36,7 +36,7 @@ from moot.lab.interpreter.result import OperationResult
 from moot.lab.language import operations as op
 from moot.lab.language.errors import ClusterError, Refused
 from moot.lab.language.faults import ActiveFaults, fault_texts
-from moot.lab.language.goals import Agreed, Goal, Groups
+from moot.lab.language.goals import Agreed, Goal, PoolCount
 from moot.lab.language.keys import key_name, key_of
 from moot.lab.language.operations import Operation, Reply, Request
 from moot.lab.language.scenario import Scenario
@@ -183,7 +183,7 @@ class Supervisor:
             self._outline(),
             views=views,
             suspects={name: interpreter.world.claims.suspects(name) for name in views},
-            is_agreed=interpreter.present().is_agreed,
+            is_agreed=interpreter.current_state().is_agreed,
             exits={name: cause for name, each in interpreter.world.latest.items() if (cause := each.cause_of_exit)},
             reporters=interpreter.reporters(),
             unobservable=self.launcher.unobservable(),
@@ -359,7 +359,7 @@ class Supervisor:
                 return None
             await trio.sleep(POLL_INTERVAL)
         elapsed = trio.current_time() - began
-        if isinstance(goal, Agreed | Groups):  # all members take part by now, so they have bound their ports
+        if isinstance(goal, Agreed | PoolCount):  # all members take part by now, so they have bound their ports
             await self._record_sockets()
         return elapsed
 

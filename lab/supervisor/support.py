@@ -11,7 +11,7 @@ from moot.common.errors import ConfigError
 from moot.gossip.address import Transport
 from moot.gossip.faults.model import GOSSIP_PORT
 from moot.lab.cluster.status import ClusterAgent, Endpoint
-from moot.lab.history.coverage import Coverage, Observable
+from moot.lab.history.capabilities import Coverage, Observable
 from moot.lab.interpreter.backend import check_operations
 from moot.lab.interpreter.force_leave import Removal
 from moot.lab.language import operations as op

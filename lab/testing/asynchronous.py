@@ -17,7 +17,7 @@ from moot.lab.language.goals import WITHIN
 from moot.lab.language.views import Views
 from moot.lab.testing.base import Condition
 from moot.lab.testing.options import ClusterOptions, seconds_of
-from moot.lab.testing.processes import BlockingCluster
+from moot.lab.testing.real import BlockingCluster
 
 with suppress(ModuleNotFoundError):  # the other clusters of `moot.testing` work without it
     import anyio

@@ -11,13 +11,13 @@ from moot.lab.checks.custom.loading import Loaded, OwnChecker
 from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import CHECKERS, expect_for
 from moot.lab.checks.results import Result
-from moot.lab.checks.standing import ABOUT_STEPS, IMPLICIT_CHECKS
+from moot.lab.checks.selection import ABOUT_STEPS, IMPLICIT_CHECKS
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, unknown
 from moot.lab.history.history import History
 from moot.lab.history.records import Life, LifeEvent
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.runs.headlines import headline_of
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 
 
 class Checked(NamedTuple):
@@ -37,7 +37,7 @@ def prepare_check(
         expect = Expect(check=checker.reference, bounds=checker.bind(args, kwargs))
         return partial(_by_expect, scenario, expect, {expect.check: checker})
     if checker is None and not (args or kwargs):
-        return partial(_by_promises, scenario)
+        return partial(_by_default_checks, scenario)
     if not isinstance(checker, Checker) or type(checker) not in CHECKERS.values() or args or kwargs:
         raise TypeError(
             "check takes a built-in checker with its bounds, as in check(Convergence(within=30)), "
@@ -57,7 +57,7 @@ def unexpected_exits(scenario: Scenario, history: History) -> Sequence[Evidence]
 
 def _judge_only(scenario: Scenario, expect: Expect, loaded: Loaded, history: History) -> Result:
     others = (Expect(check=check, off=True) for check in IMPLICIT_CHECKS)
-    result = judge(replace(scenario, expects=(expect, *others)), history, promised_by_recipes, loaded=loaded)
+    result = judge(replace(scenario, expects=(expect, *others)), history, checks_of_recipes, loaded=loaded)
     return replace(
         result, verdicts=tuple(pair for pair in result.verdicts if pair[0] is expect or pair[0].check == "history")
     )
@@ -70,10 +70,10 @@ def _by_expect(scenario: Scenario, expect: Expect, loaded: Loaded, history: Hist
     return Checked(expect.name, verdict, undecided, result)
 
 
-def _by_promises(scenario: Scenario, history: History) -> Checked:
+def _by_default_checks(scenario: Scenario, history: History) -> Checked:
     # a missed goal and a failed operation have raised their exceptions already, and the test may have expected them
     expects = tuple(Expect(check=check, off=True) for check in ABOUT_STEPS)
-    result = judge(replace(scenario, expects=expects), history, promised_by_recipes)
+    result = judge(replace(scenario, expects=expects), history, checks_of_recipes)
     for expect, verdict in result.verdicts:
         if result.is_failure(expect, verdict):
             return Checked(expect.name, verdict, (), result)

@@ -50,7 +50,7 @@ class Snapshot:
         """
         from moot.lab.report.report import write_report  # slow to import
         from moot.lab.runs.library import run_names
-        from moot.lab.runs.processes import with_versions
+        from moot.lab.runs.real import with_versions
 
         result = self._result(error)
         history = replace(result.history, scenario=test)

@@ -18,12 +18,12 @@ from moot.lab.language import operations as op
 from moot.lab.language.selectors import original_of
 from moot.lab.language.views import Status
 from moot.lab.world.epochs import Epochs
-from moot.lab.world.rumours import ALWAYS_EXCUSING, Cause, Doubt, Rumour, Rumours
+from moot.lab.world.excuses import ALWAYS_EXCUSING, Cause, Excuse, ExcuseKind, Excuses
 from moot.lab.world.world import World
 
 SPREADING: Final = 4.0
 """For how many seconds news may be on its way."""
-_EXPLAINING: Final = ALWAYS_EXCUSING | {Doubt.AILMENT, Doubt.NOISE}
+_EXPLAINING: Final = ALWAYS_EXCUSING | {ExcuseKind.DEGRADED_MEMBER, ExcuseKind.NOISE}
 _TIME: Final = attrgetter("at")
 
 
@@ -43,7 +43,7 @@ class Causes:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._rumours = Rumours(world, Epochs(world, shortest=0.0))
+        self._excuses = Excuses(world, Epochs(world, shortest=0.0))
 
     def of_view(self, seen: Seen) -> Trigger | None:
         """The trigger of a change in a member list. The world must keep the past of its claims."""
@@ -58,8 +58,8 @@ class Causes:
 
     def of_refutation(self, refuted: Refuted) -> Trigger | None:
         member, at = original_of(refuted.agent), refuted.at
-        rumours = self._rumours.during(member, at - self._world.aftermath, at)
-        cause = _likeliest(rumours, at, {member, refuted.accuser})
+        excuses = self._excuses.during(member, at - self._world.aftermath, at)
+        cause = _likeliest(excuses, at, {member, refuted.accuser})
         return _end_of(cause, at) or _start_of(cause)
 
     def of_event(self, event: EventDelivered) -> Trigger | None:
@@ -104,24 +104,24 @@ class Causes:
         """The cause of the newest accusation that has one. `states` are those of one entry, newest first."""
         alive_at = -inf if _is_accusation(states[-1]) else states[-1].at
         for seen in filter(_is_accusation, states):
-            rumours = list(self._rumours.explaining(seen, _EXPLAINING, self._world.aftermath))
+            excuses = list(self._excuses.explaining(seen, _EXPLAINING, self._world.aftermath))
             is_departure = seen.status in (Status.LEAVING, Status.LEFT, Status.NONE)
-            cause = self._cause_of_departure(seen, rumours, alive_at) if is_departure else None
-            others = (rumour for rumour in rumours if rumour.doubt is not Doubt.REMOVAL or not is_departure)
+            cause = self._cause_of_departure(seen, excuses, alive_at) if is_departure else None
+            others = (excuse for excuse in excuses if excuse.kind is not ExcuseKind.REMOVAL or not is_departure)
             if cause := cause or _likeliest(others, seen.at, {seen.accuser or seen.observer, seen.subject}):
                 return cause
         return None
 
-    def _cause_of_departure(self, seen: Seen, rumours: list[Rumour], alive_at: float) -> Cause | None:
+    def _cause_of_departure(self, seen: Seen, excuses: list[Excuse], alive_at: float) -> Cause | None:
         """The latest silence or removal. A removal counts until the observer has seen the member refute it."""
-        silences = (each for each in rumours if each.doubt is Doubt.SILENCE and each.span.ended >= seen.at)
+        silences = (each for each in excuses if each.kind is ExcuseKind.SILENCE and each.span.ended >= seen.at)
         since = min(alive_at, seen.at - SPREADING)
         removals = (
             each
-            for each in self._rumours.during(seen.subject, since, seen.at)
-            if each.doubt is Doubt.REMOVAL and each.cause.span.ended >= since
+            for each in self._excuses.during(seen.subject, since, seen.at)
+            if each.kind is ExcuseKind.REMOVAL and each.cause.span.ended >= since
         )
-        causes = [rumour.cause for rumour in (*removals, *silences)]
+        causes = [excuse.cause for excuse in (*removals, *silences)]
         return max(causes, key=lambda cause: cause.span.began, default=None)
 
     # returns
@@ -144,9 +144,11 @@ class Causes:
         world = self._world
         for process in (*world.by_member.get(seen.subject, ()), *world.by_agent[seen.observer]):
             yield Trigger(process.began, process.agent)
-        for rumour in self._rumours.about(seen.subject):
-            is_separation = rumour.doubt in (Doubt.SILENCE, Doubt.CONFUSION) and seen.observer in rumour.origin
-            if is_separation and (end := _end_of(rumour.cause, seen.at)):
+        for excuse in self._excuses.about(seen.subject):
+            is_separation = (
+                excuse.kind in (ExcuseKind.SILENCE, ExcuseKind.MISSED_MESSAGES) and seen.observer in excuse.origin
+            )
+            if is_separation and (end := _end_of(excuse.cause, seen.at)):
                 yield end
         if with_joins:
             yield from self._joins
@@ -177,20 +179,20 @@ def _is_accusation(seen: Seen) -> bool:
     return seen.status is not Status.ALIVE or seen.suspected
 
 
-def _likeliest(rumours: Iterable[Rumour], at: float, involved: set[str]) -> Cause | None:
+def _likeliest(excuses: Iterable[Excuse], at: float, involved: set[str]) -> Cause | None:
     """Prefer a cause that is still in effect, then the most direct kind, then a fault on the `involved` agents.
 
     A cause stays in effect while its news spreads, but not for longer than it has lasted.
     """
 
-    def distance(rumour: Rumour) -> tuple[float, int, bool, float]:
-        about = rumour.cause.about
+    def distance(excuse: Excuse) -> tuple[float, int, bool, float]:
+        about = excuse.cause.about
         named = op.names_in(about) if isinstance(about, op.Fault) else []
-        is_elsewhere = rumour.doubt is Doubt.NOISE and bool(named) and involved.isdisjoint(named)
-        over_at = rumour.span.ended + min(SPREADING, rumour.cause.span.seconds)
-        return max(0.0, at - over_at), rumour.doubt.value, is_elsewhere, -rumour.span.ended
+        is_elsewhere = excuse.kind is ExcuseKind.NOISE and bool(named) and involved.isdisjoint(named)
+        over_at = excuse.span.ended + min(SPREADING, excuse.cause.span.seconds)
+        return max(0.0, at - over_at), excuse.kind.value, is_elsewhere, -excuse.span.ended
 
-    best = min((rumour for rumour in rumours if rumour.cause.about is not None), key=distance, default=None)
+    best = min((excuse for excuse in excuses if excuse.cause.about is not None), key=distance, default=None)
     return None if best is None else best.cause
 
 

@@ -143,7 +143,7 @@ class Claims:
         earlier = bisect_right(changes, time, key=_TIME)
         return changes[earlier - 1] if earlier else Seen(time, observer, member, Status.NONE)
 
-    def course(self, observer: str, member: str, span: Span) -> list[tuple[Span, Seen]]:
+    def timeline(self, observer: str, member: str, span: Span) -> list[tuple[Span, Seen]]:
         """The states of one entry during an interval. The last one lasts until `inf`."""
         changes = self.changes(observer, member)
         first = bisect_right(changes, span.began, key=_TIME)
@@ -156,5 +156,5 @@ class Claims:
 
     def first_time(self, observer: str, member: str, statuses: Collection[Status], span: Span) -> float:
         """The first time in an interval at which an entry has one of these statuses, or `inf`."""
-        course = self.course(observer, member, span)
-        return next((during.began for during, seen in course if seen.status in statuses), inf)
+        timeline = self.timeline(observer, member, span)
+        return next((during.began for during, seen in timeline if seen.status in statuses), inf)

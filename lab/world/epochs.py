@@ -39,7 +39,7 @@ class Disturbance(NamedTuple):
     text: str
 
 
-class System(NamedTuple):
+class LeaderScope(NamedTuple):
     """The members that have one leader: those of one program in one pool, region and datacenter."""
 
     pool: frozenset[str]
@@ -74,7 +74,7 @@ class Epoch:
         self._world = world
         self._epochs = epochs
         self._shortest = epochs.shortest
-        self._electorates: dict[System, Electorate] = {}
+        self._electorates: dict[LeaderScope, Electorate] = {}
         self._sides: dict[tuple[frozenset[str], frozenset[str]], frozenset[str]] = {}
         self._links_without: dict[MessageKind, Connectivity] = {}
         self._unheard: dict[frozenset[str], frozenset[str]] = {}
@@ -300,22 +300,22 @@ class Epoch:
         """The oldest fault that cuts one of an agent's links. There must be one."""
         return self.links.cause(agent, min(self.links.cuts(agent).either_way))
 
-    def system_of(self, agent: str) -> System:
+    def leader_scope_of(self, agent: str) -> LeaderScope:
         start = self._world.latest[agent].start
-        return System(self.pool_of(agent), start.coverage.program, start.location)
+        return LeaderScope(self.pool_of(agent), start.coverage.program, start.location)
 
     def electorate_of(self, agent: str) -> Electorate:
         """The electorate of a server, or that of a client's servers, which may be in another datacenter."""
-        system = self.system_of(agent)
-        if system not in self._electorates:
+        scope = self.leader_scope_of(agent)
+        if scope not in self._electorates:
             started = (
-                each for each in self._world.processes if each.agent in system.pool and each.began <= self.began
+                each for each in self._world.processes if each.agent in scope.pool and each.began <= self.began
             )
             latest = {process.agent: process for process in started}.values()
-            servers = [each for each in latest if each.votes and each.start.coverage.program == system.program]
-            nearby = [each for each in servers if each.start.location == system.location]
-            self._electorates[system] = self._count(nearby or servers)
-        return self._electorates[system]
+            servers = [each for each in latest if each.votes and each.start.coverage.program == scope.program]
+            nearby = [each for each in servers if each.start.location == scope.location]
+            self._electorates[scope] = self._count(nearby or servers)
+        return self._electorates[scope]
 
     def _count(self, servers: Sequence[Process]) -> Electorate:
         # in this order, each retirement finds the earlier ones already worked out

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from moot.common.errors import ConfigError
 from moot.common.text import count, natural, printable
 from moot.gossip.faults.model import FORGED_NAMES
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.symptoms import Claim, Obstacle, Symptom, Truth
 from moot.lab.history.values import abbreviated
 from moot.lab.language.errors import Unsupported
@@ -17,16 +17,16 @@ from moot.lab.language.goals import (
     NO_VIEWS,
     Agreed,
     Goal,
-    Groups,
     HasLeader,
     HasStatus,
     HasValue,
+    PoolCount,
     ValueGoal,
     value_name_of,
 )
 from moot.lab.language.selectors import ALL, LEADER, format_selector, select, select_with_external, with_agent_names
 from moot.lab.language.views import Status, Views
-from moot.lab.world.present import Present
+from moot.lab.world.current_state import CurrentState
 from moot.lab.world.values import no_values
 
 LINES_MAX: Final = 8
@@ -42,7 +42,7 @@ class GoalCheck:
     view or the values that a goal needs.
     """
 
-    present: Present
+    state: CurrentState
     members: Sequence[str]
     starting: Sequence[str] = ()
     """The agents that are not ready yet."""
@@ -61,24 +61,24 @@ class GoalCheck:
         return found
 
     def _obstacles(self, goal: Goal) -> Iterator[Obstacle]:
-        present = self.present
+        state = self.state
         if self.starting:
             symptom = Symptom("", self.starting[0], Truth.RUNNING, Claim.LATE)
             yield Obstacle(f"still starting: {_some(self.starting)}", symptom)
             return
         self._check_is_observable(goal)
         if not isinstance(goal, ValueGoal):
-            if unreadable := present.unreadable:
+            if unreadable := state.unreadable:
                 text = f"the member list of {_some(unreadable)} cannot be read"
                 yield Obstacle(text, Symptom("", unreadable[0], Truth.RUNNING, Claim.UNREADABLE))
-            if not present.views:
+            if not state.views:
                 yield Obstacle("no member with a view is running", Symptom("", "", Truth.DEAD, Claim.MISSING))
                 return
         match goal:
             case Agreed():
-                for member, wrong in present.dissent():
-                    yield self._disagreement(member, wrong, list(present.views))
-            case Groups(wanted):
+                for member, wrong in state.dissent():
+                    yield self._disagreement(member, wrong, list(state.views))
+            case PoolCount(wanted):
                 yield from self._wrong_groups(wanted)
             case HasStatus(members, status):
                 for name in select_with_external(with_agent_names(members, self.agent_names), self.members):
@@ -92,11 +92,11 @@ class GoalCheck:
 
     def _check_is_observable(self, goal: Goal) -> None:
         needed = Observable.VALUES if isinstance(goal, ValueGoal) else Observable.MEMBERS
-        if not any(needed in coverage.observables for coverage in self.present.world.coverage.values()):
+        if not any(needed in coverage.observables for coverage in self.state.world.coverage.values()):
             raise no_values(value_name_of(goal)) if isinstance(goal, ValueGoal) else Unsupported(NO_VIEWS)
 
     def _wrong_values(self, goal: HasValue) -> Iterator[Obstacle]:
-        values = self.present.values.of(goal.name)
+        values = self.state.values.of(goal.name)
         if not values:
             yield _unreported(goal.name)
             return
@@ -116,19 +116,19 @@ class GoalCheck:
                 yield Obstacle(text, Symptom(agent, goal.name, Truth.CONNECTED, Claim.DIFFERENT))
 
     def _missing_leader(self) -> Iterator[Obstacle]:
-        values = self.present.values
+        values = self.state.values
         votes = values.of(LEADER)
         if not votes:
             yield _unreported(LEADER)
-        elif not all(self.present.leaders):
+        elif not all(self.state.leaders):
             text = f"no majority has a leader that is running and within reach: {values.describe(LEADER)}"
             is_hidden = 2 * sum(value is None for value in votes.values()) >= len(votes)
             claim = Claim.UNREADABLE if is_hidden else Claim.DIFFERENT
             yield Obstacle(text, Symptom("", LEADER, Truth.CONNECTED, claim))
 
     def _wrong_groups(self, wanted: int) -> Iterator[Obstacle]:
-        present = self.present
-        groups = present.groups
+        state = self.state
+        groups = state.groups
         if len(groups) != wanted:
             listed = "; ".join(_some(group) for group in groups[:NAMES_MAX])
             text = f"the members form {count(len(groups), 'group')}, not {wanted}: {listed}"
@@ -138,32 +138,30 @@ class GoalCheck:
                 yield Obstacle(text, Symptom(groups[0][0], groups[0][-1], Truth.UNREACHABLE, Claim.ALIVE))
             return
         for group in groups:
-            for member, wrong in present.dissent_in(group):
+            for member, wrong in state.dissent_in(group):
                 yield self._disagreement(member, wrong, group)
             first, *others = group
-            reached = present.epoch.links.reached_from([first], present.views.keys())
+            reached = state.epoch.links.reached_from([first], state.views.keys())
             if cut_off := [name for name in others if name not in reached]:
                 text = f"{first} cannot reach {_some(cut_off)}, but {self._opinions(first, cut_off)}"
                 yield Obstacle(text, Symptom(cut_off[0], first, Truth.UNREACHABLE, Claim.ALIVE))
 
     def _wrong_statuses(self, name: str, status: Status) -> Iterator[Obstacle]:
-        present = self.present
-        if name not in self.members and name not in present.world.claims.listed:  # a typo must not count as `gone`
+        state = self.state
+        if name not in self.members and name not in state.world.claims.listed:  # a typo must not count as `gone`
             text = f"{name} is not a member of this cluster, and no view has ever listed it"
             yield Obstacle(text, Symptom("", name, Truth.NONEXISTENT, Claim.UNLISTED))
             return
-        observers = present.able_to_change(name)
-        if wrong := [
-            observer for observer in observers or present.views if not present.shows(observer, name, status)
-        ]:
+        observers = state.able_to_change(name)
+        if wrong := [observer for observer in observers or state.views if not state.shows(observer, name, status)]:
             yield self._obstacle(name, "and" if observers else "there is no connected majority, and", wrong)
 
     # wording
 
     def _disagreement(self, member: str, wrong: Sequence[str], group: Sequence[str]) -> Obstacle:
-        if member in self.present.world.outsiders:
+        if member in self.state.world.outsiders:
             return self._obstacle(member, "and the members disagree:", group)
-        if member in self.present.views and member not in group:
+        if member in self.state.views and member not in group:
             text = f"{member} is in another group, but {self._opinions(member, wrong)}"
             return Obstacle(text, self._symptom(wrong[0], member))
         return self._obstacle(member, "but", wrong)
@@ -173,27 +171,27 @@ class GoalCheck:
         return Obstacle(text, self._symptom(observers[0], name))
 
     def _describe(self, name: str) -> str:
-        epoch = self.present.epoch
+        epoch = self.state.epoch
         if name in epoch.awake:
             return f"{name} is running"
         if epoch.truth(name) is Truth.RUNNING:
             return f"a clone of {name} is running"
         if name in self.members:
             return f"{name} is paused" if name in epoch.up else f"{name} has exited"
-        if name in self.present.world.outsiders:
+        if name in self.state.world.outsiders:
             return f"{name} was not started by this cluster"
         return f"{name} is a forged member" if name in FORGED_NAMES else f"{name} never existed"
 
     def _symptom(self, observer: str, name: str) -> Symptom:
-        present = self.present
-        is_running = name in present.world.outsiders or name in present.epoch.awake
-        truth = Truth.RUNNING if is_running else present.epoch.truth(name)
-        return Symptom(observer, name, truth, present.claim(observer, name))
+        state = self.state
+        is_running = name in state.world.outsiders or name in state.epoch.awake
+        truth = Truth.RUNNING if is_running else state.epoch.truth(name)
+        return Symptom(observer, name, truth, state.claim(observer, name))
 
     def _opinions(self, name: str, observers: Sequence[str]) -> str:
         by_claim: dict[Claim, list[str]] = {}
         for observer in observers:
-            by_claim.setdefault(self.present.claim(observer, name), []).append(observer)
+            by_claim.setdefault(self.state.claim(observer, name), []).append(observer)
         return "; ".join(
             claim.sentence(_some(agents), "it", plural=len(agents) > 1) for claim, agents in by_claim.items()
         )

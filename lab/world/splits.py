@@ -58,7 +58,7 @@ def _is_seed(world: World, joining: Process, other: Process) -> bool:
 
 
 def _lists_as_left(world: World, observer: Process, subject: Process, until: float) -> bool:
-    _, latest = world.claims.course(observer.agent, subject.member, Span(observer.began, until))[-1]
+    _, latest = world.claims.timeline(observer.agent, subject.member, Span(observer.began, until))[-1]
     return latest.status in world.coverage[observer.agent].equivalents(Status.LEFT) | {Status.NONE}
 
 
@@ -69,7 +69,7 @@ def _knows_address(world: World, observer: Process, subject: Process, until: flo
             case Join(members, targets) if observer.agent in members and subject.agent in targets:
                 if not command.error and max(observer.began, subject.began) <= command.began < until:
                     return True
-    course = world.claims.course(observer.agent, subject.member, Span(observer.began, until))
-    addresses = [seen.address for _, seen in course if seen.status is not Status.NONE]
+    timeline = world.claims.timeline(observer.agent, subject.member, Span(observer.began, until))
+    addresses = [seen.address for _, seen in timeline if seen.status is not Status.NONE]
     elsewhere = {process.address for process in world.by_member[subject.member]} - {subject.address}
     return bool(addresses) and addresses[-1] not in elsewhere

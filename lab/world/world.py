@@ -11,13 +11,13 @@ Two more modules draw conclusions from the facts:
 
 - `epochs` divides the run at each disturbance. Nothing that the lab controls changes during an epoch, so each epoch
   has its awake members, its working links, and its majorities.
-- `rumours` finds the agents that have a reason to doubt a member. That excuses an accusation.
+- `excuses` finds the agents that have a reason to doubt a member. That excuses an accusation.
 
 Three modules compare the claims with the facts:
 
-- `present` says whether the members agree now.
+- `current_state` says whether the members agree now.
 - `causes` names the trigger of each change in a view.
-- `moot.lab.checks.promises` says whether the claims were right in time.
+- `moot.lab.checks.properties` says whether the claims were right in time.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -30,7 +30,7 @@ from msgspec.structs import replace
 from moot.gossip.address import Transport
 from moot.gossip.config import LAN, LOCAL
 from moot.gossip.faults.model import FORGED_NAMES
-from moot.lab.history.coverage import Coverage
+from moot.lab.history.capabilities import Coverage
 from moot.lab.history.history import History
 from moot.lab.history.records import (
     RESOLUTION,

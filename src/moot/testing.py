@@ -27,7 +27,7 @@ from moot.lab.language.views import Views
 from moot.lab.testing.asynchronous import LocalCluster
 from moot.lab.testing.base import BaseCluster, CheckFailed, NotReached
 from moot.lab.testing.options import ClusterOptions, Group, SimulatedGroup, SimulatedOptions
-from moot.lab.testing.processes import BlockingCluster
+from moot.lab.testing.real import BlockingCluster
 from moot.lab.testing.simulated import SimulatedCluster
 
 __all__ = [  # noqa: RUF022  # grouped by purpose

@@ -12,7 +12,7 @@ from bench.findings.page import Cell, load_cell, render
 from bench.findings.plan import EXAMPLES, PROGRAMS, ROOT, SCENARIOS, Job, plan
 from bench.findings.symptoms import SYMPTOMS
 from moot.lab.checks.results import Result
-from moot.lab.checks.standing import IMPLICIT_CHECKS
+from moot.lab.checks.selection import IMPLICIT_CHECKS
 from moot.lab.checks.verdicts import Evidence, holds, unknown, violated
 from moot.lab.history.history import History
 from moot.lab.history.records import Ended, Life, LifeEvent, Record, Seen

@@ -22,10 +22,10 @@ from moot.lab.history.records import (
 )
 from moot.lab.interpreter.backend import ProcessState
 from moot.lab.language.errors import Refused
-from moot.lab.language.goals import Agreed, Groups
+from moot.lab.language.goals import Agreed, PoolCount
 from moot.lab.language.spec import ClusterSpec, build_spec
 from moot.lab.language.syntax import VERBS, parse_operation
-from moot.lab.session.processes import ProcessSession
+from moot.lab.session.real import ProcessSession
 from moot.lab.session.session import Session
 from moot.lab.session.simulated import SimulatedSession
 from tests.support.processes import TIMEOUT
@@ -169,4 +169,4 @@ def test_both_backends_start_from_a_list(start: Callable[[ClusterSpec], Abstract
         session.begin(parse_operation("event deploy by 1"))
         assert session.wait_for(lambda: len(backend.history().of(EventDelivered)) == 3, TIMEOUT)
         session.begin(parse_operation("kill 3"))
-        assert session.until(Groups(2), TIMEOUT).reached
+        assert session.until(PoolCount(2), TIMEOUT).reached

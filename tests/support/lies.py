@@ -83,18 +83,18 @@ def lasting_lies(history: History, rng: Random) -> list[Lie]:
 
 def _lies_about(world: World, observer: Process, member: str, peers: list[Process], rng: Random) -> Iterator[Lie]:
     last = max(world.by_member[member], key=lambda process: process.ended)
-    course = world.claims.course(observer.agent, member, Span(observer.began, inf))
+    timeline = world.claims.timeline(observer.agent, member, Span(observer.began, inf))
 
     def shown(at: float, status: Status) -> Seen:
         """It has no counters, as in a polled program, so that `never-falls` cannot catch it by luck."""
         return Seen(at, observer.agent, member, status, address=last.address)
 
     for truth, wrong in _wrong_statuses(world, observer, last, peers):
-        if ends := [span.ended for span, seen in course if seen.status is wrong and span.seconds > 0]:
+        if ends := [span.ended for span, seen in timeline if seen.status is wrong and span.seconds > 0]:
             yield Lie(f"{truth} stays {wrong}", observer.agent, member, ends[-1], [])
         since = rng.uniform(max(observer.began, world.ready_at), world.end - CALM + 40)
         yield Lie(f"{truth} becomes {wrong}", observer.agent, member, since, [shown(since, wrong)])
-    final_span, final = course[-1]
+    final_span, final = timeline[-1]
     if last.exit is not None and final.status in GONE:
         since = max(final_span.began, last.ended) + 1
         flaps = [shown(since + step, final.status if step % 2 else Status.ALIVE) for step in range(2 * REVIVALS)]

@@ -5,18 +5,18 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.registry import CHECKERS
-from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Outcome, Verdict
-from moot.lab.history.coverage import Coverage, Observable
+from moot.lab.history.capabilities import Coverage, Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Ended, FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen
 from moot.lab.language.operations import Fault, ForceLeave, Prune
 from moot.lab.language.syntax import parse_operation
 from moot.lab.language.views import Status
+from moot.lab.world.current_state import CurrentState
 from moot.lab.world.epochs import Epochs
 from moot.lab.world.goals import GoalCheck
-from moot.lab.world.present import Present
 from moot.lab.world.world import World
 
 NAMES = ("a", "b", "c")
@@ -87,10 +87,10 @@ def outcome(run: History, checker: str, **bounds: float | str) -> Outcome:
 
 def verdict(run: History, checker: str, **bounds: float | str) -> Verdict:
     """The key `lenient` is as in a scenario."""
-    review = Review(run).leniently() if bounds.pop("lenient", False) else Review(run)
+    context = CheckContext(run).leniently() if bounds.pop("lenient", False) else CheckContext(run)
     if checker in WITHIN:
         bounds.setdefault("within", WITHIN[checker])
-    return CHECKERS[checker](**bounds).verdict(review)
+    return CHECKERS[checker](**bounds).verdict(context)
 
 
 def symptoms(run: History, checker: str, **bounds: float | str) -> list[str]:
@@ -111,4 +111,4 @@ def covered(run: History, coverage: Coverage, names: Sequence[str] = NAMES) -> H
 def at_the_end(run: History) -> GoalCheck:
     """Compare goals with the end of a run."""
     world = World.of(run)
-    return GoalCheck(Present(world, Epochs(world).last, world.end), run.names)
+    return GoalCheck(CurrentState(world, Epochs(world).last, world.end), run.names)

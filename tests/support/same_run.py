@@ -8,19 +8,19 @@ from random import Random
 from msgspec.structs import replace
 
 from moot.lab.checks.builtin.accuracy import Accuracy
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.results import Result
-from moot.lab.checks.review import Review
-from moot.lab.checks.standing import IMPLICIT_CHECKS
+from moot.lab.checks.selection import IMPLICIT_CHECKS
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, unknown
-from moot.lab.history.coverage import Coverage, Observable
+from moot.lab.history.capabilities import Coverage, Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import Life, Record, Refuted, Seen
 from moot.lab.history.symptoms import Claim
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.views import Status
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import World
 from tests.support.runs import fault, pause
@@ -63,17 +63,17 @@ def lasts_several_polls(world: World, evidence: Evidence) -> bool:
     seen = evidence.record
     if not isinstance(seen, Seen) or evidence.symptom is None or evidence.symptom.claim is Claim.SUSPECT:
         return False
-    course = world.claims.course(seen.observer, seen.subject, Span(evidence.at, evidence.at + SEVERAL_POLLS))
-    return evidence.at + SEVERAL_POLLS < world.end and all(later.status is seen.status for _, later in course)
+    timeline = world.claims.timeline(seen.observer, seen.subject, Span(evidence.at, evidence.at + SEVERAL_POLLS))
+    return evidence.at + SEVERAL_POLLS < world.end and all(later.status is seen.status for _, later in timeline)
 
 
 def with_blips(history: History, moments: list[float]) -> Iterator[History]:
     """Yield copies with a brief pause or cut of a running member, around these moments and at random ones."""
-    review = Review(history)
-    world = review.world
+    context = CheckContext(history)
+    world = context.world
     rng = Random(history.digest())
     for at in [*moments, rng.uniform(0, world.end), rng.uniform(0, world.end)]:
-        awake = [name for name in sorted(world.by_agent) if review.runs(name, Span(at, at + BLIP))]
+        awake = [name for name in sorted(world.by_agent) if context.runs(name, Span(at, at + BLIP))]
         for name in rng.sample(awake, min(len(awake), 3)):
             for blip in (pause(at, at + BLIP, name), fault(at, at + BLIP, f"cut {name}")):
                 yield replace(history, records=sorted([*history.records, *blip], key=lambda record: record.at))
@@ -82,7 +82,7 @@ def with_blips(history: History, moments: list[float]) -> Iterator[History]:
 def verdict_of(scenario: Scenario, expect: Expect, history: History) -> Verdict:
     """The verdict of one expectation. The other checkers are switched off, which saves time."""
     others = (Expect(check=check, off=True) for check in IMPLICIT_CHECKS)
-    verdicts = judge(replace(scenario, expects=(expect, *others)), history, promised_by_recipes).verdicts
+    verdicts = judge(replace(scenario, expects=(expect, *others)), history, checks_of_recipes).verdicts
     return verdicts[0][1] if verdicts else unknown("a lenient checker had nothing to say")
 
 

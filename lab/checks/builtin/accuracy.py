@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from moot.common.text import count
 from moot.gossip.faults.model import FORGED_NAMES
 from moot.lab.checks.checker import Checker, Count, exceeds
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import describe_outsiders, list_gaps
-from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import (
     Evidence,
     Verdict,
@@ -23,14 +23,14 @@ from moot.lab.checks.verdicts import (
     violated,
     wrong_view,
 )
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import RESOLUTION, Refuted, Seen
 from moot.lab.history.symptoms import Truth
 from moot.lab.language.amounts import Seconds
 from moot.lab.language.operations import Flood
 from moot.lab.language.views import Status
+from moot.lab.world.excuses import ALWAYS_EXCUSING, Excuse, ExcuseKind
 from moot.lab.world.processes import Span
-from moot.lab.world.rumours import ALWAYS_EXCUSING, Doubt, Rumour
 from moot.lab.world.world import World
 
 
@@ -68,14 +68,14 @@ class Accuracy(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS] if self.suspicions is None else [Observable.MEMBERS, Observable.SUSPICIONS]
 
-    def judge(self, review: Review) -> Verdict:
-        world = review.world
-        watched = _count_views(review)
+    def judge(self, context: CheckContext) -> Verdict:
+        world = context.world
+        watched = _count_views(context)
         if not watched:
             return nothing_to_judge("no member observed another one")
-        failures = self._sort(review, _failures(review))
-        suspicions = self._sort(review, _suspicions(review))
-        phantoms = list(_phantoms(review))
+        failures = self._sort(context, _failures(context))
+        suspicions = self._sort(context, _suspicions(context))
+        phantoms = list(_phantoms(context))
         figures = {
             "false_failures": len(failures.false),
             "false_suspicions": len(suspicions.false),
@@ -84,7 +84,7 @@ class Accuracy(Checker):
             "longest": max((_lasted(world, seen) for seen in failures.false), default=0.0),
             "watched": watched,
         }
-        if not any(Observable.SUSPICIONS in world.coverage[agent].observables for agent in review.observers):
+        if not any(Observable.SUSPICIONS in world.coverage[agent].observables for agent in context.observers):
             del figures["false_suspicions"]
         parts = [f"{count(len(failures.false), 'false failure')} in {count(watched, 'view')}"]
         if suspicions.false:
@@ -92,7 +92,7 @@ class Accuracy(Checker):
         if phantoms:
             parts.append(f"{count(len(phantoms), 'view')} of a member that never existed")
         too_many = self._too_many(failures.false, suspicions.false)
-        refutations = review.history.of(Refuted) if too_many else []
+        refutations = context.history.of(Refuted) if too_many else []
         evidence = [*(_evidence(world, seen, refutations) for seen in too_many), *phantoms]
         summary = ", ".join(parts)
         calm_at = self._calm_at(failures)
@@ -102,31 +102,31 @@ class Accuracy(Checker):
             verdict = not_yet_due(f"{summary}, but the run ended while a view was still flapping", calm_at, **figures)
         else:
             verdict = holds(summary, **figures)
-        return verdict.noting(*self._remarks(review, failures, suspicions))
+        return verdict.noting(*self._remarks(context, failures, suspicions))
 
-    def _sort(self, review: Review, accusations: Iterable[Seen]) -> _Accusations:
+    def _sort(self, context: CheckContext, accusations: Iterable[Seen]) -> _Accusations:
         found = _Accusations()
         for seen in accusations:
-            if not _is_untrue(review, seen) or review.blames_lab(seen.at):
+            if not _is_untrue(context, seen) or context.blames_lab(seen.at):
                 continue
-            rumour = self._excuse(review, seen)
-            if rumour is None:
+            excuse = self._excuse(context, seen)
+            if excuse is None:
                 found.false.append(seen)
                 continue
-            found.excused[rumour.cause.text] += 1
-            found.second_hand += seen.observer not in rumour.origin
-            if rumour.span.ended < seen.at:
+            found.excused[excuse.cause.text] += 1
+            found.second_hand += seen.observer not in excuse.origin
+            if excuse.span.ended < seen.at:
                 found.after_cause.setdefault((seen.observer, seen.subject), []).append(seen.at)
         return found
 
-    def _excuse(self, review: Review, seen: Seen) -> Rumour | None:
+    def _excuse(self, context: CheckContext, seen: Seen) -> Excuse | None:
         excusing = set(ALWAYS_EXCUSING)
-        if review.is_lenient:
-            excusing.add(Doubt.NOISE)
+        if context.is_lenient:
+            excusing.add(ExcuseKind.NOISE)
         if self.healthy_only:
-            excusing.add(Doubt.AILMENT)
-        rumours = review.rumours.explaining(seen, excusing, self.grace + _unread_for(review, seen))
-        return next((rumour for rumour in rumours if seen.observer in rumour.origin or not self.direct_only), None)
+            excusing.add(ExcuseKind.DEGRADED_MEMBER)
+        excuses = context.excuses.explaining(seen, excusing, self.grace + _unread_for(context, seen))
+        return next((excuse for excuse in excuses if seen.observer in excuse.origin or not self.direct_only), None)
 
     def _calm_at(self, failures: _Accusations) -> float:
         """The time at which each view that keeps accusing a member has been quiet for twice its last interval.
@@ -144,47 +144,47 @@ class Accuracy(Checker):
             failures = [seen for seen in failures if exceeds(by_view[seen.observer, seen.subject], self.per_view)]
         return failures + suspicions if exceeds(len(suspicions), self.suspicions) else failures
 
-    def _remarks(self, review: Review, failures: _Accusations, suspicions: _Accusations) -> Iterator[str]:
+    def _remarks(self, context: CheckContext, failures: _Accusations, suspicions: _Accusations) -> Iterator[str]:
         yield from excused_by(failures.excused, "false failure")
         if self.suspicions is not None and suspicions.excused:
             yield f"{count(suspicions.excused.total(), 'suspicion')} excused"
-        if forged := _forged(review.world):
+        if forged := _forged(context.world):
             yield f"{count(len(forged), 'member')} forged by a flood"
-        yield describe_outsiders(review)
+        yield describe_outsiders(context)
 
 
-def _count_views(review: Review) -> int:
+def _count_views(context: CheckContext) -> int:
     """The number of pairs of an observer and another member that it has listed."""
-    claims = review.world.claims
+    claims = context.world.claims
     total = 0
-    for observer in review.observers:
+    for observer in context.observers:
         introduced = claims.introduced_to(observer)
         later = sum(member != observer and member not in introduced for member in claims.changed_in(observer))
         total += later + len(introduced) - (observer in introduced)
     return total
 
 
-def _failures(review: Review) -> Iterator[Seen]:
+def _failures(context: CheckContext) -> Iterator[Seen]:
     """Yield the changes from `alive` to any other status, except for the empty list of a new process."""
-    world = review.world
-    for observer in review.observers:
+    world = context.world
+    for observer in context.observers:
         starts = {process.began for process in world.by_agent[observer]}
         for before, seen in world.claims.transitions(observer):
             if before.status is Status.ALIVE and seen.status is not Status.ALIVE and seen.at not in starts:
                 yield seen
 
 
-def _suspicions(review: Review) -> Iterator[Seen]:
-    observers = set(review.observers)
-    for (observer, _), suspicions in review.world.claims.suspicions.items():
+def _suspicions(context: CheckContext) -> Iterator[Seen]:
+    observers = set(context.observers)
+    for (observer, _), suspicions in context.world.claims.suspicions.items():
         if observer in observers:
             yield from (seen for _, seen in suspicions)
 
 
-def _is_untrue(review: Review, seen: Seen) -> bool:
+def _is_untrue(context: CheckContext, seen: Seen) -> bool:
     """Whether an observer in a cluster that has formed accuses a process, although neither is on its way out."""
-    world = review.world
-    if seen.at <= (world.formed_at or 0.0) + review.polling:
+    world = context.world
+    if seen.at <= (world.formed_at or 0.0) + context.polling:
         return False
     observer = world.process_at(seen.observer, seen.at)
     if observer is None or observer.is_leaving(seen.at) or world.is_old_address(seen.subject, seen.address, seen.at):
@@ -193,9 +193,9 @@ def _is_untrue(review: Review, seen: Seen) -> bool:
     return bool(processes) and not any(process.is_leaving(seen.at) for process in processes)
 
 
-def _unread_for(review: Review, seen: Seen) -> float:
+def _unread_for(context: CheckContext, seen: Seen) -> float:
     """If a change is in the first answer after a gap: how many seconds earlier it may have happened."""
-    gaps = (gap for process in review.world.by_agent[seen.observer] for gap in list_gaps(review, process))
+    gaps = (gap for process in context.world.by_agent[seen.observer] for gap in list_gaps(context, process))
     return next((seen.at - gap.began for gap in gaps if gap.overlaps(seen.at - RESOLUTION, seen.at)), 0.0)
 
 
@@ -204,21 +204,21 @@ def _forged(world: World) -> set[str]:
     return world.claims.listed.intersection(FORGED_NAMES) if has_flood else set()
 
 
-def _phantoms(review: Review) -> Iterator[Evidence]:
+def _phantoms(context: CheckContext) -> Iterator[Evidence]:
     """Yield evidence for each view that lists a member as alive that never existed."""
-    world = review.world
+    world = context.world
     for member in sorted(
         world.claims.listed.difference(world.by_member, world.names, world.outsiders, _forged(world))
     ):
-        for observer in review.observers:
+        for observer in context.observers:
             if alive := [seen for seen in world.claims.changes(observer, member) if seen.status is Status.ALIVE]:
                 yield wrong_view(alive[0].at, alive[0], Truth.NONEXISTENT)
 
 
 def _lasted(world: World, accusation: Seen) -> float:
     """For how many seconds a view kept up an accusation."""
-    course = world.claims.course(accusation.observer, accusation.subject, Span(accusation.at, inf))
-    cleared = (span.began for span, seen in course if seen.status is Status.ALIVE and not seen.suspected)
+    timeline = world.claims.timeline(accusation.observer, accusation.subject, Span(accusation.at, inf))
+    cleared = (span.began for span, seen in timeline if seen.status is Status.ALIVE and not seen.suspected)
     return next(cleared, inf) - accusation.at
 
 

@@ -10,10 +10,18 @@ from typing import Final
 
 from moot.common.text import count
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.promises import Hindrance, Mistake, Premise, Reaction, Term, ViewPromise, kept
-from moot.lab.checks.review import Review
+from moot.lab.checks.context import CheckContext
+from moot.lab.checks.properties import (
+    CheckWindow,
+    Exemption,
+    Precondition,
+    Reaction,
+    ViewProperty,
+    WrongSpan,
+    evaluate,
+)
 from moot.lab.checks.verdicts import Verdict, holds, nothing_to_judge, took
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import Seen
 from moot.lab.history.symptoms import Claim, Truth
 from moot.lab.language.amounts import Seconds
@@ -41,17 +49,19 @@ class Detection(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
 
-    def judge(self, review: Review) -> Verdict:
-        promise = LossIsNoticed(review)
-        tally = kept(review, [promise], self.time_limit(partial(_probing_slowdown, review.world)))
+    def judge(self, context: CheckContext) -> Verdict:
+        prop = LossIsNoticed(context)
+        evaluation = evaluate(context, [prop], self.time_limit(partial(_probing_slowdown, context.world)))
         figures = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
-        for latencies in _latencies(promise, tally.reactions):
+        for latencies in _latencies(prop, evaluation.reactions):
             figures = {name: max(figures[name], value) for name, value in _statistics(latencies).items()}
         success = holds(f"detected after {took(figures['first'])}, by all after {took(figures['last'])}", **figures)
-        if not tally.reactions:  # a view that never listed the member is right, but proves nothing
+        if not evaluation.reactions:  # a view that never listed the member is right, but proves nothing
             success = nothing_to_judge("there was no crash to judge")
-        failure = f"{count(len(tally.late), 'view')} did not show within {took(self.within)} that a member was lost"
-        return tally.verdict(success, failure=failure, subject="crash")
+        failure = (
+            f"{count(len(evaluation.late), 'view')} did not show within {took(self.within)} that a member was lost"
+        )
+        return evaluation.verdict(success, failure=failure, subject="crash")
 
 
 def _probing_slowdown(world: World, epoch: Epoch) -> float:
@@ -64,42 +74,42 @@ def _probing_slowdown(world: World, epoch: Epoch) -> float:
     return max(1.0, sum(map(is_unnoticed, lost)) / max(1, len(epoch.awake)))
 
 
-class ListedAsGone(ViewPromise):
+class ListedAsGone(ViewProperty):
     """The base of the promises that a member is failed, left or unlisted. An observer needs no news for that."""
 
-    def flaw(self, seen: Seen, term: Term) -> Claim | None:
+    def wrong_claim(self, seen: Seen, window: CheckWindow) -> Claim | None:
         return None if seen.status in GONE else Claim.of(seen.status)
 
-    def truth(self, term: Term, member: str) -> Truth:
-        truth = term.epoch.truth(member)
+    def truth(self, window: CheckWindow, member: str) -> Truth:
+        truth = window.epoch.truth(member)
         return Truth.UNREACHABLE if truth is Truth.RUNNING else truth
 
 
 class MarkedAsGone(ListedAsGone):
     """The base of such promises about a member that the whole pool has lost. They do not bind a minority."""
 
-    def __init__(self, review: Review) -> None:
-        super().__init__(review)
+    def __init__(self, context: CheckContext) -> None:
+        super().__init__(context)
         self._failover: Callable[[Epoch, str], Disturbance] = cache(self._find_failover)
 
     @abstractmethod
     def loss(self, epoch: Epoch, member: str) -> Disturbance | None:
         """Since when the member has to be marked as gone, if it has to."""
 
-    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Precondition:
         loss = self.loss(epoch, member)
         if loss is None or observer.member == member:
             return None
         # a small minority would have to probe many unreachable members before it gets to this one
         if epoch.is_in_minority(observer.agent):
-            return Hindrance(self.world.name_of(epoch.cut_of(observer.agent)))
+            return Exemption(self.world.name_of(epoch.cut_of(observer.agent)))
         return max(loss, self._failover(epoch, member))
 
     def _find_failover(self, epoch: Epoch, member: str) -> Disturbance:
         """A new leader has seen no heartbeat yet, so it keeps all clients for a while."""
         coverage = self.world.coverage.get(member)
         if coverage is not None and coverage.failover:
-            for after, before in pairwise(reversed(self.review.epochs.during(Span(-inf, epoch.began)))):
+            for after, before in pairwise(reversed(self.context.epochs.during(Span(-inf, epoch.began)))):
                 old, new = before.electorate_of(member).quorum, after.electorate_of(member).quorum
                 if new and (old - new or not old):
                     return Disturbance(after.began + coverage.failover, "the failover of a possible election")
@@ -109,22 +119,22 @@ class MarkedAsGone(ListedAsGone):
 class LossIsNoticed(MarkedAsGone):
     """A member that returns to a view must be noticed again. Whether it may return is up to `resurrection`."""
 
-    def __init__(self, review: Review) -> None:
-        super().__init__(review)
+    def __init__(self, context: CheckContext) -> None:
+        super().__init__(context)
         self._loss: Callable[[Epoch, str], Disturbance | None] = cache(self._find_loss)
 
     def subjects(self, observer: str) -> Iterable[str]:
-        if self.review.is_lenient:
+        if self.context.is_lenient:
             return self._ever_lost
-        unheard = (epoch.unheard_by(observer) for epoch in self.review.epochs if epoch.open_links.has_cuts)
+        unheard = (epoch.unheard_by(observer) for epoch in self.context.epochs if epoch.open_links.has_cuts)
         return [*self._ever_lost, *sorted(set[str]().union(*unheard).difference(self._ever_lost))]
 
-    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Precondition:
         return super().condition(epoch, observer, member) or self._lost_in_partition(epoch, observer.agent, member)
 
     def _lost_in_partition(self, epoch: Epoch, observer: str, member: str) -> Disturbance | None:
         """Since when an observer on the larger side has not heard a running member."""
-        if self.review.is_lenient or self.world.needs_majority(observer, member):
+        if self.context.is_lenient or self.world.needs_majority(observer, member):
             return None
         is_in_majority = 2 * len(epoch.side_of(observer)) > len(epoch.peers_of(observer))
         is_running = epoch.truth(member) is Truth.RUNNING
@@ -132,7 +142,7 @@ class LossIsNoticed(MarkedAsGone):
 
     @cached_property
     def _ever_lost(self) -> list[str]:
-        epochs = self.review.epochs
+        epochs = self.context.epochs
         return [member for member in self.world.by_member if any(self.loss(each, member) for each in epochs)]
 
     def loss(self, epoch: Epoch, member: str) -> Disturbance | None:
@@ -143,26 +153,28 @@ class LossIsNoticed(MarkedAsGone):
             return None if last.has_left else Disturbance(last.ended, "the crash")
         return epoch.silence_of(member)
 
-    def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:
-        return timed_from_returns(super().mistakes(term, subject), term)
+    def wrong_spans(self, window: CheckWindow, subject: str) -> Iterator[WrongSpan]:
+        return timed_from_returns(super().wrong_spans(window, subject), window)
 
 
-def timed_from_returns(mistakes: Iterable[Mistake], term: Term, until: float = inf) -> Iterator[Mistake]:
+def timed_from_returns(
+    wrong_spans: Iterable[WrongSpan], window: CheckWindow, until: float = inf
+) -> Iterator[WrongSpan]:
     """Start the observer's time again whenever the member comes back to its list before the time `until`."""
-    comeback, wrong_until = None, term.span.began
-    for mistake in mistakes:
-        if max(wrong_until, term.disturbance.at) < mistake.span.began < until:
-            comeback = Disturbance(mistake.span.began, "it came back to that list")
-        wrong_until = mistake.span.ended
-        yield mistake._replace(cause=comeback)
+    comeback, wrong_until = None, window.span.began
+    for wrong in wrong_spans:
+        if max(wrong_until, window.disturbance.at) < wrong.span.began < until:
+            comeback = Disturbance(wrong.span.began, "it came back to that list")
+        wrong_until = wrong.span.ended
+        yield wrong._replace(cause=comeback)
 
 
-def _latencies(promise: LossIsNoticed, reactions: Sequence[Reaction]) -> Iterator[list[float]]:
+def _latencies(prop: LossIsNoticed, reactions: Sequence[Reaction]) -> Iterator[list[float]]:
     """Yield how many seconds each observer took, in ascending order, for each loss."""
     by_loss: dict[tuple[object, Disturbance], dict[Process, float]] = {}
-    for at, term, member in reactions:
-        loss = promise.loss(term.epoch, str(member)) or term.disturbance
-        by_loss.setdefault((member, loss), {}).setdefault(term.observer, at - loss.at)
+    for at, window, member in reactions:
+        loss = prop.loss(window.epoch, str(member)) or window.disturbance
+        by_loss.setdefault((member, loss), {}).setdefault(window.observer, at - loss.at)
     for latencies in by_loss.values():
         yield sorted(latencies.values())
 

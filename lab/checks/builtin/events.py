@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 from moot.common.text import count
 from moot.lab.checks.checker import Checker
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.news import News
-from moot.lab.checks.promises import Hindrance, Mistake, Premise, Promise, Term, TimeLimit, kept
-from moot.lab.checks.review import Review
+from moot.lab.checks.properties import CheckWindow, Exemption, Precondition, Property, TimeLimit, WrongSpan, evaluate
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, took
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import (
     EventDelivered,
     EventSent,
@@ -38,18 +38,18 @@ class Delivery(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.EVENTS]
 
-    def judge(self, review: Review) -> Verdict:
+    def judge(self, context: CheckContext) -> Verdict:
         repeats: list[Evidence] = []
         dues: dict[str, list[_Due]] = {}
-        for agent, sends, deliveries in _events_by_agent(review):
-            repeats += _repeats(review.world, agent, sends, deliveries)
-            expected = [sent for sent in sends if review.world.process_at(agent, sent.at)]
+        for agent, sends, deliveries in _events_by_agent(context):
+            repeats += _repeats(context.world, agent, sends, deliveries)
+            expected = [sent for sent in sends if context.world.process_at(agent, sent.at)]
             dues.setdefault(agent, []).extend(map(_Due, expected, self._matched(expected, deliveries)))
-        tally = kept(review, [EventArrives(review, dues)], TimeLimit(self.within))
-        tally.late += repeats
-        success = holds(f"every event was delivered within {took(self.within)}", judged=tally.kept)
-        failure = f"events were missing, late or repeated {count(len(tally.late), 'time')}"
-        return tally.verdict(success, failure=failure, subject="event")
+        evaluation = evaluate(context, [EventArrives(context, dues)], TimeLimit(self.within))
+        evaluation.late += repeats
+        success = holds(f"every event was delivered within {took(self.within)}", judged=evaluation.met)
+        failure = f"events were missing, late or repeated {count(len(evaluation.late), 'time')}"
+        return evaluation.verdict(success, failure=failure, subject="event")
 
     def _matched(
         self, sends: Sequence[EventSent], deliveries: Sequence[EventDelivered]
@@ -73,11 +73,11 @@ class _Due(NamedTuple):
     delivery: EventDelivered | None
 
 
-class EventArrives(Promise[_Due]):
+class EventArrives(Property[_Due]):
     """`dues` are the subjects of each observer."""
 
-    def __init__(self, review: Review, dues: dict[str, list[_Due]]) -> None:
-        super().__init__(review)
+    def __init__(self, context: CheckContext, dues: dict[str, list[_Due]]) -> None:
+        super().__init__(context)
         self._dues = dues
         delivered_at: dict[EventSent, dict[Process, float]] = {}
         for agent, own in dues.items():
@@ -89,45 +89,45 @@ class EventArrives(Promise[_Due]):
 
     def _news_of(self, sent: EventSent, delivered_at: dict[Process, float]) -> News:
         sender = self.world.process_at(sent.agent, sent.at)
-        return News(self.review, Disturbance(sent.at, "it was sent"), [sender] if sender else [], delivered_at)
+        return News(self.context, Disturbance(sent.at, "it was sent"), [sender] if sender else [], delivered_at)
 
     def subjects(self, observer: str) -> Sequence[_Due]:
         return self._dues.get(observer, ())
 
-    def premise(self, epoch: Epoch, observer: Process, subject: _Due) -> Premise:
+    def precondition(self, epoch: Epoch, observer: Process, subject: _Due) -> Precondition:
         sent = subject.sent
         if epoch.ended <= sent.at or not observer.covers(sent.at):
             return None
-        if sent.agent not in self.review.epochs.at(sent.at).pool_of(observer.agent):
+        if sent.agent not in self.context.epochs.at(sent.at).pool_of(observer.agent):
             return None
         before = Span(observer.began, sent.at)
         has_joined = (
             self.world.claims.first_time(observer.agent, original_of(sent.agent), [Status.ALIVE], before) < inf
         )
         if not (has_joined or subject.delivery):  # a join skips the events from before it
-            return Hindrance(f"the start of {observer.agent}")
-        return self._news[sent].premise(epoch, observer.agent)
+            return Exemption(f"the start of {observer.agent}")
+        return self._news[sent].precondition(epoch, observer.agent)
 
-    def mistakes(self, term: Term, subject: _Due) -> Iterator[Mistake]:
+    def wrong_spans(self, window: CheckWindow, subject: _Due) -> Iterator[WrongSpan]:
         sent, delivery = subject
         delivered_at = delivery.at if delivery else inf
-        if delivered_at > term.span.began:
-            agent = term.observer.agent
+        if delivered_at > window.span.began:
+            agent = window.observer.agent
             symptom = Symptom(agent, sent.name, Truth.SENT, Claim.LATE if delivery else Claim.MISSING)
             describe = partial(Evidence, sent.at, f"{agent} lacks {sent.name}", delivery or sent, symptom)
-            yield Mistake(Span(sent.at, delivered_at if delivered_at < term.span.ended else inf), describe)
+            yield WrongSpan(Span(sent.at, delivered_at if delivered_at < window.span.ended else inf), describe)
 
 
-def _events_by_agent(review: Review) -> Iterator[tuple[str, list[EventSent], list[EventDelivered]]]:
+def _events_by_agent(context: CheckContext) -> Iterator[tuple[str, list[EventSent], list[EventDelivered]]]:
     """For each distinct event and each agent, yield the agent, the event's sends, and its deliveries there."""
     sends: dict[tuple[str, str], list[EventSent]] = {}
-    for sent in review.history.of(EventSent):
+    for sent in context.history.of(EventSent):
         sends.setdefault((sent.name, sent.payload), []).append(sent)
     deliveries: dict[tuple[str, str, str], list[EventDelivered]] = {}
-    for delivery in review.history.of(EventDelivered):
+    for delivery in context.history.of(EventDelivered):
         deliveries.setdefault((delivery.name, delivery.payload, delivery.agent), []).append(delivery)
     for name, payload in sends:
-        for agent in review.observers:
+        for agent in context.observers:
             yield agent, sends[name, payload], deliveries.get((name, payload, agent), [])
 
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count
-from moot.lab.checks.review import Review
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, nothing_to_judge, violated
 from moot.lab.history.records import (
     Life,
@@ -33,15 +33,15 @@ class Exits(Checker):
     most: Count = 0
     clones: bool = False
 
-    def judge(self, review: Review) -> Verdict:
-        world = review.world
+    def judge(self, context: CheckContext) -> Verdict:
+        world = context.world
         if not world.processes:
             return nothing_to_judge("no member was started")
-        exits = [life for life in review.history.of(Life) if life.what is LifeEvent.ENDED or life.is_unasked]
+        exits = [life for life in context.history.of(Life) if life.what is LifeEvent.ENDED or life.is_unasked]
         evidence = []
         allowed = []
         for life in exits:
-            if not life.is_crash and (reason := self._reason_to_exit(review, life)):
+            if not life.is_crash and (reason := self._reason_to_exit(context, life)):
                 allowed.append(f"{life.agent} after {reason}")
             else:
                 symptom = Symptom("", life.agent, Truth.RUNNING, Claim.EXITED)
@@ -54,20 +54,22 @@ class Exits(Checker):
         allowed += [piece.symptom.subject for piece in evidence if piece.symptom]
         return holds(summary, exits=len(exits)).noting(f"allowed: {', '.join(allowed)}" if allowed else "")
 
-    def _reason_to_exit(self, review: Review, ended: Life) -> str:
+    def _reason_to_exit(self, context: CheckContext, ended: Life) -> str:
         """The reason why a process may exit by itself, or an empty string."""
-        world = review.world
+        world = context.world
         aftermath = Span(ended.at - world.aftermath, ended.at)
         if ended.agent != original_of(ended.agent):
-            has_conflict = self.clones or review.is_lenient
+            has_conflict = self.clones or context.is_lenient
         else:
             clones = [process for process in world.by_member.get(ended.agent, ()) if process.agent != ended.agent]
-            has_conflict = review.is_lenient and any(aftermath.overlaps(clone.began, clone.ended) for clone in clones)
+            has_conflict = context.is_lenient and any(
+                aftermath.overlaps(clone.began, clone.ended) for clone in clones
+            )
         if has_conflict:
             return "a name conflict"
-        if _follows_removal(review, ended):
+        if _follows_removal(context, ended):
             return "its removal"
-        return "an overload of the lab" if review.blames_lab(ended.at) else ""
+        return "an overload of the lab" if context.blames_lab(ended.at) else ""
 
 
 def _describe_exit(life: Life) -> str:
@@ -89,9 +91,9 @@ def _how_it_ended(life: Life) -> str:
     return f"{life.agent} exited unexpectedly{code}"
 
 
-def _follows_removal(review: Review, ended: Life) -> bool:
+def _follows_removal(context: CheckContext, ended: Life) -> bool:
     """Whether a process exited soon after it could learn of a force-leave or prune of its member."""
-    world, agent = review.world, ended.agent
+    world, agent = context.world, ended.agent
     if agent not in world.coverage or world.coverage[agent].is_exact:  # such a member refutes its removal
         return False
     removals = [removal for removal in world.removals if removal.member == agent and removal.at <= ended.at]
@@ -103,7 +105,7 @@ def _follows_removal(review: Review, ended: Life) -> bool:
         return False
     in_touch = (
         epoch
-        for epoch in review.epochs.during(since_removal)
+        for epoch in context.epochs.during(since_removal)
         if agent in epoch.awake - epoch.starting and not epoch.intact_links.cuts(agent).either_way
     )
     learned_at = next((epoch.began for epoch in in_touch), inf)

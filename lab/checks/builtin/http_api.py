@@ -4,9 +4,9 @@ from math import inf
 
 from moot.common.text import count
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.review import Review
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import (
     HttpProbe,
 )
@@ -26,9 +26,9 @@ class Answered(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.HTTP]
 
-    def judge(self, review: Review) -> Verdict:
-        sent = [probe for probe in review.history.of(HttpProbe) if probe.agent in review.observers]
-        probes = [probe for probe in sent if not self._was_held_up(review, probe)]
+    def judge(self, context: CheckContext) -> Verdict:
+        sent = [probe for probe in context.history.of(HttpProbe) if probe.agent in context.observers]
+        probes = [probe for probe in sent if not self._was_held_up(context, probe)]
         if not probes:
             return unknown("no HTTP response times were measured")
         late = []
@@ -48,8 +48,8 @@ class Answered(Checker):
         ignored = len(sent) - len(probes)
         return verdict.noting(f"{ignored} not judged, because the agent was paused or down" if ignored else "")
 
-    def _was_held_up(self, review: Review, probe: HttpProbe) -> bool:
+    def _was_held_up(self, context: CheckContext, probe: HttpProbe) -> bool:
         """Whether the agent exited, or was paused for half of the time limit, before its answer was due."""
-        review = review.with_shortest(min(review.shortest, self.within / 2))
+        context = context.with_shortest(min(context.shortest, self.within / 2))
         due = probe.at + min(self.within, inf if probe.seconds is None else probe.seconds)
-        return not review.runs(probe.agent, Span(probe.at, due)) or review.blames_lab(probe.at, due)
+        return not context.runs(probe.agent, Span(probe.at, due)) or context.blames_lab(probe.at, due)

@@ -5,9 +5,9 @@ from collections.abc import Sequence
 
 from moot.common.text import count
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.review import Review
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, unknown, violated
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import (
     KeyState,
 )
@@ -23,15 +23,15 @@ class KeyCoverage(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.KEYS]
 
-    def judge(self, review: Review) -> Verdict:
-        last = {state.agent: state for state in review.history.of(KeyState)}
-        states = [last[agent] for agent in review.observers if agent in last and agent in review.epochs.last.up]
+    def judge(self, context: CheckContext) -> Verdict:
+        last = {state.agent: state for state in context.history.of(KeyState)}
+        states = [last[agent] for agent in context.observers if agent in last and agent in context.epochs.last.up]
         if not states:
             return unknown("no member reported its keys")
         by_agent = {state.agent: state for state in states}
         others = []
         keyrings = []
-        for pool in review.world.pools.split(list(by_agent)):
+        for pool in context.world.pools.split(list(by_agent)):
             [(common, same)] = Counter(_keyring(by_agent[agent]) for agent in pool).most_common(1)
             keyrings.append(f"{count(same, 'member')} with {_listed(common)}")
             for state in (by_agent[agent] for agent in pool if _keyring(by_agent[agent]) != common):

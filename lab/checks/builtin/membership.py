@@ -6,10 +6,10 @@ from math import inf
 
 from moot.common.text import count
 from moot.lab.checks.checker import Checker
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.returns import Returns, absences
-from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Verdict, excused_by, holds, nothing_to_judge, violated, wrong_view
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import Life, LifeEvent, Refuted, Sample, Seen
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.amounts import Seconds
@@ -31,10 +31,10 @@ class Resurrection(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
 
-    def judge(self, review: Review) -> Verdict:
-        returns = Returns(review, self.grace)
+    def judge(self, context: CheckContext) -> Verdict:
+        returns = Returns(context, self.grace)
         evidence = []
-        for absence, observer in product(absences(review), review.processes):
+        for absence, observer in product(absences(context), context.processes):
             if back := returns.first_wrong(observer, absence.process.member, absence.span, GONE, absence):
                 truth = absence.truth
                 evidence.append(wrong_view(back.at, back, truth, f"again although it {truth.predicate}"))
@@ -59,18 +59,18 @@ class NeverFalls(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.INCARNATIONS]
 
-    def judge(self, review: Review) -> Verdict:
+    def judge(self, context: CheckContext) -> Verdict:
         evidence = []
         judged = 0
-        for before, seen in _comparable_views(review):
+        for before, seen in _comparable_views(context):
             judged += 1
             symptom = Symptom(seen.observer, seen.subject, Truth.RUNNING, Claim.OLDER)
-            if (text := _describe_step_back(before, seen)) and self._still_counts(review, before, seen.at):
+            if (text := _describe_step_back(before, seen)) and self._still_counts(context, before, seen.at):
                 evidence.append(Evidence(seen.at, f"{seen.observer}: {text}", seen, symptom))
             if _fell(before.ltime, seen.ltime):
                 text = f"Lamport time of {seen.subject} fell from {before.ltime} to {seen.ltime}"
                 evidence.append(Evidence(seen.at, f"{seen.observer}: {text}", seen, symptom))
-        for earlier, sample in _comparable_samples(review):
+        for earlier, sample in _comparable_samples(context):
             judged += 1
             if _fell(earlier.ltime, sample.ltime):
                 text = f"the member clock of {sample.agent} fell from {earlier.ltime} to {sample.ltime}"
@@ -84,13 +84,13 @@ class NeverFalls(Checker):
             return nothing_to_judge("no incarnations or Lamport times to compare")
         return holds(f"no counter decreased in {count(judged, 'comparison')}", judged=judged)
 
-    def _still_counts(self, review: Review, old: Seen, at: float) -> bool:
+    def _still_counts(self, context: CheckContext, old: Seen, at: float) -> bool:
         """Whether a view must still know an old incarnation. SWIM forgets a member some time after it is gone."""
-        running_at = review.world.claims.first_time(
-            old.observer, old.subject, RUNNING, Span(at - review.world.memory, at)
+        running_at = context.world.claims.first_time(
+            old.observer, old.subject, RUNNING, Span(at - context.world.memory, at)
         )
         is_forgotten = old.status in GONE and running_at == inf
-        return not (is_forgotten or _predates_restart(review, old, at))
+        return not (is_forgotten or _predates_restart(context, old, at))
 
 
 def _fell(before: int | None, after: int | None) -> bool:
@@ -107,11 +107,11 @@ def _describe_step_back(before: Seen, seen: Seen) -> str | None:
     return None
 
 
-def _comparable_views(review: Review) -> Iterator[tuple[Seen, Seen]]:
+def _comparable_views(context: CheckContext) -> Iterator[tuple[Seen, Seen]]:
     """Yield the consecutive changes of each view that have counters and describe the same process."""
-    for observer in review.observers:
-        for before, seen in review.world.claims.transitions(observer):
-            processes = review.world.by_member.get(seen.subject, [])
+    for observer in context.observers:
+        for before, seen in context.world.claims.transitions(observer):
+            processes = context.world.by_member.get(seen.subject, [])
             if Status.NONE in (before.status, seen.status):
                 continue
             if seen.incarnation is None and seen.ltime is None:
@@ -123,11 +123,11 @@ def _comparable_views(review: Review) -> Iterator[tuple[Seen, Seen]]:
             yield before, seen
 
 
-def _comparable_samples(review: Review) -> Iterator[tuple[Sample, Sample]]:
+def _comparable_samples(context: CheckContext) -> Iterator[tuple[Sample, Sample]]:
     """Yield the consecutive samples of each process's Lamport clock."""
     latest: dict[str, Sample] = {}
-    observers = set(review.observers)
-    for record in review.history.records:  # a restart can have the same time as a sample, so only the order tells
+    observers = set(context.observers)
+    for record in context.history.records:  # a restart can have the same time as a sample, so only the order tells
         if isinstance(record, Life) and record.what is LifeEvent.STARTED:
             latest.pop(record.agent, None)
         elif isinstance(record, Sample) and record.ltime is not None and record.agent in observers:
@@ -136,13 +136,13 @@ def _comparable_samples(review: Review) -> Iterator[tuple[Sample, Sample]]:
             latest[record.agent] = record
 
 
-def _predates_restart(review: Review, old: Seen, at: float) -> bool:
+def _predates_restart(context: CheckContext, old: Seen, at: float) -> bool:
     """Whether `old` predates a restart: the member's current process never reached `old.incarnation`."""
-    processes = review.world.by_member.get(old.subject, [])
+    processes = context.world.by_member.get(old.subject, [])
     current = [process for process in processes if process.covers(at)]
     claims = [
         refuted.incarnation
-        for refuted in review.history.of(Refuted)
+        for refuted in context.history.of(Refuted)
         for process in current
         if refuted.agent == process.agent and process.began <= refuted.at <= at
     ]

@@ -12,12 +12,12 @@ from moot.gossip.faults.model import MessageKind
 from moot.lab.checks.builtin.convergence import REPAIR_TIME, reconnect_slowdown
 from moot.lab.checks.builtin.detection import MarkedAsGone
 from moot.lab.checks.checker import Checker
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.news import News, shown_after
-from moot.lab.checks.promises import Hindrance, Premise, Term, ViewPromise, kept
+from moot.lab.checks.properties import CheckWindow, Exemption, Precondition, ViewProperty, evaluate
 from moot.lab.checks.returns import Absence, Returns
-from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, wrong_view
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import RESOLUTION, Seen
 from moot.lab.history.symptoms import Claim, Truth
 from moot.lab.language.amounts import Seconds
@@ -39,19 +39,19 @@ class Zombie(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
 
-    def judge(self, review: Review) -> Verdict:
-        return self._judge_prunes(review, PrunedIsUnlisted(review), "prune of a dead member")
+    def judge(self, context: CheckContext) -> Verdict:
+        return self._judge_prunes(context, PrunedIsUnlisted(context), "prune of a dead member")
 
-    def _judge_prunes(self, review: Review, promise: "PrunedIsUnlisted", subject: str) -> Verdict:
-        tally = kept(review, [promise], self.time_limit(partial(reconnect_slowdown, review)))
-        returns = list(promise.returns())
+    def _judge_prunes(self, context: CheckContext, prop: "PrunedIsUnlisted", subject: str) -> Verdict:
+        evaluation = evaluate(context, [prop], self.time_limit(partial(reconnect_slowdown, context)))
+        returns = list(prop.returns())
         returned = {piece.record for piece in returns}
-        tally.late = [*returns, *(piece for piece in tally.late if piece.record not in returned)]
-        success = holds("all views removed a pruned member for good", judged=tally.kept)
-        verdict = tally.verdict(
-            success, failure=f"{count(len(tally.late), 'view')} listed a pruned member", subject=subject
+        evaluation.late = [*returns, *(piece for piece in evaluation.late if piece.record not in returned)]
+        success = holds("all views removed a pruned member for good", judged=evaluation.met)
+        verdict = evaluation.verdict(
+            success, failure=f"{count(len(evaluation.late), 'view')} listed a pruned member", subject=subject
         )
-        if any(review.world.coverage[observer].missing is not Status.NONE for observer in review.observers):
+        if any(context.world.coverage[observer].missing is not Status.NONE for observer in context.observers):
             return verdict.noting("the recipe's `missing` hides whether a list still has a member that is gone")
         return verdict
 
@@ -65,11 +65,11 @@ class StaysOut(Zombie):
 
     within: Seconds = 60.0
 
-    def judge(self, review: Review) -> Verdict:
-        promise = PrunedStaysOut(review)
-        verdict = self._judge_prunes(review, promise, "prune")
+    def judge(self, context: CheckContext) -> Verdict:
+        prop = PrunedStaysOut(context)
+        verdict = self._judge_prunes(context, prop, "prune")
         if verdict:  # a program may let the member back in only after a while
-            observed = min(min(ban.span.ended, review.world.end) - ban.span.began for ban in promise.bans)
+            observed = min(min(ban.span.ended, context.world.end) - ban.span.began for ban in prop.bans)
             return verdict.noting(f"observed for {took(observed)} or more")
         return verdict
 
@@ -87,16 +87,16 @@ class LeftStaysLeft(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
 
-    def judge(self, review: Review) -> Verdict:
-        world = review.world
-        promises = [LeftIsGone(review), LeaveIsShown(review), ForcedLeaveIsShown(review)]
-        tally = kept(review, promises, self.time_limit(partial(reconnect_slowdown, review)))
-        success = holds("all views showed that a member left", judged=tally.kept)
-        failure = f"{count(len(tally.late), 'view')} did not show that a member left"
-        coverages = [world.as_shown(world.coverage[observer]) for observer in review.observers]
+    def judge(self, context: CheckContext) -> Verdict:
+        world = context.world
+        properties = [LeftIsGone(context), LeaveIsShown(context), ForcedLeaveIsShown(context)]
+        evaluation = evaluate(context, properties, self.time_limit(partial(reconnect_slowdown, context)))
+        success = holds("all views showed that a member left", judged=evaluation.met)
+        failure = f"{count(len(evaluation.late), 'view')} did not show that a member left"
+        coverages = [world.as_shown(world.coverage[observer]) for observer in context.observers]
         without_left = sorted({coverage.program for coverage in coverages if not coverage.has_left})
         remarks = [f"`failed` counts as `left`, which {program} never showed" for program in without_left]
-        return tally.verdict(success, failure=failure, subject="leave").noting(*remarks)
+        return evaluation.verdict(success, failure=failure, subject="leave").noting(*remarks)
 
 
 class _Ban(NamedTuple):
@@ -107,7 +107,7 @@ class _Ban(NamedTuple):
     news: News
 
 
-class _RemovalIsShown(ViewPromise):
+class _RemovalIsShown(ViewProperty):
     """The base of the promises that a force-leave or a prune shows in every list that its news can reach."""
 
     @abstractmethod
@@ -131,14 +131,14 @@ class _RemovalIsShown(ViewPromise):
             return False
         last = started[-1]
         witnesses: set[str] = set()
-        for epoch in self.review.epochs.during(Span(last.began, removal.at)):
+        for epoch in self.context.epochs.during(Span(last.began, removal.at)):
             if last.covers(epoch.began):
                 witnesses |= epoch.links.reached_from([last.agent], epoch.gossiping)
             # a path is not enough, because members need time to find each other after a partition
             found = [agent for agent in witnesses & epoch.gossiping if self._sender_knows(removal, agent, epoch)]
             if removal.sender in epoch.links.reached_from(found, epoch.gossiping):
                 return False
-        return not witnesses.isdisjoint(self.review.epochs.at(removal.at).up)
+        return not witnesses.isdisjoint(self.context.epochs.at(removal.at).up)
 
     def _sender_knows(self, removal: Removal, agent: str, epoch: Epoch) -> bool:
         """Whether an agent is the sender, or the sender lists it as alive during an epoch, before the removal."""
@@ -148,7 +148,7 @@ class _RemovalIsShown(ViewPromise):
 
     def _news_of(self, removal: Removal) -> News:
         return News(
-            self.review,
+            self.context,
             Disturbance(removal.at, "the prune" if removal.is_prune else "the force-leave"),
             self._sources_of(removal),
             shown_after(self.world, removal.member, self.shows, removal.at),
@@ -168,20 +168,20 @@ class _RemovalIsShown(ViewPromise):
     def subjects(self, observer: str) -> Iterable[str]:
         return dict.fromkeys(ban.removal.member for ban in self.bans)
 
-    def exemption(self, ban: _Ban, epoch: Epoch, observer: Process) -> Hindrance | None:
+    def exemption(self, ban: _Ban, epoch: Epoch, observer: Process) -> Exemption | None:
         """Why an observer need not show a removal, even if the news can reach it."""
         return _later_start(observer, ban.removal.at)
 
-    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Precondition:
         premises = [
-            self.exemption(ban, epoch, observer) or ban.news.premise(epoch, observer.agent)
+            self.exemption(ban, epoch, observer) or ban.news.precondition(epoch, observer.agent)
             for ban in self.bans
             if ban.removal.member == member != observer.member and ban.span.covers(epoch.began)
         ]
         return next((each for each in premises if isinstance(each, Disturbance)), premises[0] if premises else None)
 
-    def flaw(self, seen: Seen, term: Term) -> Claim | None:
-        return None if seen.status in self.shows(term.observer) else Claim.of(seen.status)
+    def wrong_claim(self, seen: Seen, window: CheckWindow) -> Claim | None:
+        return None if seen.status in self.shows(window.observer) else Claim.of(seen.status)
 
 
 class PrunedIsUnlisted(_RemovalIsShown):
@@ -190,7 +190,7 @@ class PrunedIsUnlisted(_RemovalIsShown):
     def shows(self, observer: Process) -> Set[Status]:
         return observer.start.coverage.unlisted
 
-    def truth(self, term: Term, member: str) -> Truth:
+    def truth(self, window: CheckWindow, member: str) -> Truth:
         return Truth.PRUNED
 
     def in_force(self, removal: Removal) -> Span | None:
@@ -198,12 +198,12 @@ class PrunedIsUnlisted(_RemovalIsShown):
 
     def returns(self) -> Iterator[Evidence]:
         """Yield evidence for each view that has removed a member and lists it again. No deadline applies to that."""
-        returns = Returns(self.review, self.world.aftermath)
+        returns = Returns(self.context, self.world.aftermath)
         found: dict[Seen, Evidence] = {}
         for span, removal, _ in self.bans:
-            exited = self.review.epochs.at(removal.at).last_exit(removal.member)
+            exited = self.context.epochs.at(removal.at).last_exit(removal.member)
             absence = None if exited is None else Absence.after(self.world, exited)
-            for observer in (process for process in self.review.processes if process.covers(removal.at)):
+            for observer in (process for process in self.context.processes if process.covers(removal.at)):
                 if back := returns.first_wrong(observer, removal.member, span, self.shows(observer), absence):
                     found[back] = wrong_view(back.at, back, Truth.PRUNED, "again after it was pruned")
         yield from found.values()
@@ -220,15 +220,15 @@ class PrunedStaysOut(PrunedIsUnlisted):
         returns += [join.began for join in joins if removal.member in names_in(join.operation)]
         return Span(removal.at, min((at for at in returns if at > removal.at), default=inf))
 
-    def exemption(self, ban: _Ban, epoch: Epoch, observer: Process) -> Hindrance | None:
+    def exemption(self, ban: _Ban, epoch: Epoch, observer: Process) -> Exemption | None:
         """An observer that is pruned itself gets no more news."""
         pruned = (each.removal.member for each in self.bans if each.span.covers(epoch.began))
-        return Hindrance(f"prune {observer.member}") if observer.member in pruned else None
+        return Exemption(f"prune {observer.member}") if observer.member in pruned else None
 
 
-def _later_start(observer: Process, removed_at: float) -> Hindrance | None:
+def _later_start(observer: Process, removed_at: float) -> Exemption | None:
     """A process that becomes ready after a leave or a removal may never hear of it."""
-    return Hindrance(f"the later start of {observer.agent}") if observer.startup.ended > removed_at else None
+    return Exemption(f"the later start of {observer.agent}") if observer.startup.ended > removed_at else None
 
 
 def _next_prune(world: World, member: str, since: float) -> float:
@@ -247,11 +247,11 @@ class ForcedLeaveIsShown(_RemovalIsShown):
     def shows(self, observer: Process) -> Set[Status]:
         return _as_left(self.world, observer)
 
-    def truth(self, term: Term, member: str) -> Truth:
+    def truth(self, window: CheckWindow, member: str) -> Truth:
         return Truth.LEFT
 
     def in_force(self, removal: Removal) -> Span | None:
-        if removal.is_prune or self.review.epochs.at(removal.at).last_exit(removal.member) is None:
+        if removal.is_prune or self.context.epochs.at(removal.at).last_exit(removal.member) is None:
             return None
         pruned_at = _next_prune(self.world, removal.member, removal.at)
         return Span(removal.at, min(pruned_at, self.world.next_start(removal.member, removal.at)))
@@ -273,7 +273,7 @@ class LeftIsGone(MarkedAsGone):
         last = epoch.last_exit(member)
         return _departure(last) if last is not None and last.has_left else None
 
-    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Precondition:
         left = epoch.last_exit(member)
         if left is None or not left.has_left:
             return None
@@ -283,30 +283,34 @@ class LeftIsGone(MarkedAsGone):
 class LeaveIsShown(LeftIsGone):
     """It is not listed as failed by those that the news of its leave can reach, until a prune takes over."""
 
-    def __init__(self, review: Review) -> None:
-        super().__init__(review)
+    def __init__(self, context: CheckContext) -> None:
+        super().__init__(context)
         self._news: Callable[[Process], News] = cache(self._find_news)
 
-    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Precondition:
         left = epoch.last_exit(member)
         if left is None or _next_prune(self.world, member, left.ended) <= epoch.began:
             return None
-        premise = super().condition(epoch, observer, member)
-        return self._news(left).premise(epoch, observer.agent) if isinstance(premise, Disturbance) else premise
+        precondition = super().condition(epoch, observer, member)
+        return (
+            self._news(left).precondition(epoch, observer.agent)
+            if isinstance(precondition, Disturbance)
+            else precondition
+        )
 
-    def flaw(self, seen: Seen, term: Term) -> Claim | None:
-        return Claim.of(seen.status) if seen.status in GONE - _as_left(self.world, term.observer) else None
+    def wrong_claim(self, seen: Seen, window: CheckWindow) -> Claim | None:
+        return Claim.of(seen.status) if seen.status in GONE - _as_left(self.world, window.observer) else None
 
     def _find_news(self, left: Process) -> News:
         shown_at = shown_after(self.world, left.member, lambda _: [Status.LEFT, Status.NONE], left.stopped_at)
-        return News(self.review, _departure(left), self._find_witnesses(left), shown_at)
+        return News(self.context, _departure(left), self._find_witnesses(left), shown_at)
 
     def _find_witnesses(self, left: Process) -> set[Process]:
         """The processes that were in touch with a member throughout its leave, and for a moment afterwards."""
-        span = Span(left.stopped_at, left.ended + self.review.shortest)
-        epochs = self.review.epochs.during(span)
-        is_noisy = self.review.is_lenient and any(epoch.noise for epoch in epochs)
-        if is_noisy or self.review.blames_lab(*span):
+        span = Span(left.stopped_at, left.ended + self.context.shortest)
+        epochs = self.context.epochs.during(span)
+        is_noisy = self.context.is_lenient and any(epoch.noise for epoch in epochs)
+        if is_noisy or self.context.blames_lab(*span):
             return set()
         agents = set(epochs[0].pool_of(left.agent)) - {left.agent}
         for epoch in epochs:

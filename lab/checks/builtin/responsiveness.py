@@ -4,8 +4,8 @@ from msgspec.structs import replace
 
 from moot.common.text import count
 from moot.lab.checks.checker import Checker
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import BRIEF_GAP
-from moot.lab.checks.review import Review
 from moot.lab.checks.silence import SILENCE_MAX, Silence, silences
 from moot.lab.checks.verdicts import (
     Evidence,
@@ -17,7 +17,7 @@ from moot.lab.checks.verdicts import (
     took,
     violated,
 )
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import PollFailure
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.amounts import Seconds
@@ -37,39 +37,39 @@ class Responsiveness(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.MEMBERS]
 
-    def judge(self, review: Review) -> Verdict:
-        if not review.processes:
+    def judge(self, context: CheckContext) -> Verdict:
+        if not context.processes:
             return nothing_to_judge("no member was started")
-        if not review.polling:
+        if not context.polling:
             raise NotApplicable("no member list is polled; use `answered` for moot's own agents")
         # A poll is no quicker on a faster clock, so the default allows for two slow ones.
-        limit = self.within if "within" in self.given else max(self.within, 2 * BRIEF_GAP * review.history.speed)
+        limit = self.within if "within" in self.given else max(self.within, 2 * BRIEF_GAP * context.history.speed)
         found = [
             (process, silence)
-            for process in review.processes
-            for silence in silences(review, process)
+            for process in context.processes
+            for silence in silences(context, process)
             if silence.last_answer_at is not None
         ]
         longest = max((silence.span.seconds for _, silence in found), default=0.0)
-        if late := [_evidence(review, process, each, limit) for process, each in found if each.span.seconds > limit]:
+        if late := [_evidence(context, process, each, limit) for process, each in found if each.span.seconds > limit]:
             summary = f"a running member stopped answering for more than {took(limit)}, {count(len(late), 'time')}"
             return violated(summary, late, longest=longest)
         for process, silence in found:
-            if silence.span.ended == review.world.end:
+            if silence.span.ended == context.world.end:
                 return not_yet_due(f"the run ended while {process.agent} did not answer", silence.span.began + limit)
         # Answers alone say nothing about membership, so they must not pass a run.
         success = holds(f"no member was silent for more than {took(limit)} without an excuse", longest=longest)
         return replace(success, is_vacuous=True)
 
 
-def _evidence(review: Review, process: Process, silence: Silence, limit: float) -> Evidence:
+def _evidence(context: CheckContext, process: Process, silence: Silence, limit: float) -> Evidence:
     agent, span = process.agent, silence.span
     text = (
         f"{agent} is running, but did not answer for {took(round(span.seconds, 1))} "
         f"(last answer at {silence.last_answer_at:.1f}s): {silence.poll.error}"
     )
     if process.start.timing is None:  # it has a recipe
-        if not review.epochs.at(span.began).has_quorum(agent):
+        if not context.epochs.at(span.began).has_quorum(agent):
             text += "; if it cannot answer without a majority, set `members.needs_majority` in the recipe"
         if silence.poll.failure is PollFailure.TIMEOUT:
             text += "; if it is only slow, raise `members.timeout` in the recipe"

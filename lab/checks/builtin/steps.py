@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import doubted, list_gaps, unreadable_list
-from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
 from moot.lab.history.records import (
     Command,
@@ -31,11 +31,11 @@ class Commands(Checker):
     within: Seconds | None = None
     strict_only: bool = False
 
-    def judge(self, review: Review) -> Verdict:
-        commands = review.history.of(Command)
+    def judge(self, context: CheckContext) -> Verdict:
+        commands = context.history.of(Command)
         if not commands:
             return unknown("no command was run")
-        commands = [command for command in commands if not review.blames_lab(command.began, command.at)]
+        commands = [command for command in commands if not context.blames_lab(command.began, command.at)]
         failures = [
             command for command in commands if command.error and not (self.strict_only and command.is_excused)
         ]
@@ -47,7 +47,7 @@ class Commands(Checker):
                 symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.FAILED)
                 evidence.append(Evidence(command.at, f"{text}: {command.error}", command, symptom))
             # a process starts no sooner on a faster clock, so its start counts in the machine's seconds
-            speed = review.history.speed if isinstance(command.operation, StartOperation | Add) else 1.0
+            speed = context.history.speed if isinstance(command.operation, StartOperation | Add) else 1.0
             if exceeds(command.seconds / speed, self.within):
                 symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.LATE)
                 evidence.append(Evidence(command.at, f"{text} took {took(command.seconds)}", command, symptom))
@@ -66,37 +66,39 @@ class Commands(Checker):
 class Reached(Checker):
     """Every step that waits for a goal reaches it in time."""
 
-    def judge(self, review: Review) -> Verdict:
-        waits = review.history.of(Waited)
+    def judge(self, context: CheckContext) -> Verdict:
+        waits = context.history.of(Waited)
         if not waits:
             return unknown("no step waited for a goal")
         missed = [wait for wait in waits if not wait.reached]
-        evidence = [piece for wait in missed for piece in _reasons(review, wait)]
+        evidence = [piece for wait in missed for piece in _reasons(context, wait)]
         longest = max(wait.seconds for wait in waits)
         summary = f"{count(len(missed), 'goal')} not reached in time"
         if evidence:
             verdict = violated(summary, evidence, waits=len(waits))
         elif missed:
-            next_poll = missed[-1].at + review.polling
+            next_poll = missed[-1].at + context.polling
             verdict = too_early(f"{summary}, but the views may have been out of date", next_poll)
         else:
             summary = f"{count(len(waits), 'goal')} reached within {took(longest)}"
             verdict = holds(summary, waits=len(waits), longest=longest)
-        return doubted(verdict, unreadable_list(review))
+        return doubted(verdict, unreadable_list(context))
 
 
-def _reasons(review: Review, wait: Waited) -> Iterator[Evidence]:
+def _reasons(context: CheckContext, wait: Waited) -> Iterator[Evidence]:
     """Yield the obstacles of a missed goal, except those that an unreadable list or the next poll puts in doubt."""
-    next_poll = wait.at + review.polling
-    if next_poll > review.world.end or review.blames_lab(wait.at - wait.seconds, wait.at):
+    next_poll = wait.at + context.polling
+    if next_poll > context.world.end or context.blames_lab(wait.at - wait.seconds, wait.at):
         return
     goal = "ready" if wait.is_startup else format_goal(wait.goal)
-    later_values = [value for value in review.history.of(Value) if wait.at < value.at <= next_poll]
+    later_values = [value for value in context.history.of(Value) if wait.at < value.at <= next_poll]
     for obstacle in wait.obstacles:
         symptom = obstacle.symptom
-        gaps = [gap for each in review.world.by_agent.get(symptom.observer, ()) for gap in list_gaps(review, each)]
+        gaps = [gap for each in context.world.by_agent.get(symptom.observer, ()) for gap in list_gaps(context, each)]
         is_unreadable = any(gap.overlaps(wait.at, wait.at) for gap in gaps)
-        has_changed = len(review.world.claims.course(symptom.observer, symptom.subject, Span(wait.at, next_poll))) > 1
+        has_changed = (
+            len(context.world.claims.timeline(symptom.observer, symptom.subject, Span(wait.at, next_poll))) > 1
+        )
         has_changed |= any(
             value.name == symptom.subject and symptom.observer in ("", value.agent) for value in later_values
         )

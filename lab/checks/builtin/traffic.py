@@ -8,7 +8,7 @@ from typing import Annotated, Final, Literal
 from msgspec import Meta
 
 from moot.lab.checks.checker import Checker
-from moot.lab.checks.review import Review
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.verdicts import (
     Evidence,
     Outcome,
@@ -20,7 +20,7 @@ from moot.lab.checks.verdicts import (
     took,
     violated,
 )
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import RESOLUTION, Sample
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.amounts import Seconds
@@ -48,57 +48,57 @@ class Quiet(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.TRAFFIC]
 
-    def judge(self, review: Review) -> Verdict:
-        disturbances = _disturbances(review)
+    def judge(self, context: CheckContext) -> Verdict:
+        disturbances = _disturbances(context)
         if not disturbances:
             return nothing_to_judge("there was no disturbance")
-        if disturbances[0] - self.window >= (review.world.formed_at or 0.0):
-            return self._judge_from(review, disturbances)
+        if disturbances[0] - self.window >= (context.world.formed_at or 0.0):
+            return self._judge_from(context, disturbances)
         # A later lull may be a storm that never ended. So it can expose a worse one, but cannot prove the promise.
-        later = self._after_first_lull(review, disturbances)
-        if later and not (verdict := self._judge_from(review, later)):
+        later = self._after_first_lull(context, disturbances)
+        if later and not (verdict := self._judge_from(context, later)):
             return verdict
         return self._without_idle_rate()
 
     def _without_idle_rate(self) -> Verdict:
         return nothing_to_judge(f"the idle rate is unknown; begin the first step after more than {took(self.window)}")
 
-    def _after_first_lull(self, review: Review, disturbances: list[float]) -> list[float]:
-        lull = Quiet.within * review.world.pace + self.window  # a stricter `within` must not select a busier time
+    def _after_first_lull(self, context: CheckContext, disturbances: list[float]) -> list[float]:
+        lull = Quiet.within * context.world.pace + self.window  # a stricter `within` must not select a busier time
         for index, (at, following) in enumerate(pairwise(disturbances), 1):
-            if following - at >= lull and review.epochs.at(at + RESOLUTION).is_calm:
+            if following - at >= lull and context.epochs.at(at + RESOLUTION).is_calm:
                 return disturbances[index:]
         return []
 
-    def _judge_from(self, review: Review, disturbances: list[float]) -> Verdict:
+    def _judge_from(self, context: CheckContext, disturbances: list[float]) -> Verdict:
         """The idle rate is that before the first of these disturbances."""
-        samples = review.history.of(Sample)
-        verdicts = [self._judge_traffic(review, _Traffic(review, samples, "messages"), disturbances)]
+        samples = context.history.of(Sample)
+        verdicts = [self._judge_traffic(context, _Traffic(context, samples, "messages"), disturbances)]
         if any(sample.datagrams for sample in samples):
-            verdicts.append(self._judge_traffic(review, _Traffic(review, samples, "datagrams"), disturbances))
+            verdicts.append(self._judge_traffic(context, _Traffic(context, samples, "datagrams"), disturbances))
         violations = [verdict for verdict in verdicts if verdict.outcome is Outcome.VIOLATED]
         undecided = [verdict for verdict in verdicts if verdict.outcome is Outcome.UNKNOWN]
         return [*violations, *undecided, *verdicts][0]
 
-    def _judge_traffic(self, review: Review, traffic: "_Traffic", disturbances: list[float]) -> Verdict:
+    def _judge_traffic(self, context: CheckContext, traffic: "_Traffic", disturbances: list[float]) -> Verdict:
         idle = traffic.rate(disturbances[0] - self.window, disturbances[0])
         if idle is None:
             return self._without_idle_rate()
-        idle_peers = max(1, len(review.epochs.at(disturbances[0] - self.window).up) - 1)
+        idle_peers = max(1, len(context.epochs.at(disturbances[0] - self.window).up) - 1)
         loud = []
         rates = []
         decided_at = None
         unmeasured: Verdict | None = None
         for at, following in pairwise([*disturbances, inf]):
-            until = min(following, review.world.end)
-            epoch = review.epochs.at(at + RESOLUTION)
+            until = min(following, context.world.end)
+            epoch = context.epochs.at(at + RESOLUTION)
             if not epoch.is_calm:
                 continue
             growth = max(1.0, (len(epoch.up) - 1) / idle_peers)  # some programs send to every peer
             deadline = at + self.within + self.window
             for end in sorted({min(deadline, until), until}):
                 # an overload makes members suspect each other, often just before the lab notices it
-                is_judged = end - self.window >= at and not review.blames_lab(end - self.window, end)
+                is_judged = end - self.window >= at and not context.blames_lab(end - self.window, end)
                 rate = traffic.rate(end - self.window, end) if is_judged else None
                 if rate is not None and rate <= self.factor * growth * max(idle, IDLE_MIN):
                     rates.append(rate)
@@ -126,25 +126,27 @@ class Quiet(Checker):
         return holds(summary, idle=idle, rate=highest)
 
 
-def _disturbances(review: Review) -> list[float]:
+def _disturbances(context: CheckContext) -> list[float]:
     """The beginnings of the epochs, and the times at which requests and overloads began and ended."""
-    world = review.world
+    world = context.world
     spans = [Span(each.began, each.at) for each in world.commands if isinstance(each.operation, Request)]
-    spans += review.excusing_overloads
+    spans += context.excusing_overloads
     times = {at for span in spans for at in span}
-    times.update(epoch.began for epoch in review.epochs if epoch.disturbance.text != STARTED)
+    times.update(epoch.began for epoch in context.epochs if epoch.disturbance.text != STARTED)
     return sorted(times)
 
 
 class _Traffic:
     """One of the observers' counters over time."""
 
-    def __init__(self, review: Review, samples: list[Sample], counter: Literal["messages", "datagrams"]) -> None:
+    def __init__(
+        self, context: CheckContext, samples: list[Sample], counter: Literal["messages", "datagrams"]
+    ) -> None:
         self.counter = counter
-        self._review = review
+        self._context = context
         self._readings: dict[str, list[tuple[float, int]]] = {}
         """Only for the observers that have this counter. In a mixed pool, some may lack it."""
-        observers = set(review.observers)
+        observers = set(context.observers)
         for sample in samples:
             sent = getattr(sample, counter)
             if sent is not None and sample.agent in observers:
@@ -155,7 +157,7 @@ class _Traffic:
         rates = []
         for agent, readings in self._readings.items():
             inside = [(at, sent) for at, sent in readings if since <= at <= until]
-            if not inside or not self._review.runs(agent, Span(since, until)):
+            if not inside or not self._context.runs(agent, Span(since, until)):
                 continue
             first_at, first = inside[0]
             last_at, last = inside[-1]
@@ -165,5 +167,5 @@ class _Traffic:
 
     def is_missing(self, since: float, until: float) -> bool:
         """Whether members ran throughout an interval, but the lab has too few samples for a rate."""
-        has_run = any(self._review.runs(agent, Span(since, until)) for agent in self._readings)
+        has_run = any(self._context.runs(agent, Span(since, until)) for agent in self._readings)
         return has_run and self.rate(since, until) is None

@@ -6,13 +6,13 @@ from math import inf, prod
 from typing import Final
 
 from moot.lab.checks.builtin.detection import DETECTION_TIME, ListedAsGone, timed_from_returns
-from moot.lab.checks.promises import Mistake, Premise, Term, TimeLimit
+from moot.lab.checks.properties import CheckWindow, Precondition, TimeLimit, WrongSpan
 from moot.lab.checks.returns import Absence, Returns
 from moot.lab.language import operations as op
 from moot.lab.language.views import GONE
 from moot.lab.world.epochs import Epoch
+from moot.lab.world.excuses import longest_delay
 from moot.lab.world.processes import Process, Span
-from moot.lab.world.rumours import longest_delay
 
 MESSAGES_PER_PROBE: Final = 4
 """An indirect probe goes to a peer, on to its target, and back the same way."""
@@ -25,27 +25,29 @@ class UnheardIsGone(ListedAsGone):
     """
 
     def subjects(self, observer: str) -> Iterable[str]:
-        unheard = set[str]().union(*(epoch.unheard_by(observer) for epoch in self.review.epochs))
+        unheard = set[str]().union(*(epoch.unheard_by(observer) for epoch in self.context.epochs))
         return sorted(member for member in unheard if not self.world.needs_majority(observer, member))
 
-    def condition(self, epoch: Epoch, observer: Process, member: str) -> Premise:
+    def condition(self, epoch: Epoch, observer: Process, member: str) -> Precondition:
         return epoch.unheard_since(observer.agent, member)
 
     def noise_in(self, epoch: Epoch) -> None:
         """No lost packet makes a silent member look alive, so noise only extends the deadline."""
 
-    def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:
-        mistakes = list(super().mistakes(term, subject))
-        has_changed = any(mistake.span.began > term.span.began for mistake in mistakes)
-        return timed_from_returns(mistakes, term, self._first_unexcused_return(term, subject) if has_changed else inf)
+    def wrong_spans(self, window: CheckWindow, subject: str) -> Iterator[WrongSpan]:
+        wrong_spans = list(super().wrong_spans(window, subject))
+        has_changed = any(wrong.span.began > window.span.began for wrong in wrong_spans)
+        return timed_from_returns(
+            wrong_spans, window, self._first_unexcused_return(window, subject) if has_changed else inf
+        )
 
-    def _first_unexcused_return(self, term: Term, member: str) -> float:
-        started = [process for process in self.world.by_member[member] if process.began <= term.span.began]
+    def _first_unexcused_return(self, window: CheckWindow, member: str) -> float:
+        started = [process for process in self.world.by_member[member] if process.began <= window.span.began]
         if not started:
             return -inf
-        absence = Absence(started[-1], Span(term.disturbance.at, term.span.ended), self.truth(term, member))
-        returns = Returns(self.review.leniently(), self.world.aftermath)
-        seen = returns.first_wrong(term.observer, member, term.span, GONE, absence)
+        absence = Absence(started[-1], Span(window.disturbance.at, window.span.ended), self.truth(window, member))
+        returns = Returns(self.context.leniently(), self.world.aftermath)
+        seen = returns.first_wrong(window.observer, member, window.span, GONE, absence)
         return inf if seen is None else seen.at
 
     def limit_for(self, observer: Process, limit: TimeLimit) -> TimeLimit:

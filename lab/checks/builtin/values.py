@@ -12,18 +12,18 @@ from msgspec.structs import replace
 
 from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import doubted, only_default, reporters, unreadable_value, value_gaps, while_running
-from moot.lab.checks.promises import Hindrance, Mistake, Premise, Promise, Term, TimeLimit, kept
-from moot.lab.checks.review import Review
+from moot.lab.checks.properties import CheckWindow, Exemption, Precondition, Property, TimeLimit, WrongSpan, evaluate
 from moot.lab.checks.verdicts import Evidence, Verdict, holds, not_yet_due, took, unknown, violated
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import Value
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.history.values import abbreviated
 from moot.lab.language.amounts import Seconds
-from moot.lab.world.epochs import Electorate, Epoch, System
+from moot.lab.world.epochs import Electorate, Epoch, LeaderScope
+from moot.lab.world.excuses import clones_among
 from moot.lab.world.processes import Process, Span
-from moot.lab.world.rumours import clones_among
 from moot.lab.world.values import named_by
 from moot.lab.world.world import World
 
@@ -47,59 +47,61 @@ class SameValue(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.VALUES]
 
-    def judge(self, review: Review) -> Verdict:
-        if (doubt := only_default(review, self.name)) is not None:
+    def judge(self, context: CheckContext) -> Verdict:
+        if (doubt := only_default(context, self.name)) is not None:
             return doubt
-        values = [record.text for record in review.history.of(Value) if record.name == self.name and record.text]
+        values = [record.text for record in context.history.of(Value) if record.name == self.name and record.text]
         if not values:
-            known = ", ".join(review.value_names) or "none"
+            known = ", ".join(context.value_names) or "none"
             return unknown(f"no member reported a value for `{self.name}`; the values are: {known}")
-        tally = kept(review, [MajorityAgrees(review, self)], TimeLimit(self.within))
+        evaluation = evaluate(context, [MajorityAgrees(context, self)], TimeLimit(self.within))
         subject = f"values of {self.name}"
-        remark = "" if self.equals or named_by(values[-1], review.world.processes) else ", which names no member"
-        success = holds(f"{subject} agreed at most {took(tally.slowest)} after a disturbance", slowest=tally.slowest)
-        verdict = tally.agreement(
+        remark = "" if self.equals or named_by(values[-1], context.world.processes) else ", which names no member"
+        success = holds(
+            f"{subject} agreed at most {took(evaluation.slowest)} after a disturbance", slowest=evaluation.slowest
+        )
+        verdict = evaluation.agreement(
             success.noting(f"the last one was {abbreviated(values[-1])!r}{remark}"),
             failure=f"{subject} did not converge within {took(self.within)}",
         )
-        return doubted(verdict, unreadable_value(review, self.name))
+        return doubted(verdict, unreadable_value(context, self.name))
 
 
-class MajorityAgrees(Promise[str]):
+class MajorityAgrees(Property[str]):
     """The subject is the name of the value."""
 
-    def __init__(self, review: Review, checker: SameValue) -> None:
-        super().__init__(review)
+    def __init__(self, context: CheckContext, checker: SameValue) -> None:
+        super().__init__(context)
         self._name = checker.name
         self._calm_only = checker.calm_only
         self._servers = {process.member for process in self.world.processes if process.votes}
-        self._reporters = {process.agent for process in reporters(review, checker.name)}
-        self._dissent: Callable[[Epoch, Electorate], dict[str, list[Mistake]]] = cache(
-            lambda epoch, electorate: _Vote(checker, review, epoch, electorate).dissent()
+        self._reporters = {process.agent for process in reporters(context, checker.name)}
+        self._dissent: Callable[[Epoch, Electorate], dict[str, list[WrongSpan]]] = cache(
+            lambda epoch, electorate: _Vote(checker, context, epoch, electorate).dissent()
         )
 
     def subjects(self, observer: str) -> Iterable[str]:
         return [self._name] if observer in self._reporters else []
 
-    def premise(self, epoch: Epoch, observer: Process, subject: str) -> Premise:
+    def precondition(self, epoch: Epoch, observer: Process, subject: str) -> Precondition:
         electorate = epoch.electorate_of(observer.agent)
         if self._calm_only and not (epoch.is_calm and self._servers <= epoch.agents_up):
-            return Hindrance("a fault or a missing server")
+            return Exemption("a fault or a missing server")
         if observer.agent in electorate.majority:
             return self.noise_in(epoch) or epoch.disturbance
-        return Hindrance("a missing majority") if observer.votes else None
+        return Exemption("a missing majority") if observer.votes else None
 
-    def mistakes(self, term: Term, subject: str) -> Iterator[Mistake]:
-        agent = term.observer.agent
-        for span, describe, _ in self._dissent(term.epoch, term.epoch.electorate_of(agent)).get(agent, ()):
-            if span.ended > term.span.began:
-                yield Mistake(Span(span.began, span.ended if span.ended < term.span.ended else inf), describe)
+    def wrong_spans(self, window: CheckWindow, subject: str) -> Iterator[WrongSpan]:
+        agent = window.observer.agent
+        for span, describe, _ in self._dissent(window.epoch, window.epoch.electorate_of(agent)).get(agent, ()):
+            if span.ended > window.span.began:
+                yield WrongSpan(Span(span.began, span.ended if span.ended < window.span.ended else inf), describe)
 
     def gaps(self, observer: Process) -> Sequence[Span]:
-        return value_gaps(self.review, observer, self._name)
+        return value_gaps(self.context, observer, self._name)
 
 
-class _Flaw(NamedTuple):
+class _WrongValue(NamedTuple):
     reason: str
     subject: str
     truth: Truth
@@ -109,25 +111,25 @@ class _Flaw(NamedTuple):
 class _Vote:
     """The values of one electorate during one epoch."""
 
-    def __init__(self, checker: SameValue, review: Review, epoch: Epoch, electorate: Electorate) -> None:
+    def __init__(self, checker: SameValue, context: CheckContext, epoch: Epoch, electorate: Electorate) -> None:
         self._checker = checker
-        self._world = review.world
+        self._world = context.world
         self._epoch = epoch
         self._electorate = electorate
         self._unreadable = {
             agent
             for agent in electorate.voters
-            if any(gap.overlaps(*epoch.span) for gap in value_gaps(review, epoch.up[agent], checker.name))
+            if any(gap.overlaps(*epoch.span) for gap in value_gaps(context, epoch.up[agent], checker.name))
         }
         """These get the benefit of the doubt."""
-        self._flaw = cache(self._find_flaw)
+        self._wrong_value = cache(self._find_wrong_value)
 
-    def dissent(self) -> dict[str, list[Mistake]]:
+    def dissent(self) -> dict[str, list[WrongSpan]]:
         """The times at which each voter kept the majority from agreeing."""
-        found: dict[str, list[Mistake]] = {}
+        found: dict[str, list[WrongSpan]] = {}
         for span, values in self._states():
             for agent, evidence in () if self._has_majority(values) else self._dissenters(span.began, values):
-                found.setdefault(agent, []).append(Mistake(span, partial(replace, evidence)))
+                found.setdefault(agent, []).append(WrongSpan(span, partial(replace, evidence)))
         return found
 
     def _states(self) -> Iterator[tuple[Span, Mapping[str, Value]]]:
@@ -148,7 +150,7 @@ class _Vote:
         """Whether a majority has one correct value, and every voter that reaches all of it belongs to it."""
         links = self._epoch.intact_links
         for value in {record.text for record in values.values()}:
-            if value and self._flaw(value) is None:
+            if value and self._wrong_value(value) is None:
                 holders = {agent for agent, record in values.items() if record.text == value} | self._unreadable
                 clique = links.clique(holders)
                 is_maximal = all(clique & links.cuts(agent).either_way for agent in self._electorate.voters - holders)
@@ -160,26 +162,26 @@ class _Vote:
         name = self._checker.name
         agents = sorted(self._electorate.majority - self._unreadable)
         texts = {agent: values[agent].text if agent in values else None for agent in agents}
-        correct = Counter(text for text in texts.values() if text and self._flaw(text) is None)
+        correct = Counter(text for text in texts.values() if text and self._wrong_value(text) is None)
         usual = next((text for text, _ in correct.most_common(1)), "")
         for agent, text in texts.items():
             symptom = Symptom(agent, name, Truth.CONNECTED, Claim.DIFFERENT)
             if not text:
                 problem = f"{agent} has no {name}"
                 symptom = Symptom(agent, name, Truth.CONNECTED, Claim.EMPTY)
-            elif flaw := self._flaw(text):
-                problem = f"{agent} has the {name} {abbreviated(text)!r}, {flaw.reason}"
-                symptom = Symptom(agent, flaw.subject, flaw.truth, flaw.claim)
+            elif wrong_value := self._wrong_value(text):
+                problem = f"{agent} has the {name} {abbreviated(text)!r}, {wrong_value.reason}"
+                symptom = Symptom(agent, wrong_value.subject, wrong_value.truth, wrong_value.claim)
             elif text != usual:
                 problem = f"{agent} has the {name} {abbreviated(text)!r}, but others have {abbreviated(usual)!r}"
             else:
                 continue
             yield agent, Evidence(at, problem, values.get(agent), symptom)
 
-    def _find_flaw(self, value: str) -> _Flaw | None:
+    def _find_wrong_value(self, value: str) -> _WrongValue | None:
         """Why a value is wrong even if all members report it."""
         if self._checker.equals not in (None, value):
-            return _Flaw(f"not {self._checker.equals!r}", self._checker.name, Truth.CONNECTED, Claim.DIFFERENT)
+            return _WrongValue(f"not {self._checker.equals!r}", self._checker.name, Truth.CONNECTED, Claim.DIFFERENT)
         named = named_by(value, self._world.processes)
         if not named:
             return None
@@ -187,13 +189,13 @@ class _Vote:
         truth = self._epoch.truth(member)
         current = [process.agent for process in named if process.covers(self._epoch.began)]
         if truth is Truth.RUNNING and not current:
-            return _Flaw(f"an address that {member} has left", member, truth, Claim.OLD_ADDRESS)
+            return _WrongValue(f"an address that {member} has left", member, truth, Claim.OLD_ADDRESS)
         if truth is Truth.RUNNING:
             majority = self._electorate.majority
             if any(majority - self._epoch.links.cuts(agent).either_way for agent in current):
                 return None
             truth = Truth.UNREACHABLE
-        return _Flaw(f"although {member} {truth.predicate}", member, truth, Claim.NAMED)
+        return _WrongValue(f"although {member} {truth.predicate}", member, truth, Claim.NAMED)
 
 
 class AtMost(Checker):
@@ -212,71 +214,73 @@ class AtMost(Checker):
     def needs(self) -> list[Observable]:
         return [Observable.VALUES]
 
-    def judge(self, review: Review) -> Verdict:
-        if (doubt := only_default(review, self.name)) is not None:
+    def judge(self, context: CheckContext) -> Verdict:
+        if (doubt := only_default(context, self.name)) is not None:
             return doubt
-        held = [(process, span) for process in reporters(review, self.name) for span in self._held(review, process)]
-        if not held and (self.most or self.name not in review.value_names):
+        held = [(process, span) for process in reporters(context, self.name) for span in self._held(context, process)]
+        if not held and (self.most or self.name not in context.value_names):
             return unknown(f"no member ever had the {self.name} {self.equals!r}")
-        excesses = self._excesses(review, held)
-        excesses = [(span, processes) for span, processes in excesses if _has_unique_names(review.world, span)]
+        excesses = self._excesses(context, held)
+        excesses = [(span, processes) for span, processes in excesses if _has_unique_names(context.world, span)]
         evidence = [
-            self._evidence(review, span, processes)
+            self._evidence(context, span, processes)
             for span, processes in excesses
-            if span.seconds > self.grace and not self._is_due_to_lab(review, span)
+            if span.seconds > self.grace and not self._is_due_to_lab(context, span)
         ]
         longest = max((span.seconds for span, _ in excesses), default=0.0)
         limit = f"{count(self.most, 'member')} had the {self.name} {self.equals!r}"
         if evidence:
             return violated(f"more than {limit}", evidence, longest=longest)
-        if ongoing := [span.began for span, _ in excesses if span.ended == review.world.end]:
-            return not_yet_due(f"the run ended while more than {limit}", max(ongoing) + self.grace + review.polling)
+        if ongoing := [span.began for span, _ in excesses if span.ended == context.world.end]:
+            return not_yet_due(f"the run ended while more than {limit}", max(ongoing) + self.grace + context.polling)
         verdict = holds(f"at most {limit}", longest=longest)
         verdict = verdict.noting(f"more did for up to {took(longest)}, as allowed" if excesses else "")
-        return doubted(verdict, unreadable_value(review, self.name, self.grace))
+        return doubted(verdict, unreadable_value(context, self.name, self.grace))
 
-    def _is_due_to_lab(self, review: Review, span: Span) -> bool:
+    def _is_due_to_lab(self, context: CheckContext, span: Span) -> bool:
         """An overload in the middle of a long excess explains neither its beginning nor its end."""
-        return all(review.blames_lab(at, at + self.grace) for at in (span.began, span.ended - self.grace))
+        return all(context.blames_lab(at, at + self.grace) for at in (span.began, span.ended - self.grace))
 
-    def _held(self, review: Review, process: Process) -> Iterator[Span]:
+    def _held(self, context: CheckContext, process: Process) -> Iterator[Span]:
         """Yield the intervals in which a running process had the value. A value outlasts a brief gap."""
-        since = review.world.ready_at  # before that, each member may lead a pool of its own
+        since = context.world.ready_at  # before that, each member may lead a pool of its own
         values = process.values.get(self.name, ())
         changes: list[tuple[float, str | None]] = [(each.at, each.text) for each in values if each.text is not None]
-        changes += [(gap.began, None) for gap in value_gaps(review, process, self.name)]
+        changes += [(gap.began, None) for gap in value_gaps(context, process, self.name)]
         for (began, value), (ended, _) in pairwise([*sorted(changes, key=itemgetter(0)), (inf, None)]):
             if value == self.equals:
-                yield from while_running(review, process, Span(max(began, since), ended))
+                yield from while_running(context, process, Span(max(began, since), ended))
 
-    def _excesses(self, review: Review, held: Sequence[tuple[Process, Span]]) -> list[tuple[Span, list[Process]]]:
+    def _excesses(
+        self, context: CheckContext, held: Sequence[tuple[Process, Span]]
+    ) -> list[tuple[Span, list[Process]]]:
         """The unbroken intervals in which too many members had the value, each with the first such members."""
         found: list[tuple[Span, list[Process]]] = []
-        marks = {at for _, span in held for at in span} | {epoch.began for epoch in review.epochs}
+        marks = {at for _, span in held for at in span} | {epoch.began for epoch in context.epochs}
         for began, ended in pairwise(sorted(marks)):
-            system_of = review.epochs.at(began).system_of
-            holders: dict[System, list[Process]] = {}
+            leader_scope_of = context.epochs.at(began).leader_scope_of
+            holders: dict[LeaderScope, list[Process]] = {}
             for process in (process for process, span in held if span.covers(began)):
-                holders.setdefault(system_of(process.agent), []).append(process)
-            crowded = {system: processes for system, processes in holders.items() if len(processes) > self.most}
+                holders.setdefault(leader_scope_of(process.agent), []).append(process)
+            crowded = {scope: processes for scope, processes in holders.items() if len(processes) > self.most}
             for index, (span, first) in enumerate(found):
-                if span.ended == began and (system := system_of(first[0].agent)) in crowded:
-                    del crowded[system]
+                if span.ended == began and (scope := leader_scope_of(first[0].agent)) in crowded:
+                    del crowded[scope]
                     found[index] = Span(span.began, ended), first
             found += [(Span(began, ended), processes) for processes in crowded.values()]
         return found
 
-    def _evidence(self, review: Review, span: Span, processes: Sequence[Process]) -> Evidence:
+    def _evidence(self, context: CheckContext, span: Span, processes: Sequence[Process]) -> Evidence:
         agents = ", ".join(process.agent for process in processes)
         # A member that was unreadable at the end may have given up the value earlier.
         unsure = [
             process
             for process in processes
-            if any(gap.overlaps(span.ended, span.ended) for gap in value_gaps(review, process, self.name, -inf))
+            if any(gap.overlaps(span.ended, span.ended) for gap in value_gaps(context, process, self.name, -inf))
         ]
         symptom = Symptom((unsure or processes)[-1].agent, self.name, Truth.RUNNING, Claim.REPEATED)
         text = f"{agents} had the {self.name} {self.equals!r}, for {took(span.seconds)}"
-        lasted = span.seconds if span.ended < review.world.end else None
+        lasted = span.seconds if span.ended < context.world.end else None
         return Evidence(span.began, text, symptom=symptom, lasted=lasted)
 
 

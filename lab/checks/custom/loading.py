@@ -21,7 +21,7 @@ from moot.common.decoding import convert
 from moot.common.errors import ConfigError
 from moot.lab.checks.custom.run import Run
 from moot.lab.checks.verdicts import Evidence, NotApplicable, Outcome, Verdict
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.history import History
 from moot.lab.language.amounts import parse_seconds
 from moot.lab.language.errors import InvalidField

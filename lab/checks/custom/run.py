@@ -10,6 +10,7 @@ from msgspec import UNSET, to_builtins
 
 from moot.common.errors import ConfigError
 from moot.common.text import count
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import (
     describe_overloads,
     doubted,
@@ -19,9 +20,8 @@ from moot.lab.checks.gaps import (
     unreadable_list,
     unreadable_value,
 )
-from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, too_early, took, unknown, violated
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import FaultBegan, FaultEnded, Introduced, Life, Listing, Seen, Value
 from moot.lab.language.amounts import Duration, Seconds
@@ -50,13 +50,13 @@ class State:
     paused: list[str]
     _views: Views = field(repr=False)
     _values: Mapping[str, Mapping[str, Value]] = field(repr=False)
-    _review: Review = field(repr=False)
+    _context: CheckContext = field(repr=False)
     _usage: _Usage = field(repr=False, compare=False)
 
     @property
     def faults(self) -> list[str]:
         """The active faults, written as operations, such as `cut moot-3`."""
-        return [format_operation(fault) for fault in self._review.world.faults_at(self.began)]
+        return [format_operation(fault) for fault in self._context.world.faults_at(self.began)]
 
     @property
     def views(self) -> Views:
@@ -74,8 +74,8 @@ class State:
         Raises ConfigError if no member ever reports a value with this name.
         """
         reporting = self._reporting(Observable.VALUES)
-        if name not in self._review.value_names:
-            known = ", ".join(self._review.value_names) or "none"
+        if name not in self._context.value_names:
+            known = ", ".join(self._context.value_names) or "none"
             raise ConfigError(f"no member reported a value `{name}`; the values are: {known}")
         self._usage.values.add(name)
         values = {agent: self._values[agent][name].value for agent in reporting if name in self._values[agent]}
@@ -84,11 +84,11 @@ class State:
 
     def connected(self, one: str, other: str) -> bool:
         """Whether the faults let UDP or TCP through between two members, in both directions."""
-        links = self._review.with_shortest(0.0).epochs.at(self.began).links
+        links = self._context.with_shortest(0.0).epochs.at(self.began).links
         return other not in links.cuts(one).either_way
 
     def _reporting(self, needed: Observable) -> list[str]:
-        observers = self._review.supplying([needed])
+        observers = self._context.supplying([needed])
         return [name for name in self.running if name in observers]
 
 
@@ -114,13 +114,13 @@ class Run:
     """
 
     def __init__(self, history: History, needs: Sequence[Observable] = ()) -> None:
-        self._review = Review(history).observed_by(needs)
+        self._context = CheckContext(history).observed_by(needs)
         self._usage = _Usage(views=Observable.MEMBERS in needs)
         self.history = history
-        self.ready = self._review.world.ready_at
-        self.end = self._review.world.end
-        self.members = self._review.observers
-        self.polling = self._review.polling
+        self.ready = self._context.world.ready_at
+        self.end = self._context.world.end
+        self.members = self._context.observers
+        self.polling = self._context.polling
 
     def states(self) -> Iterator[State]:
         """Yield all states in order. A new one begins whenever a process, view, value or fault changes."""
@@ -146,7 +146,7 @@ class Run:
         values = {
             agent: {name: changes[-1] for name, changes in world.latest[agent].values.items()} for agent in running
         }
-        return State(began, ended, running, paused, views, values, self._review, self._usage)
+        return State(began, ended, running, paused, views, values, self._context, self._usage)
 
     def _has_view(self, process: Process, at: float) -> bool:
         """`process` has only the records up to that time."""
@@ -154,8 +154,8 @@ class Run:
             return False
         if process.is_readable:
             return True
-        whole = self._review.world.by_agent[process.agent]
-        return not any(gap.overlaps(at, at) for each in whole for gap in list_gaps(self._review, each))
+        whole = self._context.world.by_agent[process.agent]
+        return not any(gap.overlaps(at, at) for each in whole for gap in list_gaps(self._context, each))
 
     def at(self, time: float) -> State:
         """The state at a time, such as `run.end`. Before `ready`, this is the first state."""
@@ -200,10 +200,10 @@ class Run:
         if evidence:
             verdict = violated(evidence[0].text, evidence, longest=longest)
             if all(span.seconds - self.polling - self._stalled_for(span) <= longer_than for span in spans):
-                return explained(verdict, describe_overloads(self._review.overloads))
+                return explained(verdict, describe_overloads(self._context.overloads))
             return self.qualify(verdict)
         for name in sorted(self._usage.values):
-            if (doubt := unreadable_value(self._review, name, longer_than)) is not None:
+            if (doubt := unreadable_value(self._context, name, longer_than)) is not None:
                 return doubt
         if not spans:
             return self.qualify(holds("the problem never occurred", longest=longest))
@@ -217,7 +217,7 @@ class Run:
         return self.qualify(holds(f"{summary}; {took(longer_than)} is allowed", longest=longest))
 
     def _stalled_for(self, span: StateSpan) -> float:
-        overlaps = (min(span.ended, each.at) - max(span.began, each.began) for each in self._review.overloads)
+        overlaps = (min(span.ended, each.at) - max(span.began, each.began) for each in self._context.overloads)
         return sum(seconds for seconds in overlaps if seconds > 0)
 
     def qualify(self, verdict: Verdict) -> Verdict:
@@ -229,11 +229,11 @@ class Run:
         """
         if verdict.outcome is Outcome.VIOLATED:
             times = [(piece.at, piece.at) for piece in verdict.evidence] or [(0.0, self.end)]
-            causes = [self._review.overloads_behind(since, until) for since, until in times]
+            causes = [self._context.overloads_behind(since, until) for since, until in times]
             return explained(verdict, describe_overloads(causes[0])) if all(causes) else verdict
         if not verdict:
             return verdict
-        doubts = [only_default(self._review, name) for name in sorted(self._usage.values)]
+        doubts = [only_default(self._context, name) for name in sorted(self._usage.values)]
         if self._usage.views:
-            doubts.append(unreadable_list(self._review))
+            doubts.append(unreadable_list(self._context))
         return doubted(verdict, next((doubt for doubt in doubts if doubt is not None), None))

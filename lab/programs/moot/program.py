@@ -12,7 +12,7 @@ import trio
 
 from moot.lab.cluster.lines import encode_line, read_lines
 from moot.lab.cluster.status import ClusterAgent, HostNeeds
-from moot.lab.history.coverage import MOOT
+from moot.lab.history.capabilities import MOOT
 from moot.lab.history.history import decode_record
 from moot.lab.interpreter.backend import Startup
 from moot.lab.language.keys import key_of

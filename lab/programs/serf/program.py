@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from moot.common.errors import ConfigError, MootError
 from moot.gossip.net.disk.files import replace_file
 from moot.lab.cluster.status import ClusterAgent, HostNeeds
-from moot.lab.history.coverage import Coverage, Observable
+from moot.lab.history.capabilities import Coverage, Observable
 from moot.lab.history.records import Record
 from moot.lab.interpreter.backend import Scheduler, Startup
 from moot.lab.language import operations as op

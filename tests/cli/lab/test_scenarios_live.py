@@ -13,7 +13,7 @@ from moot.lab.cluster.client import find
 from moot.lab.cluster.discovery import running_clusters
 from moot.lab.history.history import History
 from moot.lab.history.records import EventDelivered, HttpProbe, KeyState, Life, Sample, Seen
-from moot.lab.runs import processes as lab
+from moot.lab.runs import real as lab
 from moot.lab.runs.library import history_of
 from moot.lab.runs.scenario_file import load
 from tests.cli.commands import moot

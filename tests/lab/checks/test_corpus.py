@@ -16,7 +16,7 @@ from moot.lab.checks.verdicts import Outcome
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.spec import build_spec
 from moot.lab.runs.library import history_of
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.world.world import World
 
 CORPUS = Path(__file__).parents[2] / "fixtures" / "lab" / "corpus"
@@ -33,8 +33,8 @@ def verdicts_of(file: Path) -> dict[str, str]:
     ]
     # any recipe without promises of its own will do, because the history has the pace
     scenario = Scenario(name=file.stem, cluster=build_spec(program="etcd"))
-    found: dict[str, str] = {"standing promises": judge(scenario, history, promised_by_recipes).conclusion}
-    for expect, verdict in judge(replace(scenario, expects=tuple(expects)), history, promised_by_recipes).verdicts:
+    found: dict[str, str] = {"standing promises": judge(scenario, history, checks_of_recipes).conclusion}
+    for expect, verdict in judge(replace(scenario, expects=tuple(expects)), history, checks_of_recipes).verdicts:
         if verdict.outcome in (Outcome.HOLDS, Outcome.VIOLATED):
             symptoms = sorted({piece.symptom.name for piece in verdict.evidence if piece.symptom})
             found[expect.check] = " ".join([verdict.outcome, *symptoms])

@@ -16,7 +16,7 @@ from moot.lab.language.scenario import Expect, Scenario, Step
 from moot.lab.language.spec import build_spec
 from moot.lab.programs.description import local_spec
 from moot.lab.runs import replay
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.runs.simulated import run as simulate
 from moot.lab.runs.simulated import run_trial
 from moot.lab.search.categories import Category, category_of
@@ -93,7 +93,7 @@ def test_empty_values_do_not_agree() -> None:
 def test_an_unasked_exit_fails_a_run_unless_it_is_expected(end: Life, expect: Expect, exit_code: int) -> None:
     scenario = Scenario(name="exit", expects=(expect,))
     run = history(end, saw(12, "b", "a", "failed"), saw(12, "c", "a", "failed"))
-    assert judge(scenario, run, promised_by_recipes).exit_code == exit_code
+    assert judge(scenario, run, checks_of_recipes).exit_code == exit_code
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_a_failed_strict_step_fails_a_run(steps: list[Step], fails: bool) -> Non
 def test_a_goal_that_was_reached_does_not_replace_the_stated_expectations() -> None:
     scenario = scenario_of(wait("agreed"), expects=(Expect(check="delivery"),))
     run = covered(history(Waited(5, Agreed(), 0, reached=True)), POLLED)
-    assert judge(scenario, run, promised_by_recipes).exit_code == 2
+    assert judge(scenario, run, checks_of_recipes).exit_code == 2
 
 
 def test_a_run_that_cannot_be_simulated_is_a_finding() -> None:

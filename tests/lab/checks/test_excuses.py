@@ -14,14 +14,14 @@ from moot.lab.language.goals import Agreed, HasLeader
 from moot.lab.language.operations import Custom, ForceLeave, Join, Joined, Start
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.runs.headlines import headline_of
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from tests.support.runs import POLLED, at_the_end, covered, crash, fault, history, life, pause, prune, saw, started
 
 FOR_GOOD = 9999
 
 
 def judged(run: History, *expects: Expect) -> Result:
-    return judge(Scenario(name="test", expects=expects), run, promised_by_recipes)
+    return judge(Scenario(name="test", expects=expects), run, checks_of_recipes)
 
 
 def failures(run: History, *expects: Expect) -> list[str]:
@@ -243,5 +243,5 @@ def test_in_a_lasting_partition_only_a_view_with_the_other_side_alive_is_wrong()
     noticed = [
         saw(15, one, other, "failed") for one, other in map(tuple, ("ac", "ad", "bc", "bd", "ca", "cb", "da", "db"))
     ]
-    assert judged(history(partition, noticed, names="abcd")).open_end == ""
-    assert "a sees c as alive although it is unreachable" in judged(history(partition, names="abcd")).open_end
+    assert judged(history(partition, noticed, names="abcd")).unchecked_end == ""
+    assert "a sees c as alive although it is unreachable" in judged(history(partition, names="abcd")).unchecked_end

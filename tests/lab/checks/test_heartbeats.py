@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from moot.lab.history.coverage import Coverage
+from moot.lab.history.capabilities import Coverage
 from moot.lab.history.history import History
 from moot.lab.history.records import Record, Seen, Waited
 from moot.lab.language.goals import parse_goal

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result, exit_code
-from moot.lab.checks.standing import IMPLICIT_CHECKS
+from moot.lab.checks.selection import IMPLICIT_CHECKS
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, violated
 from moot.lab.history.history import History
 from moot.lab.history.records import Ended, Life, LifeEvent
@@ -18,7 +18,7 @@ from moot.lab.programs.recipe.file import built_in_recipes
 from moot.lab.report.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.headlines import headline_of
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 
 HOLDS = Expect(check="accuracy"), Verdict(Outcome.HOLDS, "fine")
 VIOLATED = Expect(check="zombie"), violated("1 view", [Evidence(1.0, "a still lists b")])
@@ -67,7 +67,7 @@ def test_an_aborted_run_is_judged_only_if_a_member_stopped_answering(
 ) -> None:
     lives = [Life(0.0, "a", LifeEvent.STARTED), Life(0.0, "b", LifeEvent.STARTED), Life(1.0, "b", LifeEvent.ENDED)]
     history = History(["a", "b"], "run", records=[*lives, Ended(2.0, "the reason", unobservable)])
-    run = judge(Scenario(name="run"), history, promised_by_recipes)
+    run = judge(Scenario(name="run"), history, checks_of_recipes)
     page = write_report([run], tmp_path)
     assert "Not finished: the reason" in page.read_text()
     assert run.exit_code == library.judge_file(page.with_suffix(".jsonl")).exit_code == code

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from moot.gossip.serf.membership import Membership
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.history.coverage import MOOT
+from moot.lab.history.capabilities import MOOT
 from moot.lab.history.records import Command
 from moot.lab.language.operations import Start
 from moot.lab.language.scenario import Expect, Step

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from moot.lab import Run, Verdict, checker
-from moot.lab.history.coverage import MOOT
+from moot.lab.history.capabilities import MOOT
 from moot.lab.history.history import History
 from moot.lab.history.records import (
     Command,

@@ -48,7 +48,7 @@ def test_a_run_waits_for_the_deadline_only_until_its_timeout() -> None:
     lasting.records[-1] = Ended(100.0, is_cut_short=True)
     result = judge(scenario_of(), lasting, lambda _: ())
     assert result.as_expected
-    assert "a sees c as alive although it is unreachable" in result.open_end
+    assert "a sees c as alive although it is unreachable" in result.unchecked_end
 
 
 def test_a_list_that_needs_a_majority_may_stay_as_it_is() -> None:
@@ -93,10 +93,12 @@ def test_an_overload_leaves_the_names_and_the_duration_in_the_sentence() -> None
 
 def test_a_result_names_a_partition_that_no_view_has_shown() -> None:
     brief = history(fault(10, 30, "partition a,b c,d,e"), names=FIVE)
-    assert judge(scenario_of(), brief, lambda _: ()).open_end.startswith("no view changed in response to `partition")
-    assert judge(scenario_of(), partitioned(), lambda _: ()).open_end == ""
+    assert judge(scenario_of(), brief, lambda _: ()).unchecked_end.startswith(
+        "no view changed in response to `partition"
+    )
+    assert judge(scenario_of(), partitioned(), lambda _: ()).unchecked_end == ""
     by_sender = history(fault(10, 30, "cut a>b,c"), all_see(20, "a", "bc", "failed"), all_see(31, "a", "bc", "alive"))
-    assert judge(scenario_of(), by_sender, lambda _: ()).open_end == ""
+    assert judge(scenario_of(), by_sender, lambda _: ()).unchecked_end == ""
 
 
 def test_fast_probes_may_notice_a_brief_partition() -> None:

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from moot.lab.history.records import Command, Life, Seen
-from moot.lab.language.goals import Agreed, Groups
+from moot.lab.language.goals import Agreed, PoolCount
 from moot.lab.language.syntax import parse_operation
 from moot.lab.session.simulated import SimulatedSession
 from tests.support.simulated import scenario_of
@@ -78,7 +78,7 @@ def test_restarted_and_added_members_do_not_merge_separate_pools() -> None:
     for text in ("restart 1 fresh", "restart 3", "add 1"):
         lab.begin(parse_operation(text))
     lab.sleep_until(lab.now + 10.0)
-    assert lab.until(Groups(3), 0).reached
+    assert lab.until(PoolCount(3), 0).reached
     assert {seen.subject for seen in lab.history().of(Seen) if seen.observer == "moot-5"} == {
         "moot-1",
         "moot-2",

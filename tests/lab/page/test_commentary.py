@@ -113,7 +113,7 @@ def test_a_fault_is_named_if_it_gives_a_reason_to_doubt_the_member(text: str, is
 
 def faults_against_b(*texts: str) -> list[str]:
     run = history([fault(10 + number, 999, text)[0] for number, text in enumerate(texts)], names=list("abcd"))
-    return list(map(format_operation, at_the_end(run).present.faults_against(["b"], "a")))
+    return list(map(format_operation, at_the_end(run).state.faults_against(["b"], "a")))
 
 
 @pytest.mark.parametrize("texts", [("cut a>b", "cut b>a"), ("cut b", "partition b"), ("cut b udp", "cut b tcp")])
@@ -124,6 +124,6 @@ def test_every_fault_that_has_to_end_is_named(texts: tuple[str, ...]) -> None:
 @pytest.mark.parametrize(("text", "expected"), [("partition b", "partition b"), ("cut c>d", "pause b")])
 def test_the_last_fault_that_has_ended_is_named_if_it_concerns_the_member(text: str, expected: str) -> None:
     run = history(pause(10, 20, "b"), fault(30, 40, text), names=list("abcd"))
-    last = at_the_end(run).present.last_fault_against(["b"], "a")
+    last = at_the_end(run).state.last_fault_against(["b"], "a")
     assert last is not None
     assert format_operation(last.fault) == expected

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, find_problems
 from moot.http.client.nomad import Member
 from moot.http.situations import DESCRIPTIONS, Situation
-from moot.lab.history.coverage import Coverage, Observable
+from moot.lab.history.capabilities import Coverage, Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, FaultBegan, Life, LifeEvent, Overload, Record, Refuted, Seen, Value
 from moot.lab.language.operations import Fault, Responded

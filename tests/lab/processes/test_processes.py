@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from moot.lab.cluster.client import Cluster
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import Life, LifeEvent, Sample
 from moot.lab.language.errors import Refused
 from moot.lab.language.spec import NetworkKind, build_spec

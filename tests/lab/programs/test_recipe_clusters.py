@@ -12,7 +12,7 @@ from urllib.request import Request, urlopen
 import pytest
 
 from moot.lab.checks.builtin.exits import Exits
-from moot.lab.checks.review import Review
+from moot.lab.checks.context import CheckContext
 from moot.lab.cluster.client import find
 from moot.lab.history.records import Life, LifeEvent, Listing, Sockets, Value
 from moot.lab.language.errors import ClusterError, Refused
@@ -127,7 +127,7 @@ def test_the_history_says_how_a_leave_has_ended(tmp_path: Path, handler: str, le
             cluster.do("leave 1")
         history = cluster.history()
         assert [life.what for life in history.of(Life)[1:]] == events.split()
-        assert bool(Exits().verdict(Review(history))) == events.endswith(("left", "stayed"))
+        assert bool(Exits().verdict(CheckContext(history))) == events.endswith(("left", "stayed"))
 
 
 @pytest.mark.slow

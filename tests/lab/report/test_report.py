@@ -18,7 +18,7 @@ from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.spec import build_spec
 from moot.lab.report.report import write_report
 from moot.lab.runs import library
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from tests.support.runs import crash, fault, history, prune, saw
 
 HOSTILE = "</script><img src=x onerror=alert(1)>\x1b[31m"
@@ -29,7 +29,7 @@ def ran(run: History, *expects: Expect, name: str = "by hand") -> Result:
         name=name, story="Two lines,\nand <b>no</b> `more`, ``not` one.", cluster=build_spec(size=3), expects=expects
     )
     run.scenario, run.seed, run.source = name, 1, "processes"
-    return judge(scenario, run, promised_by_recipes)
+    return judge(scenario, run, checks_of_recipes)
 
 
 def violated() -> Result:

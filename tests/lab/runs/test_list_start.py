@@ -10,7 +10,7 @@ from moot.lab.history.history import History, load
 from moot.lab.history.records import Introduced, Seen
 from moot.lab.language.spec import JOINS_MAX, ClusterSpec, build_spec
 from moot.lab.runs import library, simulated
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 
 
 def with_pairs(history: History) -> History:
@@ -61,7 +61,6 @@ def test_a_list_means_the_same_as_a_record_for_each_pair(name: str) -> None:
     assert all(seen.observer == seen.subject for seen in history.of(Seen) if seen.at == 0.0)
     expanded = with_pairs(history)
     assert (
-        judge(scenario, history, promised_by_recipes).verdicts
-        == judge(scenario, expanded, promised_by_recipes).verdicts
+        judge(scenario, history, checks_of_recipes).verdicts == judge(scenario, expanded, checks_of_recipes).verdicts
     )
     assert [state.views for state in Run(history).states()] == [state.views for state in Run(expanded).states()]

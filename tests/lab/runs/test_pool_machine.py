@@ -20,7 +20,7 @@ from moot.lab.language.goals import Agreed
 from moot.lab.language.scenario import AnyStep, Expect, Scenario, Step, Wait
 from moot.lab.language.spec import build_spec
 from moot.lab.language.syntax import parse_operation
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.runs.scenario_file import dump
 from moot.lab.session.simulated import SimulatedSession
 
@@ -163,7 +163,7 @@ class PoolMachine(RuleBasedStateMachine):
         self.lab.until(Agreed(), self.scenario.start_within)
         self.lab.sleep_until(self.lab.now + SETTLE)
         self.lab.end()
-        verdicts = judge(self.scenario, self.lab.history(), promised_by_recipes).verdicts
+        verdicts = judge(self.scenario, self.lab.history(), checks_of_recipes).verdicts
         self.steps.append(Wait(until=Agreed(), within=self.scenario.start_within))
         note(dump(replace(self.scenario, steps=tuple(self.steps), settle=SETTLE)))
         note(f"save this as found.toml, then: moot lab run found.toml --sim --seed {self.seed}")

@@ -8,7 +8,7 @@ import pytest
 from moot.lab.checks.results import Conclusion, Trial
 from moot.lab.runs import library
 from moot.lab.runs.headlines import headline_of
-from moot.lab.runs.processes import run_on_agents
+from moot.lab.runs.real import run_on_agents
 
 ALWAYS_FAILS = {
     "serf": {"snapshot-in-outage", "replaced-pod", "prune-live-ghost", "zombie-after-prune"},

@@ -14,7 +14,7 @@ from moot.lab.language.scenario import Expect, RandomFaults, Step, Wait
 from moot.lab.language.syntax import format_operation
 from moot.lab.runs import scenario_file
 from moot.lab.runs.nemesis import KINDS, expand_random_steps
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.runs.simulated import run
 from moot.lab.world.goals import GoalCheck
 from tests.support.simulated import do, scenario_of, wait
@@ -176,7 +176,7 @@ def test_expectations_of_the_other_driver_are_not_checked() -> None:
     assert [expect.check for expect, _ in result.verdicts] == ["accuracy", "convergence"]
     assert result.outcome is Outcome.HOLDS
     result.history.source = "processes"
-    verdicts = judge(result.scenario, result.history, promised_by_recipes).verdicts
+    verdicts = judge(result.scenario, result.history, checks_of_recipes).verdicts
     assert [verdict.outcome for _, verdict in verdicts[:2]] == [Outcome.UNKNOWN, Outcome.HOLDS]
 
 
@@ -241,7 +241,7 @@ def outcomes(*steps: Step | Wait, checks: list[str], **cluster: object) -> list[
     result = run(scenario, 1)
     found = [verdict.outcome for _, verdict in result.verdicts]
     assert [
-        verdict.outcome for _, verdict in judge(scenario, load(result.history.dump()), promised_by_recipes).verdicts
+        verdict.outcome for _, verdict in judge(scenario, load(result.history.dump()), checks_of_recipes).verdicts
     ] == found
     return found[: len(checks)]
 

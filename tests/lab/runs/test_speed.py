@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
 from moot.lab.checks.builtin.steps import Commands
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.results import Conclusion, Trial
-from moot.lab.checks.review import Review
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.cluster.clock import ClusterClock
 from moot.lab.history.records import Command, Life, Overload, Waited
@@ -25,7 +25,7 @@ from moot.lab.processes.fork_server import Execute
 from moot.lab.report.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.headlines import headline_of
-from moot.lab.runs.processes import RunOptions, check_speed, run_on_agents
+from moot.lab.runs.real import RunOptions, check_speed, run_on_agents
 from moot.lab.runs.scenario_file import load
 from tests.support.runs import history
 
@@ -49,7 +49,7 @@ def test_a_stall_is_longer_on_a_faster_clock() -> None:
 )
 def test_only_a_start_counts_in_the_machines_seconds(operation: Operation, outcome: Outcome) -> None:
     run = replace(history(Command(40.0, operation, seconds=20.0)), speed=10)
-    assert Commands(within=5).verdict(Review(run)).outcome is outcome
+    assert Commands(within=5).verdict(CheckContext(run)).outcome is outcome
 
 
 def test_only_a_faster_clock_needs_a_certain_machine(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,17 +6,17 @@ from functools import cache
 
 import pytest
 
-from moot.lab.checks.review import Review
+from moot.lab.checks.context import CheckContext
 from moot.lab.language import operations as op
 from moot.lab.language.errors import Unsupported
 from moot.lab.language.roster import Roster
 from moot.lab.language.scenario import Scenario, Step
-from moot.lab.runs.outlook import ISOLATE_LEADER, Outlook
+from moot.lab.runs.predicted_state import ISOLATE_LEADER, PredictedState
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulated import run
 from moot.lab.search.cases import Target, generate
 from moot.lab.search.shrink import reductions
-from moot.lab.world.fates import Fate, fate_of
+from moot.lab.world.prior_events import PriorEvent, prior_event_of
 
 
 @cache
@@ -28,34 +28,34 @@ def operations_of(case: Scenario) -> list[op.Operation]:
     return [step.do[0] for step in case.steps if isinstance(step, Step)]
 
 
-def followed(case: Scenario, outlook: Outlook) -> Iterator[op.Operation]:
+def followed(case: Scenario, predicted: PredictedState) -> Iterator[op.Operation]:
     """Yield each resolved operation, and then apply it."""
     for step in case.steps:
         assert isinstance(step, Step)
         operation = step.do[0] if "~" in str(step.do) else Roster(case.cluster).resolve(step.do[0])
         yield operation
-        outlook.apply(operation)
+        predicted.apply(operation)
 
 
 def test_each_state_meets_each_sensible_operation_and_mistakes_are_rare() -> None:
-    pairs: Counter[tuple[Fate | None, str]] = Counter()
+    pairs: Counter[tuple[PriorEvent | None, str]] = Counter()
     for case in cases():
-        outlook = Outlook(case.cluster.names)
-        for operation in followed(case, outlook):
+        predicted = PredictedState(case.cluster.names)
+        for operation in followed(case, predicted):
             if not isinstance(operation, op.Fault | op.Heal):
-                pairs[outlook.absence(op.names_in(operation)[0]), operation.verb] += 1
-    down = (Fate.CRASH, Fate.LEAVE, Fate.FORCE_LEAVE, Fate.PRUNE)
-    assert pairs.keys() >= {(fate, verb) for fate in down for verb in ("start", "force-leave", "prune")}
-    assert 0 < pairs[None, "prune"] < pairs[Fate.CRASH, "prune"] / 2
+                pairs[predicted.absence(op.names_in(operation)[0]), operation.verb] += 1
+    down = (PriorEvent.CRASH, PriorEvent.LEAVE, PriorEvent.FORCE_LEAVE, PriorEvent.PRUNE)
+    assert pairs.keys() >= {(prior_event, verb) for prior_event in down for verb in ("start", "force-leave", "prune")}
+    assert 0 < pairs[None, "prune"] < pairs[PriorEvent.CRASH, "prune"] / 2
 
 
 @pytest.mark.slow
 def test_cases_are_valid_files_that_end_by_undoing_their_faults() -> None:
     for seed, case in enumerate(cases()[:100]):
         assert load(dump(case)) == case == generate(Target(), seed)
-        outlook = Outlook(case.cluster.names)
-        assert all(map(outlook.allows, followed(case, outlook)))
-        assert not outlook.ending()
+        predicted = PredictedState(case.cluster.names)
+        assert all(map(predicted.allows, followed(case, predicted)))
+        assert not predicted.ending()
 
 
 @pytest.mark.slow
@@ -63,13 +63,15 @@ def test_the_outlook_predicts_the_fates_of_a_run() -> None:
     target = Target().limited_to(["kill", "leave", "force-leave", "prune"])
     for seed in range(10):
         case = generate(target, seed)
-        outlook = Outlook(case.cluster.names)
-        list(followed(case, outlook))
-        review = Review(run(case, seed).history)
-        if any(command.error for command in review.world.commands):  # an outlook assumes that each one succeeds
+        predicted = PredictedState(case.cluster.names)
+        list(followed(case, predicted))
+        context = CheckContext(run(case, seed).history)
+        if any(command.error for command in context.world.commands):  # an outlook assumes that each one succeeds
             continue
-        for member in filter(outlook.absence, outlook.members):
-            assert fate_of(review.world, review.epochs, member, review.world.end) is outlook.absence(member)
+        for member in filter(predicted.absence, predicted.members):
+            assert prior_event_of(context.world, context.epochs, member, context.world.end) is predicted.absence(
+                member
+            )
 
 
 def test_the_leader_is_often_isolated_and_shrinking_still_heals_the_network() -> None:

@@ -14,7 +14,7 @@ from moot.lab.language.goals import parse_goal
 from moot.lab.language.operations import Custom, Prune
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.report.report import write_report
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.search.failures import failures_of
 from tests.support.runs import (
     NAMES,
@@ -64,7 +64,7 @@ VALKEY = "7:M # === ASSERTION FAILED ===\n7:M # ==> cluster.c:95 'n != NULL' is 
 
 def result_of(run: History) -> Result:
     scenario = Scenario(name="by hand", expects=(Expect(check="zombie", lenient=True),))
-    return judge(scenario, run, promised_by_recipes)
+    return judge(scenario, run, checks_of_recipes)
 
 
 def names(*records: Record | list[Record]) -> set[str]:
@@ -92,9 +92,11 @@ def returns(at: float, address: str = "c:1") -> list[Record]:
         ([crash(9, "c"), Command(20.5, Prune(("c",), by=("a",)), seconds=6), *returns(20)], "live-prune"),
     ],
 )
-def test_a_name_says_what_happened_to_the_member_before_the_entry_went_wrong(before: list[Record], fate: str) -> None:
+def test_a_name_says_what_happened_to_the_member_before_the_entry_went_wrong(
+    before: list[Record], prior_event: str
+) -> None:
     found = names(before, saw(21, "a", "c", "leaving"), pause(60, 70, "c"))
-    assert found == {f"running-as-leaving-after-{fate}"}
+    assert found == {f"running-as-leaving-after-{prior_event}"}
 
 
 @pytest.mark.parametrize(("corrected_at", "ending"), [([], ""), ([60], "-temporarily")])
@@ -104,7 +106,7 @@ def test_an_old_address_is_temporary_only_if_it_is_corrected(corrected_at: list[
     views += [saw(12, name, "c", "alive", address="c:2") for name in "bc"]
     views += [saw(at, "a", "c", "alive", address="c:2") for at in corrected_at]
     scenario = Scenario(name="moved", expects=(Expect(check="convergence", bounds={"within": 20}),))
-    (failure,) = failures_of(judge(scenario, history(move, views, end=400), promised_by_recipes))
+    (failure,) = failures_of(judge(scenario, history(move, views, end=400), checks_of_recipes))
     assert failure.name == f"running-as-old-address-after-move{ending}"
 
 
@@ -121,23 +123,23 @@ def test_a_symptom_that_also_hits_an_untouched_member_is_one_failure() -> None:
         ([*fault(16, 25, "partition b"), saw(22, "a", "b", "failed"), saw(45, "a", "b", "alive")], "missed-prune"),
     ],
 )
-def test_a_prune_during_a_fault_differs_from_one_on_a_healthy_network(faults: list[Record], fate: str) -> None:
+def test_a_prune_during_a_fault_differs_from_one_on_a_healthy_network(faults: list[Record], prior_event: str) -> None:
     found = names(crash(10, "c"), seen_by_both(15, "failed"), faults, prune(30, "c"), saw(31, "a", "c", "none"))
-    assert found == {f"pruned-as-failed-after-{fate}"}
+    assert found == {f"pruned-as-failed-after-{prior_event}"}
 
 
 @pytest.mark.parametrize(
     ("views", "fate"), [([], "ignored-prune"), ([*seen_by_both(31, "none"), *seen_by_both(130, "failed")], "prune")]
 )
-def test_a_fault_does_not_explain_a_prune_that_was_heard(views: list[Record], fate: str) -> None:
+def test_a_fault_does_not_explain_a_prune_that_was_heard(views: list[Record], prior_event: str) -> None:
     found = names(crash(10, "c"), seen_by_both(15, "failed"), fault(25, 45, "loss 1%"), prune(30, "c"), views)
-    assert f"pruned-as-failed-after-{fate}" in found
+    assert f"pruned-as-failed-after-{prior_event}" in found
 
 
 @pytest.mark.parametrize(("back", "fate"), [("ab", "rejoin"), ("b", "live-prune")])
-def test_a_prune_of_a_running_member_explains_nothing_once_all_list_it_again(back: str, fate: str) -> None:
+def test_a_prune_of_a_running_member_explains_nothing_once_all_list_it_again(back: str, prior_event: str) -> None:
     views = [*seen_by_both(11, "none"), *(saw(20, observer, "c", "alive") for observer in back)]
-    assert f"running-as-leaving-after-{fate}" in names(prune(10, "c"), views, saw(200, "b", "c", "leaving"))
+    assert f"running-as-leaving-after-{prior_event}" in names(prune(10, "c"), views, saw(200, "b", "c", "leaving"))
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from moot.lab.history.history import History
 from moot.lab.history.records import Life, LifeEvent, Overload, Record
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.scenario import Expect, Scenario, Step
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.search.cases import Target, generate
 from moot.lab.search.categories import Category
 from moot.lab.search.failures import failures_of
@@ -160,7 +160,7 @@ def test_a_crash_in_a_run_for_shrinking_is_a_finding() -> None:
         if trial.scenario == case:
             return result_of(trial, fails=True)
         crashed = history(Life(10, "c", LifeEvent.KILLED, is_unasked=True, exit_code=-11))
-        return Result(trial.scenario, crashed, judge(Scenario(name="crash"), crashed, promised_by_recipes).verdicts)
+        return Result(trial.scenario, crashed, judge(Scenario(name="crash"), crashed, checks_of_recipes).verdicts)
 
     case = long_case()
     assert [finding.name for finding in searched(run, case).findings] == ["running-as-leaving", "crash-signal-11"]
@@ -168,7 +168,7 @@ def test_a_crash_in_a_run_for_shrinking_is_a_finding() -> None:
 
 def failed_with(trial: Trial, *records: Record) -> Result:
     run = replace(history(records, end=400), source="processes")
-    return replace(judge(Scenario(name="by hand"), run, promised_by_recipes), scenario=trial.scenario)
+    return replace(judge(Scenario(name="by hand"), run, checks_of_recipes), scenario=trial.scenario)
 
 
 FLAP = [saw(10, "a", "b", "left"), saw(11, "a", "b", "alive")]

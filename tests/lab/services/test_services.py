@@ -10,7 +10,7 @@ from moot.lab.checks.results import Conclusion, Trial
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.history.records import Overload
 from moot.lab.runs.headlines import headline_of
-from moot.lab.runs.processes import RunOptions, run_on_agents
+from moot.lab.runs.real import RunOptions, run_on_agents
 from moot.lab.runs.scenario_file import load
 from moot.lab.search.cases import examine
 

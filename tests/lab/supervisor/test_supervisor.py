@@ -121,8 +121,8 @@ async def test_the_history_file_keeps_the_records_that_the_page_drops(
 
 
 def test_the_records_that_the_page_keeps_give_the_same_present(monkeypatch: pytest.MonkeyPatch) -> None:
-    def present(kept: list[Record]) -> object:
-        now = at_the_end(History(records=sorted(kept, key=lambda record: record.at))).present
+    def current_state(kept: list[Record]) -> object:
+        now = at_the_end(History(records=sorted(kept, key=lambda record: record.at))).state
         return now.views, now.unreadable, now.epoch.up.keys(), now.epoch.awake, list(now.epoch.faults)
 
     monkeypatch.setattr(records, "RECENT_MAX", 60)
@@ -133,7 +133,7 @@ def test_the_records_that_the_page_keeps_give_the_same_present(monkeypatch: pyte
     for record in run.records:
         recent.add(record)
     assert len(recent.records) <= 60
-    assert present(recent.records) == present(run.records)
+    assert current_state(recent.records) == current_state(run.records)
 
 
 async def test_records_wait_for_a_full_disk_but_never_leave_a_gap(

@@ -7,11 +7,11 @@ from hypothesis import given
 from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
-from moot.lab.history.coverage import MOOT, Coverage, Observable
+from moot.lab.history.capabilities import MOOT, Coverage, Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import FaultBegan, Listing, Record
 from moot.lab.history.symptoms import Claim, Symptom, Truth
-from moot.lab.language.goals import Agreed, Goal, Groups, format_goal, parse_goal
+from moot.lab.language.goals import Agreed, Goal, PoolCount, format_goal, parse_goal
 from moot.lab.language.operations import Partition
 from moot.lab.language.selectors import original_of
 from moot.lab.language.views import Status, View, Views, groups
@@ -154,8 +154,8 @@ def partition(name: str) -> Record:
 
 def test_a_group_cannot_span_a_partition() -> None:
     views = {"a": view("ab"), "b": view("ab"), "c": view("c")}
-    assert state_of(views, partition("c")).is_reached(Groups(2))
-    assert not state_of(views, partition("a")).is_reached(Groups(2))
+    assert state_of(views, partition("c")).is_reached(PoolCount(2))
+    assert not state_of(views, partition("a")).is_reached(PoolCount(2))
 
 
 @pytest.mark.parametrize(

@@ -150,7 +150,7 @@ export class PoolState {
   }
 }
 
-// Whether a program reveals something; see lab/history/coverage.py. The records of moot's agents omit `coverage`.
+// Whether a program reveals something; see lab/history/capabilities.py. The records of moot's agents omit `coverage`.
 export function reveals(coverage, observable) {
   return coverage?.observables.includes(observable) ?? true;
 }

@@ -104,9 +104,9 @@ def test_all_running_members_must_see_a_crash_in_time() -> None:
         (pause(30, 80, "b"), UNKNOWN),
     ],
 )
-def test_an_observer_that_is_held_up_gets_more_time(hindrance: list[Record], expected: Outcome) -> None:
+def test_an_observer_that_is_held_up_gets_more_time(exemption: list[Record], expected: Outcome) -> None:
     noticed = [*all_saw(15, "c", "failed", by="ad"), *all_saw(35, "b", "failed", by="ad")]
-    assert outcome(history(crash(10, "c"), noticed, hindrance, names="abcd"), "detection", within=30.0) is expected
+    assert outcome(history(crash(10, "c"), noticed, exemption, names="abcd"), "detection", within=30.0) is expected
 
 
 def test_a_verdict_names_what_kept_an_observer_from_being_judged() -> None:

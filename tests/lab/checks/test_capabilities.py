@@ -6,11 +6,11 @@ from msgspec.structs import replace
 from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.verdicts import Outcome, Verdict
-from moot.lab.history.coverage import Coverage, Observable
+from moot.lab.history.capabilities import Coverage, Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import Life, LifeEvent, Overload, Record, Sample
 from moot.lab.language.scenario import Expect, Scenario
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, life, outcome, prune, saw, verdict
 
 HIDDEN = Coverage("hidden", ())
@@ -36,7 +36,7 @@ def test_a_limit_on_suspicions_needs_a_program_that_reveals_them() -> None:
 def test_a_run_needs_one_checker_that_is_applicable(checks: list[str], exit_code: int) -> None:
     scenario = Scenario(name="polled", expects=tuple(Expect(check=check) for check in checks))
     run = covered(history(), POLLED)
-    assert judge(scenario, run, promised_by_recipes).exit_code == exit_code
+    assert judge(scenario, run, checks_of_recipes).exit_code == exit_code
 
 
 @pytest.mark.parametrize("checker", ["detection", "convergence"])

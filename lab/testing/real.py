@@ -21,7 +21,7 @@ from moot.lab.language.amounts import Duration
 from moot.lab.language.errors import ClusterError
 from moot.lab.language.selectors import parse_selector
 from moot.lab.programs.description import config_warnings
-from moot.lab.session.processes import ProcessSession
+from moot.lab.session.real import ProcessSession
 from moot.lab.testing.base import BaseCluster
 from moot.lab.testing.options import ClusterOptions, check_names, seconds_of, spec_of
 from moot.lab.testing.watchers import WATCHERS

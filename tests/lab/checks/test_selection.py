@@ -9,13 +9,13 @@ from msgspec.structs import replace
 from moot.common.errors import ConfigError
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result
-from moot.lab.history.coverage import Coverage
+from moot.lab.history.capabilities import Coverage
 from moot.lab.history.history import History
 from moot.lab.history.records import Life, Listing, PollFailure, Record, Timing, Value
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.spec import build_spec
 from moot.lab.runs import library
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.runs.simulated import run as simulate
 from tests.support.engine_bugs import no_probes
 from tests.support.runs import POLLED, covered, crash, fault, history, life, saw, started
@@ -29,7 +29,7 @@ RECIPE = 'command = "sleep 60"\nvalues.role.run = "cat role"\n'
 
 def result_of(run: History, *expects: Expect, program: str = "moot") -> Result:
     scenario = Scenario(name="test", cluster=build_spec(program=program), expects=expects)
-    return judge(scenario, run, promised_by_recipes)
+    return judge(scenario, run, checks_of_recipes)
 
 
 def outcomes(result: Result) -> dict[str, str]:
@@ -140,7 +140,7 @@ def test_a_recipe_can_promise_what_its_own_checker_says(tmp_path: Path) -> None:
     assert failures(result) == ["never"]
     assert (
         "was not run"
-        in judge(result.scenario, result.history, promised_by_recipes, trusted=False).verdicts[-1][1].summary
+        in judge(result.scenario, result.history, checks_of_recipes, trusted=False).verdicts[-1][1].summary
     )
 
 
@@ -148,7 +148,7 @@ def test_a_mistake_in_a_promise_names_the_recipe_and_keeps_a_history_from_passin
     result = result_of(history(), program=recipe(tmp_path, '[[expect]]\ncheck = "at-most"\nmots = 1'))
     assert result.exit_code == 2
     with pytest.raises(ConfigError, match=r"service.toml: expect.1.mots: .*did you mean most"):
-        promised_by_recipes(result.scenario)
+        checks_of_recipes(result.scenario)
 
 
 def test_a_run_goes_on_until_a_promise_is_decided(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from moot.common.text import natural
 from moot.gossip.faults.model import MessageKind
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.symptoms import Claim
 from moot.lab.language import operations as op
 from moot.lab.language.selectors import LEADER, original_of
@@ -32,7 +32,7 @@ class EndedFault(NamedTuple):
     """Whether the members may still be recovering from it."""
 
 
-class Present:
+class CurrentState:
     """A world at the time `now`. `epoch` is its last epoch. Make a new Present after each record."""
 
     def __init__(self, world: World, epoch: Epoch, now: float) -> None:
@@ -195,7 +195,7 @@ class Present:
             if isinstance(fault, op.Pause):
                 is_cause = span.lasts(epochs.shortest) and not {observer, *members}.isdisjoint(fault.members)
             else:
-                moments = (Present(world, epoch, epoch.began) for epoch in epochs.during(span))
+                moments = (CurrentState(world, epoch, epoch.began) for epoch in epochs.during(span))
                 is_cause = any(fault in then.faults_against(members, observer) for then in moments)
             if is_cause:
                 ago = self.now - span.ended

@@ -8,21 +8,21 @@ from operator import attrgetter
 from msgspec.structs import replace
 
 from moot.lab.checks.verdicts import NotApplicable
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import Overload
 from moot.lab.language.pools import Pools
 from moot.lab.world.epochs import Epoch, Epochs
+from moot.lab.world.excuses import Excuses
 from moot.lab.world.processes import Process, Span
-from moot.lab.world.rumours import Rumours
 from moot.lab.world.splits import sides_of
 from moot.lab.world.world import World
 
 
-class Review:
+class CheckContext:
     """The world of a history, whose records must be in chronological order.
 
-    The methods that return a Review make a copy that shares the world, so all checkers of a run read it only once.
+    The methods that return a CheckContext make a copy that shares the world, so all checkers of a run read it only once.
     """
 
     def __init__(self, history: History) -> None:
@@ -32,7 +32,7 @@ class Review:
         """The agents whose claims count."""
         self.is_lenient = False
         """Whether noise, a split that no member can repair, and a name conflict count as excuses."""
-        self.doubts_lab = False
+        self.excuses_overloads = False
         """Whether overloads count as excuses. They do only in a second look at a violation, which never passes."""
         self.shortest = self.world.shortest
         """A pause, fault or stall that lasts fewer seconds than this excuses nothing."""
@@ -44,17 +44,17 @@ class Review:
         self.sides: Callable[[Epoch], Pools] = cache(partial(sides_of, self.world))
         """The sets of agents that can still find each other at the end of an epoch."""
         self._epochs: Callable[[float], Epochs] = cache(lambda shortest: Epochs(self.world, shortest))
-        self._rumours: Callable[[Epochs], Rumours] = cache(partial(Rumours, self.world))
+        self._excuses: Callable[[Epochs], Excuses] = cache(partial(Excuses, self.world))
 
     @property
     def epochs(self) -> Epochs:
         return self._epochs(self.shortest)
 
     @property
-    def rumours(self) -> Rumours:
-        return self._rumours(self.epochs)
+    def excuses(self) -> Excuses:
+        return self._excuses(self.epochs)
 
-    def with_shortest(self, seconds: float) -> "Review":
+    def with_shortest(self, seconds: float) -> "CheckContext":
         changed = copy(self)
         changed.shortest = seconds
         return changed
@@ -68,14 +68,14 @@ class Review:
 
     # excuses
 
-    def leniently(self) -> "Review":
+    def leniently(self) -> "CheckContext":
         changed = copy(self)
         changed.is_lenient = True
         return changed
 
-    def doubting_lab(self) -> "Review":
+    def with_overloads_excused(self) -> "CheckContext":
         changed = copy(self)
-        changed.doubts_lab = True
+        changed.excuses_overloads = True
         return changed
 
     def overloads_behind(self, since: float, until: float) -> list[Overload]:
@@ -85,12 +85,12 @@ class Review:
 
     def blames_lab(self, since: float, until: float | None = None) -> bool:
         """Whether an overload excuses what happened at a time, or in an interval."""
-        return self.doubts_lab and bool(self.overloads_behind(since, since if until is None else until))
+        return self.excuses_overloads and bool(self.overloads_behind(since, since if until is None else until))
 
     @property
     def excusing_overloads(self) -> list[Span]:
         """The times after which each deadline starts again."""
-        return [Span(each.began, each.at) for each in self.serious_overloads if self.doubts_lab]
+        return [Span(each.began, each.at) for each in self.serious_overloads if self.excuses_overloads]
 
     # observers
 
@@ -109,7 +109,7 @@ class Review:
             raise NotApplicable(f"the lab cannot observe {' and '.join(need.noun for need in missing)} of {programs}")
         return found
 
-    def observed_by(self, needs: Collection[Observable]) -> "Review":
+    def observed_by(self, needs: Collection[Observable]) -> "CheckContext":
         """A copy whose observers are those that supply all of `needs`. Raises NotApplicable."""
         narrowed = copy(self)
         narrowed.observers = self.supplying(needs)

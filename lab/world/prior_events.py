@@ -19,7 +19,7 @@ SPREAD_TIME: Final = 10.0
 """For how many seconds gossip spreads a removal, at the pace 1."""
 
 
-class Fate(enum.StrEnum):
+class PriorEvent(enum.StrEnum):
     """The values can follow the word "after" in a name, as in `running-as-leaving-after-pause`."""
 
     PAUSE = "pause"
@@ -46,37 +46,40 @@ class Fate(enum.StrEnum):
     """It has started at another address, or has got a clone there."""
 
 
-_LASTING_WHILE_DOWN: Final = (Fate.IGNORED_PRUNE, Fate.PRUNE, Fate.MISSED_PRUNE)
+_LASTING_WHILE_DOWN: Final = (PriorEvent.IGNORED_PRUNE, PriorEvent.PRUNE, PriorEvent.MISSED_PRUNE)
 """A member that is down stays pruned, so these outweigh all that follows them, and each outweighs the next."""
-_LASTING_WHILE_UP: Final = (Fate.LIVE_PRUNE, Fate.MOVE)
+_LASTING_WHILE_UP: Final = (PriorEvent.LIVE_PRUNE, PriorEvent.MOVE)
 """The same for a member that is up, which may never recover from these."""
-_ONCE_RECOVERED: Final = {Fate.LIVE_PRUNE: Fate.REJOIN, Fate.MOVE: Fate.RESTART}
+_ONCE_RECOVERED: Final = {PriorEvent.LIVE_PRUNE: PriorEvent.REJOIN, PriorEvent.MOVE: PriorEvent.RESTART}
 """If it does recover, these are no more special than any other return."""
 
 
 class _Event(NamedTuple):
     at: float
-    fate: Fate
+    prior_event: PriorEvent
 
 
-def fate_of(world: World, epochs: Epochs, member: str, at: float) -> Fate | None:
+def prior_event_of(world: World, epochs: Epochs, member: str, at: float) -> PriorEvent | None:
     """A member's latest fate before a time, or None if it has none. Some fates outlast later ones."""
     events = sorted(event for event in _events(world, epochs, member) if event.at < at)
     processes = [process for process in world.by_member.get(member, ()) if process.began < at]
     stopped_at = max((process.stopped_at for process in processes), default=inf)
     if stopped_at < at:
-        return _decisive([event.fate for event in events if event.at >= stopped_at], _LASTING_WHILE_DOWN)
-    fates = [
-        _ONCE_RECOVERED[fate]
-        if fate in _ONCE_RECOVERED and _has_recovered(world, epochs, member, Span(since, at))
-        else fate
-        for since, fate in events
+        return _decisive([event.prior_event for event in events if event.at >= stopped_at], _LASTING_WHILE_DOWN)
+    prior_events = [
+        _ONCE_RECOVERED[prior_event]
+        if prior_event in _ONCE_RECOVERED and _has_recovered(world, epochs, member, Span(since, at))
+        else prior_event
+        for since, prior_event in events
     ]
-    return _decisive(fates, _LASTING_WHILE_UP)
+    return _decisive(prior_events, _LASTING_WHILE_UP)
 
 
-def _decisive(fates: Sequence[Fate], lasting: Sequence[Fate]) -> Fate | None:
-    return next((fate for fate in lasting if fate in fates), fates[-1] if fates else None)
+def _decisive(prior_events: Sequence[PriorEvent], lasting: Sequence[PriorEvent]) -> PriorEvent | None:
+    return next(
+        (prior_event for prior_event in lasting if prior_event in prior_events),
+        prior_events[-1] if prior_events else None,
+    )
 
 
 def _has_recovered(world: World, epochs: Epochs, member: str, span: Span) -> bool:
@@ -90,41 +93,43 @@ def _has_recovered(world: World, epochs: Epochs, member: str, span: Span) -> boo
     return False
 
 
-def latest_fate(world: World, epochs: Epochs, at: float) -> Fate | None:
+def latest_prior_event(world: World, epochs: Epochs, at: float) -> PriorEvent | None:
     """The latest fate of any member before a time."""
     events = (event for member in world.by_member for event in _events(world, epochs, member) if event.at < at)
     latest = max(events, default=None)
-    return None if latest is None else latest.fate
+    return None if latest is None else latest.prior_event
 
 
 def _events(world: World, epochs: Epochs, member: str) -> Iterator[_Event]:
     processes = world.by_member.get(member, [])
     for process in processes:
-        yield from (_Event(pause.began, Fate.PAUSE) for pause in process.pauses)
+        yield from (_Event(pause.began, PriorEvent.PAUSE) for pause in process.pauses)
         if process.exit is not None or process.leaves:
             is_leave = process.stopped_at < process.ended or process.has_left
-            yield _Event(process.stopped_at, Fate.LEAVE if is_leave else Fate.CRASH)
+            yield _Event(process.stopped_at, PriorEvent.LEAVE if is_leave else PriorEvent.CRASH)
     for before, process in pairwise(processes):
         yield _Event(process.began, _return(world, before, process))
     for earlier, epoch in zip([None, *epochs], epochs, strict=False):
         if _cut_off_from(epoch, member) - _cut_off_from(earlier, member):
-            yield _Event(epoch.began, Fate.CUT)
-    yield from (_Event(each.at, _fate_after(world, epochs, each)) for each in world.removals if each.member == member)
+            yield _Event(epoch.began, PriorEvent.CUT)
+    yield from (
+        _Event(each.at, _prior_event_after(world, epochs, each)) for each in world.removals if each.member == member
+    )
 
 
 def _cut_off_from(epoch: Epoch | None, member: str) -> frozenset[str]:
     return frozenset() if epoch is None or member not in epoch.up else epoch.links.cuts(member).either_way
 
 
-def _return(world: World, before: Process, process: Process) -> Fate:
+def _return(world: World, before: Process, process: Process) -> PriorEvent:
     if process.address != before.address:
-        return Fate.MOVE
+        return PriorEvent.MOVE
     down = Span(before.ended, process.began)
     was_removed = any(each.member == process.member and down.covers(each.at) for each in world.removals)
-    return Fate.REJOIN if before.has_left or was_removed else Fate.RESTART
+    return PriorEvent.REJOIN if before.has_left or was_removed else PriorEvent.RESTART
 
 
-def _fate_after(world: World, epochs: Epochs, removal: Removal) -> Fate:
+def _prior_event_after(world: World, epochs: Epochs, removal: Removal) -> PriorEvent:
     """A removal that gets lost in a fault has other causes than one that fails on a healthy network."""
     spreading = epochs.during(Span(removal.at, removal.at + SPREAD_TIME * world.pace))
     processes = world.by_member.get(removal.member, ())
@@ -135,14 +140,14 @@ def _fate_after(world: World, epochs: Epochs, removal: Removal) -> Fate:
             or any(_is_cut_off(epoch, process, MessageKind.JOIN_INTENT) for epoch in spreading)
             for process in running
         )
-        return Fate.MISSED_FORCE_LEAVE if is_missed else Fate.FORCE_LEAVE
+        return PriorEvent.MISSED_FORCE_LEAVE if is_missed else PriorEvent.FORCE_LEAVE
     if running:
-        return Fate.LIVE_PRUNE
+        return PriorEvent.LIVE_PRUNE
     keepers = [process for process in spreading[0].up.values() if _has_kept(world, process, removal)]
     if any(process.agent == removal.sender for process in keepers):
-        return Fate.IGNORED_PRUNE
+        return PriorEvent.IGNORED_PRUNE
     is_missed = bool(keepers) and all(_may_not_hear(world, spreading, process, removal) for process in keepers)
-    return Fate.MISSED_PRUNE if is_missed else Fate.PRUNE
+    return PriorEvent.MISSED_PRUNE if is_missed else PriorEvent.PRUNE
 
 
 def _has_kept(world: World, observer: Process, prune: Removal) -> bool:

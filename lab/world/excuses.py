@@ -2,7 +2,7 @@
 
 A cause, such as a cut, gives some agents a reason to think that a member is gone. They are the origin of a rumour. It
 spreads from them along the links that work, and a process that has only heard it forgets it when it exits.
-`Rumours._causes` and `_causes_about_all` create all rumours, so they are the place to correct a false alarm.
+`Excuses._causes` and `_causes_about_all` create all rumours, so they are the place to correct a false alarm.
 """
 
 import enum
@@ -14,7 +14,7 @@ from math import inf
 from typing import Final, NamedTuple, TypeAlias
 
 from moot.gossip.faults.model import MessageKind
-from moot.lab.history.coverage import Observable
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import RESOLUTION, Command, Seen
 from moot.lab.language import operations as op
 from moot.lab.language.views import Status
@@ -23,26 +23,26 @@ from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import World
 
 
-class Doubt(enum.Enum):
+class ExcuseKind(enum.Enum):
     """The kinds of rumours, with the most direct first."""
 
     SILENCE = enum.auto()
     """The member cannot be heard: it is down, leaving, paused or cut off. No view can be corrected meanwhile."""
-    CONFUSION = enum.auto()
+    MISSED_MESSAGES = enum.auto()
     """The origin may have missed the member's messages, for example because it was paused itself."""
-    HANDICAP = enum.auto()
-    """Like CONFUSION, but the origin cannot convince others, because it shares its name or lacks a majority."""
+    ISOLATED_OBSERVER = enum.auto()
+    """Like MISSED_MESSAGES, but the origin cannot convince others, because it shares its name or lacks a majority."""
     REMOVAL = enum.auto()
     """The member was forced out or cloned. That explains its removal from a list, but not a failure."""
     LOST_REFUTATION = enum.auto()
     """A drop kept the member from refuting. That explains a failure, but not the suspicion before it."""
-    AILMENT = enum.auto()
+    DEGRADED_MEMBER = enum.auto()
     """The member is slow, or has a wrong clock."""
     NOISE = enum.auto()
     """The network is unreliable; see `Epoch.noise`."""
 
 
-ALWAYS_EXCUSING: Final = frozenset({Doubt.SILENCE, Doubt.CONFUSION, Doubt.HANDICAP})
+ALWAYS_EXCUSING: Final = frozenset({ExcuseKind.SILENCE, ExcuseKind.MISSED_MESSAGES, ExcuseKind.ISOLATED_OBSERVER})
 """The doubts that excuse every accusation. Whether the others do depends on the accusation and on the checker."""
 
 
@@ -60,15 +60,15 @@ _MISSING_MAJORITY: Final = Cause("a missing majority", Span(-inf, inf))
 
 
 @dataclass(eq=False)
-class Rumour:
+class Excuse:
     """During `span`, a cause gave the agents in `origin` a reason to doubt a member."""
 
-    doubt: Doubt
+    kind: ExcuseKind
     cause: Cause
     span: Span
     origin: Set[str]
     holders: list[Set[str]] = field(default_factory=list)
-    """The agents that can have heard it, for each epoch from its first on. `Rumours.has_heard` extends this."""
+    """The agents that can have heard it, for each epoch from its first on. `Excuses.has_heard` extends this."""
 
 
 class _Dispute(NamedTuple):
@@ -85,7 +85,7 @@ _Reasons: TypeAlias = Mapping[Cause, frozenset[str]]
 """The causes of doubts during one epoch, each with the agents that it affects."""
 
 
-class Rumours:
+class Excuses:
     """The rumours of a world."""
 
     def __init__(self, world: World, epochs: Epochs) -> None:
@@ -95,43 +95,43 @@ class Rumours:
         self._has_drops = any(isinstance(fault, op.Drop) for _, fault in world.faults)
         self._name_of = cache(world.name_of)
         self._about_all = cache(lambda: list(self._causes_about_all()))
-        self.about: Callable[[str], list[Rumour]] = cache(lambda member: [*self._causes(member), *self._about_all()])
+        self.about: Callable[[str], list[Excuse]] = cache(lambda member: [*self._causes(member), *self._about_all()])
         """The rumours about a member, with the most direct causes first."""
 
-    def during(self, member: str, since: float, until: float) -> Iterator[Rumour]:
+    def during(self, member: str, since: float, until: float) -> Iterator[Excuse]:
         """Yield the rumours about a member whose causes were in effect at some time of an interval."""
-        return (rumour for rumour in self.about(member) if rumour.span.overlaps(since, until + RESOLUTION))
+        return (excuse for excuse in self.about(member) if excuse.span.overlaps(since, until + RESOLUTION))
 
-    def explaining(self, accusation: Seen, excusing: Set[Doubt], grace: float) -> Iterator[Rumour]:
+    def explaining(self, accusation: Seen, excusing: Set[ExcuseKind], grace: float) -> Iterator[Excuse]:
         """Yield the rumours that explain an accusation, first those that the observer has at first hand.
 
         A rumour counts until `grace` seconds after its cause has ended, unless it is a removal that the observer has
         seen refuted. `excusing` are the kinds that explain any accusation.
         """
         observer, since = accusation.observer, accusation.at - grace
-        doubts = {*excusing, *self._doubts_for(accusation)}
-        rumours = [each for each in self.during(accusation.subject, since, accusation.at) if each.doubt in doubts]
-        requests = [each for each in rumours if isinstance(each.cause.about, op.ForceLeave | op.Prune)]
+        kinds = {*excusing, *self._kinds_for(accusation)}
+        excuses = [each for each in self.during(accusation.subject, since, accusation.at) if each.kind in kinds]
+        requests = [each for each in excuses if isinstance(each.cause.about, op.ForceLeave | op.Prune)]
         if requests and self._are_refuted(requests, accusation):
-            rumours = [each for each in rumours if each not in requests]
-        yield from (rumour for rumour in rumours if observer in rumour.origin)
-        for rumour in rumours:
-            if observer not in rumour.origin and self.has_heard(observer, rumour, accusation.at):
-                believed = Span(min(since, rumour.span.began), accusation.at)
-                if any(self._may_have_accused(agent, accusation.subject, believed) for agent in rumour.origin):
-                    yield rumour
+            excuses = [each for each in excuses if each not in requests]
+        yield from (excuse for excuse in excuses if observer in excuse.origin)
+        for excuse in excuses:
+            if observer not in excuse.origin and self.has_heard(observer, excuse, accusation.at):
+                believed = Span(min(since, excuse.span.began), accusation.at)
+                if any(self._may_have_accused(agent, accusation.subject, believed) for agent in excuse.origin):
+                    yield excuse
 
-    def _doubts_for(self, accusation: Seen) -> Iterator[Doubt]:
+    def _kinds_for(self, accusation: Seen) -> Iterator[ExcuseKind]:
         """Yield the kinds of rumours that explain only some accusations, if they explain this one."""
         coverage = self._world.coverage[accusation.observer]
         status = accusation.status
         if status in (Status.FAILED, coverage.missing):
-            yield Doubt.LOST_REFUTATION
+            yield ExcuseKind.LOST_REFUTATION
         shows_removal_as_failure = coverage.missing is Status.FAILED or not coverage.has_left
         if status is not Status.ALIVE and (status is not Status.FAILED or shows_removal_as_failure):
-            yield Doubt.REMOVAL
+            yield ExcuseKind.REMOVAL
 
-    def _are_refuted(self, requests: Sequence[Rumour], accusation: Seen) -> bool:
+    def _are_refuted(self, requests: Sequence[Excuse], accusation: Seen) -> bool:
         """Whether the observer has shown each removal already, and listed the member as alive after they had spread.
 
         Many members can accuse a silent one, each at its own time. But a request is a single piece of news, so any
@@ -141,10 +141,10 @@ class Rumours:
         if observer is None:
             return False
         since = max(min(each.span.began for each in requests), observer.began + RESOLUTION)
-        course = self._world.claims.changes(observer.agent, accusation.subject)
+        timeline = self._world.claims.changes(observer.agent, accusation.subject)
         changes = [
             seen
-            for before, seen in pairwise(course)
+            for before, seen in pairwise(timeline)
             if seen.status is not before.status and since <= seen.at < accusation.at
         ]
         shown = sum(seen.status is accusation.status for seen in changes)
@@ -156,58 +156,60 @@ class Rumours:
         """Whether an agent suspected or accused a member during an interval, or does not reveal its suspicions."""
         if Observable.SUSPICIONS not in self._world.coverage[agent].observables:
             return True
-        course = self._world.claims.course(agent, member, Span(span.began, span.ended + RESOLUTION))
-        return any(seen.suspected or seen.status is not Status.ALIVE for _, seen in course)
+        timeline = self._world.claims.timeline(agent, member, Span(span.began, span.ended + RESOLUTION))
+        return any(seen.suspected or seen.status is not Status.ALIVE for _, seen in timeline)
 
-    def has_heard(self, observer: str, rumour: Rumour, at: float) -> bool:
+    def has_heard(self, observer: str, excuse: Excuse, at: float) -> bool:
         """Whether an agent is among the origin of a rumour, or can have heard it by a time."""
-        if observer in rumour.origin:
+        if observer in excuse.origin:
             return True
-        if rumour.doubt is Doubt.HANDICAP:
+        if excuse.kind is ExcuseKind.ISOLATED_OBSERVER:
             return False
-        first = self._epochs.index(rumour.span.began)
+        first = self._epochs.index(excuse.span.began)
         age = self._epochs.index(at) - first
-        while len(rumour.holders) <= age:
-            rumour.holders.append(self._spread(rumour, first + len(rumour.holders)))
-        return age >= 0 and observer in rumour.holders[age]
+        while len(excuse.holders) <= age:
+            excuse.holders.append(self._spread(excuse, first + len(excuse.holders)))
+        return age >= 0 and observer in excuse.holders[age]
 
-    def _spread(self, rumour: Rumour, index: int) -> Set[str]:
+    def _spread(self, excuse: Excuse, index: int) -> Set[str]:
         """The holders of a rumour in the epoch that follows those that are known."""
         epoch = self._epochs.all[index]
-        holders = epoch.up.keys() & rumour.origin if epoch.began <= rumour.span.ended else set()
-        if rumour.holders:
+        holders = epoch.up.keys() & excuse.origin if epoch.began <= excuse.span.ended else set()
+        if excuse.holders:
             before = self._epochs.all[index - 1]
-            holders.update(agent for agent in rumour.holders[-1] if epoch.up.get(agent) is before.up[agent])
+            holders.update(agent for agent in excuse.holders[-1] if epoch.up.get(agent) is before.up[agent])
         for peers in {epoch.peers_of(agent) for agent in holders & epoch.gossiping}:
             holders |= epoch.links.reached_from(holders & peers, peers)
         return holders
 
     # the causes
 
-    def _causes(self, member: str) -> Iterator[Rumour]:
+    def _causes(self, member: str) -> Iterator[Excuse]:
         """Yield the rumours that concern one member."""
         world, shortest = self._world, self._epochs.shortest
         processes = world.by_member.get(member, [])
         for process in processes:
             agent = process.agent
             for pause in self._pauses(process):
-                yield self._throughout(Doubt.SILENCE, pause)
+                yield self._throughout(ExcuseKind.SILENCE, pause)
             for leave in process.leaves:
                 if leave.lasts(shortest) or leave.ended == process.ended:
-                    yield self._throughout(Doubt.SILENCE, Cause(f"leave {agent}", leave, agent))
+                    yield self._throughout(ExcuseKind.SILENCE, Cause(f"leave {agent}", leave, agent))
             if process.exit is not None:
                 down = Span(process.ended, world.next_start(member, process.ended))
                 is_restart = agent == member and down.ended < inf
                 text = f"the {'restart' if is_restart else 'exit'} of {agent}"
-                yield self._throughout(Doubt.SILENCE, Cause(text, down, agent))
-            yield from self._while(Doubt.SILENCE, partial(self._cut_off, process))
+                yield self._throughout(ExcuseKind.SILENCE, Cause(text, down, agent))
+            yield from self._while(ExcuseKind.SILENCE, partial(self._cut_off, process))
             if self._has_drops:
-                yield from self._while(Doubt.LOST_REFUTATION, partial(self._unable_to_refute, _SUSPICION, process))
-                yield from self._while(Doubt.SILENCE, partial(self._unable_to_refute_removal, process))
+                yield from self._while(
+                    ExcuseKind.LOST_REFUTATION, partial(self._unable_to_refute, _SUSPICION, process)
+                )
+                yield from self._while(ExcuseKind.SILENCE, partial(self._unable_to_refute_removal, process))
             if process.start.coverage.sends_heartbeats:
                 yield from self._lost_heartbeats(process)
         for clone in clones_among(processes):
-            yield self._throughout(Doubt.REMOVAL, clone)
+            yield self._throughout(ExcuseKind.REMOVAL, clone)
         for command in world.commands:
             span = Span(command.began, command.at)
             match command.operation:
@@ -215,49 +217,51 @@ class Rumours:
                     if not command.error or span.lasts(shortest):  # a request that timed out can have had an effect
                         yield self._removal(member, command.operation, span)
                 case op.StartOperation() | op.Add() if any(span.covers(process.began) for process in processes):
-                    yield self._throughout(Doubt.CONFUSION, _request(f"the start of {member}", command))
+                    yield self._throughout(ExcuseKind.MISSED_MESSAGES, _request(f"the start of {member}", command))
         for span, fault in world.faults:
             if isinstance(fault, op.Slow | op.SetClock) and member in fault.members and span.lasts(shortest):
-                yield self._throughout(Doubt.AILMENT, Cause(self._name_of(fault), span, fault))
+                yield self._throughout(ExcuseKind.DEGRADED_MEMBER, Cause(self._name_of(fault), span, fault))
 
-    def _causes_about_all(self) -> Iterator[Rumour]:
+    def _causes_about_all(self) -> Iterator[Excuse]:
         """Yield the rumours that concern every member."""
         world = self._world
         for process in world.processes:
             for pause in self._pauses(process):
-                yield self._throughout(Doubt.CONFUSION, pause, {process.agent})
+                yield self._throughout(ExcuseKind.MISSED_MESSAGES, pause, {process.agent})
         for processes in world.by_member.values():
             for clone in clones_among(processes):  # either process may get the messages that were meant for the other
-                yield self._throughout(Doubt.HANDICAP, clone, {each.agent for each in processes})
+                yield self._throughout(ExcuseKind.ISOLATED_OBSERVER, clone, {each.agent for each in processes})
         for command in world.commands:
             if isinstance(command.operation, op.Custom) and is_disturbing(world, command):
-                yield self._throughout(Doubt.CONFUSION, _request(self._name_of(command.operation), command))
-        yield from self._while(Doubt.HANDICAP, self._without_majority)
-        for rumour in self._while(Doubt.NOISE, self._noise):
-            yield self._until_delivered(rumour)
+                yield self._throughout(
+                    ExcuseKind.MISSED_MESSAGES, _request(self._name_of(command.operation), command)
+                )
+        yield from self._while(ExcuseKind.ISOLATED_OBSERVER, self._without_majority)
+        for excuse in self._while(ExcuseKind.NOISE, self._noise):
+            yield self._until_delivered(excuse)
 
-    def _throughout(self, doubt: Doubt, cause: Cause, origin: Set[str] | None = None) -> Rumour:
+    def _throughout(self, kind: ExcuseKind, cause: Cause, origin: Set[str] | None = None) -> Excuse:
         """A rumour that lasts as long as its cause. By default, all agents are its origin."""
-        return Rumour(doubt, cause, cause.span, self._everyone if origin is None else origin)
+        return Excuse(kind, cause, cause.span, self._everyone if origin is None else origin)
 
-    def _while(self, doubt: Doubt, reasons_in: Callable[[Epoch], _Reasons]) -> Iterator[Rumour]:
+    def _while(self, kind: ExcuseKind, reasons_in: Callable[[Epoch], _Reasons]) -> Iterator[Excuse]:
         """Yield a rumour for each series of epochs with the same reason, unless the whole trouble is too brief."""
         reasons = {epoch: reasons_in(epoch) for epoch in self._epochs}
         for is_troubled, group in groupby(reasons, key=lambda epoch: bool(reasons[epoch])):
             epochs = list(group)
             if not (is_troubled and Span(epochs[0].began, epochs[-1].ended).lasts(self._epochs.shortest)):
                 continue
-            rumours: list[Rumour] = []
-            latest: dict[Cause, Rumour] = {}
+            excuses: list[Excuse] = []
+            latest: dict[Cause, Excuse] = {}
             for epoch in epochs:
                 for cause, origin in reasons[epoch].items():
-                    rumour = latest.get(cause)
-                    if rumour is not None and rumour.span.ended == epoch.began and rumour.origin == origin:
-                        rumour.span = Span(rumour.span.began, epoch.ended)
+                    excuse = latest.get(cause)
+                    if excuse is not None and excuse.span.ended == epoch.began and excuse.origin == origin:
+                        excuse.span = Span(excuse.span.began, epoch.ended)
                     else:
-                        latest[cause] = Rumour(doubt, cause, epoch.span, origin)
-                        rumours.append(latest[cause])
-            yield from rumours
+                        latest[cause] = Excuse(kind, cause, epoch.span, origin)
+                        excuses.append(latest[cause])
+            yield from excuses
 
     def _pauses(self, process: Process) -> list[Cause]:
         lasting = (pause for pause in process.pauses if pause.lasts(self._epochs.shortest))
@@ -273,7 +277,7 @@ class Rumours:
         others = epoch.links.cuts(agent).either_way & epoch.pool_of(agent) & epoch.agents_up
         return {self._fault(fault, epoch): agents for fault, agents in epoch.links.causes(agent, others).items()}
 
-    def _removal(self, member: str, request: op.ForceLeave | op.Prune, span: Span) -> Rumour:
+    def _removal(self, member: str, request: op.ForceLeave | op.Prune, span: Span) -> Excuse:
         """The sender of a removal can pass it on for as long as its own list shows it."""
         claims, until = self._world.claims, span.ended
         if sender := self._world.process_at(request.by[0], span.began):
@@ -283,7 +287,7 @@ class Rumours:
                 refuted_at = claims.first_time(sender.agent, member, [Status.ALIVE], Span(shown_at, sender.ended))
                 until = max(until, min(refuted_at, sender.ended))
         cause = Cause(f"{request.verb} {member}", span, request)
-        return Rumour(Doubt.REMOVAL, cause, Span(span.began, until), self._everyone)
+        return Excuse(ExcuseKind.REMOVAL, cause, Span(span.began, until), self._everyone)
 
     def _unable_to_refute(self, dispute: _Dispute, process: Process, epoch: Epoch) -> _Reasons:
         """A drop leaves an accusation no path to the member, or its refutation no path back."""
@@ -304,7 +308,7 @@ class Rumours:
         is_removed = any(epoch.is_still_removed(each.sender, each.member, each.done_at) for each in removals)
         return self._unable_to_refute(_REMOVAL, process, epoch) if is_removed else {}
 
-    def _lost_heartbeats(self, client: Process) -> Iterator[Rumour]:
+    def _lost_heartbeats(self, client: Process) -> Iterator[Excuse]:
         """A client sends its heartbeats to any server, which passes them on to the leader."""
         world = self._world
         program = client.start.coverage.program
@@ -322,14 +326,16 @@ class Rumours:
         def blocked_from_quorum(epoch: Epoch) -> _Reasons:
             return blocked_between({client.agent}, epoch.electorate_of(client.agent).quorum, epoch)
 
-        yield from self._while(Doubt.SILENCE, blocked_from_quorum)
-        yield from self._while(Doubt.CONFUSION, partial(blocked_between, servers | {client.agent}, servers))
+        yield from self._while(ExcuseKind.SILENCE, blocked_from_quorum)
+        yield from self._while(
+            ExcuseKind.MISSED_MESSAGES, partial(blocked_between, servers | {client.agent}, servers)
+        )
         for server in (process for process in world.processes if process.agent in servers):
             for pause in self._pauses(server):
-                yield self._throughout(Doubt.CONFUSION, pause)
+                yield self._throughout(ExcuseKind.MISSED_MESSAGES, pause)
             if server is not world.by_agent[server.agent][0]:  # it replays the client's earlier statuses
                 start = Cause(f"the restart of {server.agent}", Span(server.began, server.began), server.agent)
-                yield self._throughout(Doubt.HANDICAP, start, {server.agent})
+                yield self._throughout(ExcuseKind.ISOLATED_OBSERVER, start, {server.agent})
 
     def _without_majority(self, epoch: Epoch) -> _Reasons:
         dependent = (agent for agent in epoch.awake if self._world.coverage[agent].needs_majority)
@@ -339,7 +345,7 @@ class Rumours:
     def _noise(self, epoch: Epoch) -> _Reasons:
         return {Cause(self._name_of(each), span, each): self._everyone for each, span in epoch.noise.items()}
 
-    def _until_delivered(self, noise: Rumour) -> Rumour:
+    def _until_delivered(self, noise: Excuse) -> Excuse:
         """Messages that were held up still arrive after the fault has ended. The delays of several faults add up."""
         began, ended = noise.span
         arrivals = (

@@ -10,7 +10,7 @@ from moot.lab.language.scenario import Scenario, Step
 from moot.lab.language.syntax import format_operation
 
 
-def idle_faults(scenario: Scenario, history: History) -> list[str]:
+def ineffective_faults(scenario: Scenario, history: History) -> list[str]:
     """A sentence for each such fault. Those of lenient and optional steps, and so all random ones, are exempt.
 
     The list is empty unless the network has recorded what it carried, which only namespaces do.

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from moot.lab.checks.idle_faults import idle_faults
+from moot.lab.checks.ineffective_faults import ineffective_faults
 from moot.lab.history.history import History
 from moot.lab.history.records import Carried, FaultBegan, PacketKind, Record
 from moot.lab.language.operations import Drop, LinkOperation
@@ -21,7 +21,7 @@ def idle_in(scenario: Scenario, *records: Record) -> list[str]:
     """The idle faults, if all faults on links have begun."""
     operations = [operation for step in scenario.steps if isinstance(step, Step) for operation in step.do]
     began = [FaultBegan(1.0, each) for each in operations if isinstance(each, LinkOperation)]
-    return idle_faults(scenario, History(records=[*records, *began]))
+    return ineffective_faults(scenario, History(records=[*records, *began]))
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ from moot.lab.history.records import Command, Ended, Record, Seen
 from moot.lab.language.operations import ForceLeave
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.views import Status
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.world.world import World
 from tests.support.lies import CALM, Lie, calm_run, faulty_run, lasting_lies, with_lasting_silence, with_records
 from tests.support.runs import fault, pause
@@ -59,7 +59,7 @@ def test_the_cases_allow_every_kind_of_lie() -> None:
 
 def test_a_lasting_lie_is_caught(case: Case) -> None:
     conclusions = {
-        str(lie): judge(case.scenario, lie.planted_in(case.history), promised_by_recipes).conclusion
+        str(lie): judge(case.scenario, lie.planted_in(case.history), checks_of_recipes).conclusion
         for lie in case.lies
     }
     assert [lie for lie, conclusion in conclusions.items() if conclusion is not Conclusion.FAILED] == []
@@ -70,12 +70,12 @@ def test_a_lasting_lie_is_caught(case: Case) -> None:
 def test_a_lie_during_a_fault_is_caught(seed: int) -> None:
     scenario, history, lies = faulty_run(seed)
     for lie in lies:
-        assert violated_in(judge(scenario, lie.planted_in(history), promised_by_recipes)), str(lie)
+        assert violated_in(judge(scenario, lie.planted_in(history), checks_of_recipes)), str(lie)
 
 
 def test_a_lasting_silence_is_caught(case: Case) -> None:
     silent = with_lasting_silence(polled(case.history), Random(case.history.seed))
-    assert "responsiveness" in [each.check for each in violated_in(judge(case.scenario, silent, promised_by_recipes))]
+    assert "responsiveness" in [each.check for each in violated_in(judge(case.scenario, silent, checks_of_recipes))]
 
 
 def unrelated_operations(at: float, world: World) -> Iterator[list[Record]]:
@@ -111,10 +111,10 @@ def test_an_unrelated_operation_changes_no_verdict_about_another_time(case: Case
     for history in map(with_idle_time, [case.history, *case.some_failed_runs()]):
         world = World.of(history)
         early, late = world.ready_at + 20, world.end - 20
-        expected = violations(judge(case.scenario, history, promised_by_recipes), until=late)
+        expected = violations(judge(case.scenario, history, checks_of_recipes), until=late)
         for records in (*unrelated_operations(early, world), *unrelated_operations(late, world)):
             assert (
-                violations(judge(case.scenario, with_records(history, records), promised_by_recipes), until=late)
+                violations(judge(case.scenario, with_records(history, records), checks_of_recipes), until=late)
                 == expected
             ), records
 
@@ -133,9 +133,9 @@ def stricter(expect: Expect) -> Iterator[Expect]:
 def test_a_stricter_bound_never_passes_a_failed_run(case: Case) -> None:
     for failed in case.some_failed_runs():
         for history in (failed, polled(failed)):  # not every bound applies to a polled program
-            for expect in violated_in(judge(case.scenario, history, promised_by_recipes)):
+            for expect in violated_in(judge(case.scenario, history, checks_of_recipes)):
                 for strict in stricter(expect):
-                    result = judge(replace(case.scenario, expects=(strict,)), history, promised_by_recipes)
+                    result = judge(replace(case.scenario, expects=(strict,)), history, checks_of_recipes)
                     assert expect.check in [each.check for each in violated_in(result)], strict
 
 

@@ -3,13 +3,13 @@
 import pytest
 from msgspec.structs import replace
 
-from moot.lab.checks.empty_passes import empty_pass
+from moot.lab.checks.ineffective_steps import ineffective_step
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Conclusion, Result
 from moot.lab.history.history import load
 from moot.lab.history.records import FaultEnded, Waited
 from moot.lab.runs import scenario_file
-from moot.lab.runs.recipes import promised_by_recipes
+from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.runs.simulated import run
 from moot.lab.world.world import World
 from moot.testing import SimulatedCluster
@@ -43,7 +43,7 @@ def test_a_run_that_tested_nothing_is_inconclusive(steps: str, expected: str) ->
     result = play(steps)
     assert result.conclusion is Conclusion.INCONCLUSIVE
     assert expected in complaint(result)
-    assert complaint(judge(result.scenario, load(result.history.dump()), promised_by_recipes)) == complaint(result)
+    assert complaint(judge(result.scenario, load(result.history.dump()), checks_of_recipes)) == complaint(result)
 
 
 @pytest.mark.parametrize(
@@ -84,7 +84,7 @@ def test_a_real_instant_takes_some_milliseconds(steps: str, is_empty: bool) -> N
         replace(each, at=each.at + 0.02) if isinstance(each, FaultEnded) else each for each in result.history.records
     ]
     history = replace(result.history, source="processes", records=records)
-    assert bool(empty_pass(result.scenario, history, World.of(history))) == is_empty
+    assert bool(ineffective_step(result.scenario, history, World.of(history))) == is_empty
 
 
 def test_a_test_is_warned_only_if_it_gives_a_fault_no_time() -> None:

@@ -9,9 +9,9 @@ from moot.lab.checks.builtin.detection import Detection, LossIsNoticed
 from moot.lab.checks.builtin.removals import ForcedLeaveIsShown, LeaveIsShown, LeftStaysLeft, PrunedIsUnlisted, Zombie
 from moot.lab.checks.builtin.unheard import UnheardIsGone
 from moot.lab.checks.checker import Checker
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import list_gaps
-from moot.lab.checks.promises import Hindrance, Term, ViewPromise
-from moot.lab.checks.review import Review
+from moot.lab.checks.properties import CheckWindow, Exemption, ViewProperty
 from moot.lab.checks.verdicts import took
 from moot.lab.history.records import Seen
 from moot.lab.history.symptoms import Claim, Truth
@@ -24,51 +24,51 @@ from moot.lab.world.processes import Span
 class _AliveIfWithinReach(RunningIsAlive):
     """While a partition lasts, it is right to list the other side as gone, and wrong to list it as running."""
 
-    def __init__(self, review: Review) -> None:
-        super().__init__(review, within=inf)
-        last = review.epochs.last
+    def __init__(self, context: CheckContext) -> None:
+        super().__init__(context, within=inf)
+        last = context.epochs.last
         self._listeners: Callable[[str], set[str]] = cache(
             lambda member: last.links.reached_from([each.agent for each in last.processes_of(member)], last.awake)
         )
 
-    def truth(self, term: Term, member: str) -> Truth:
-        is_heard = not term.epoch.links.has_cuts or term.observer.agent in self._listeners(member)
+    def truth(self, window: CheckWindow, member: str) -> Truth:
+        is_heard = not window.epoch.links.has_cuts or window.observer.agent in self._listeners(member)
         return Truth.RUNNING if is_heard else Truth.UNREACHABLE
 
-    def flaw(self, seen: Seen, term: Term) -> Claim | None:
-        if self.truth(term, seen.subject) is Truth.RUNNING:
-            return super().flaw(seen, term)
+    def wrong_claim(self, seen: Seen, window: CheckWindow) -> Claim | None:
+        if self.truth(window, seen.subject) is Truth.RUNNING:
+            return super().wrong_claim(seen, window)
         return None if seen.status in GONE else Claim.of(seen.status)
 
 
-def loose_end(review: Review, checks: Collection[str]) -> str:
+def unchecked_end(context: CheckContext, checks: Collection[str]) -> str:
     """A clause about a wrong entry at the end of a run, which has passed these checks. Empty if there is none."""
-    promises: list[tuple[type[Checker], ViewPromise]] = [
-        (Convergence, DownIsGone(review)),
-        (Detection, LossIsNoticed(review)),
-        (Convergence, UnheardIsGone(review)),
-        (Convergence, _AliveIfWithinReach(review)),
-        (LeftStaysLeft, LeaveIsShown(review)),
-        (LeftStaysLeft, ForcedLeaveIsShown(review)),
-        (Zombie, PrunedIsUnlisted(review)),
+    properties: list[tuple[type[Checker], ViewProperty]] = [
+        (Convergence, DownIsGone(context)),
+        (Detection, LossIsNoticed(context)),
+        (Convergence, UnheardIsGone(context)),
+        (Convergence, _AliveIfWithinReach(context)),
+        (LeftStaysLeft, LeaveIsShown(context)),
+        (LeftStaysLeft, ForcedLeaveIsShown(context)),
+        (Zombie, PrunedIsUnlisted(context)),
     ]
-    for checker, promise in promises:
-        for text, hindrance in _wrong_entries(review, promise):
+    for checker, prop in properties:
+        for text, exemption in _wrong_entries(context, prop):
             if checker.check_name() not in checks:
                 reason = f"`{checker.check_name()}` was not checked"
             else:
-                reason = f"of {hindrance.cause}" if hindrance else "the run ended too early"
+                reason = f"of {exemption.cause}" if exemption else "the run ended too early"
             return f"in the end {text}; that was not judged, because {reason}"
     return ""
 
 
-def excused_silence(review: Review) -> str:
+def excused_silence(context: CheckContext) -> str:
     """A clause about the longest time in which a list could not be read. Empty if there is none."""
     gaps = [
         (gap, process.agent)
-        for process in review.processes
-        for gap in list_gaps(review, process)
-        if gap.began > max(process.first_answer_at, review.world.ready_at)
+        for process in context.processes
+        for gap in list_gaps(context, process)
+        if gap.began > max(process.first_answer_at, context.world.ready_at)
     ]
     if not gaps:
         return ""
@@ -76,32 +76,32 @@ def excused_silence(review: Review) -> str:
     return f"{agent} was not judged while it did not answer, from {gap.began:.1f}s to {gap.ended:.1f}s"
 
 
-def unnoticed_partition(review: Review) -> str:
+def unnoticed_partition(context: CheckContext) -> str:
     """A clause about a fault that separated members, although no view showed that. Empty if there is none."""
-    for span, fault in review.epochs.faults:
-        if is_block(fault) and _is_unnoticed(review, fault, span):
-            seconds = round(min(span.ended, review.world.end) - span.began, 1)
+    for span, fault in context.epochs.faults:
+        if is_block(fault) and _is_unnoticed(context, fault, span):
+            seconds = round(min(span.ended, context.world.end) - span.began, 1)
             return (
-                f"no view changed in response to `{review.world.name_of(fault)}`, which lasted {took(seconds)}; "
+                f"no view changed in response to `{context.world.name_of(fault)}`, which lasted {took(seconds)}; "
                 "make it longer to test whether members notice it"
             )
     return ""
 
 
-def _is_unnoticed(review: Review, fault: Fault, span: Span) -> bool:
+def _is_unnoticed(context: CheckContext, fault: Fault, span: Span) -> bool:
     """Whether a fault cut running members off from observers, and neither end suspected or dropped the other."""
-    world, epoch = review.world, review.epochs.at(span.began)
+    world, epoch = context.world, context.epochs.at(span.began)
     links = Connectivity([fault], world.by_agent, transports={})
-    watched = Span(span.began, span.ended + review.polling + review.shortest)
+    watched = Span(span.began, span.ended + context.polling + context.shortest)
 
     def has_reacted(observer: str, member: str) -> bool:
-        _, *changes = world.claims.course(observer, member, watched)
+        _, *changes = world.claims.timeline(observer, member, watched)
         return any(seen.suspected or seen.status in GONE for _, seen in changes)
 
     def could_show_it(observer: str, member: str) -> bool:
         if world.needs_majority(observer, member) and not epoch.has_quorum(observer):
             return False
-        is_readable = not any(gap.overlaps(*span) for gap in list_gaps(review, epoch.up[observer]))
+        is_readable = not any(gap.overlaps(*span) for gap in list_gaps(context, epoch.up[observer]))
         return is_readable and world.claims.at(observer, member, span.began).status not in GONE
 
     pairs = [
@@ -114,15 +114,15 @@ def _is_unnoticed(review: Review, fault: Fault, span: Span) -> bool:
     return any(could_show_it(observer, member) for observer, member in pairs)
 
 
-def _wrong_entries(review: Review, promise: ViewPromise) -> Iterator[tuple[str, Hindrance | None]]:
-    epoch = review.epochs.last
+def _wrong_entries(context: CheckContext, prop: ViewProperty) -> Iterator[tuple[str, Exemption | None]]:
+    epoch = context.epochs.last
     for agent, observer in epoch.up.items():
         if agent not in epoch.awake or not observer.start.coverage.has_list or not observer.is_readable:
             continue
-        term = Term(epoch.span, observer, epoch.disturbance, epoch)
-        for member in promise.subjects(agent):
-            mistake = next(
-                (each for each in promise.mistakes(term, member) if each.span.covers(review.world.end)), None
+        window = CheckWindow(epoch.span, observer, epoch.disturbance, epoch)
+        for member in prop.subjects(agent):
+            wrong = next(
+                (each for each in prop.wrong_spans(window, member) if each.span.covers(context.world.end)), None
             )
-            if mistake and (premise := promise.premise(epoch, observer, member)):
-                yield mistake.describe().text, premise if isinstance(premise, Hindrance) else None
+            if wrong and (precondition := prop.precondition(epoch, observer, member)):
+                yield wrong.describe().text, precondition if isinstance(precondition, Exemption) else None

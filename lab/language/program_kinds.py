@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 
-class Abilities(NamedTuple):
+class ProgramKind(NamedTuple):
     """The defaults describe a program with a recipe, which has all further details."""
 
     has_recipe: bool = True
@@ -16,12 +16,12 @@ class Abilities(NamedTuple):
     has_serf_rpc: bool = False
 
 
-WITHOUT_RECIPE: Final[Mapping[str, Abilities]] = {
-    "moot": Abilities(has_recipe=False, is_native=True),
-    "serf": Abilities(has_recipe=False, has_labels=False, has_serf_rpc=True),
+WITHOUT_RECIPE: Final[Mapping[str, ProgramKind]] = {
+    "moot": ProgramKind(has_recipe=False, is_native=True),
+    "serf": ProgramKind(has_recipe=False, has_labels=False, has_serf_rpc=True),
 }
 
 
-def abilities_of(program: str) -> Abilities:
+def kind_of_program(program: str) -> ProgramKind:
     """`program` is a name, or the path of a recipe."""
-    return WITHOUT_RECIPE.get(program, Abilities())
+    return WITHOUT_RECIPE.get(program, ProgramKind())

@@ -22,8 +22,8 @@ from moot.lab.cluster.saved import SavedRun
 from moot.lab.history.builds import build_labels
 from moot.lab.history.history import History
 from moot.lab.history.records import Ended, Life, LifeEvent
-from moot.lab.language.abilities import abilities_of
 from moot.lab.language.errors import ClusterError, Unsupported
+from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.spec import program_name
 from moot.lab.language.walk import final_roster
@@ -33,8 +33,8 @@ from moot.lab.programs.catalog import look_up
 from moot.lab.runs.library import run_names
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.play import Player
-from moot.lab.runs.recipes import promised_by_recipes
-from moot.lab.session.processes import ProcessSession
+from moot.lab.runs.recipes import checks_of_recipes
+from moot.lab.session.real import ProcessSession
 
 JUDGE_TIME: Final = 3.0
 """A run that is still undecided is judged this many of the machine's seconds before its timeout."""
@@ -82,7 +82,7 @@ def _play(scenario: Scenario, seed: int, session: ProcessSession, speed: float) 
             history = player.labelled(session.history())
             history.records[-1] = Ended(history.records[-1].at, str(error), unobservable)
             if history.of(Life):
-                return replace(judge(scenario, history, promised_by_recipes), omitted=tuple(player.omitted))
+                return replace(judge(scenario, history, checks_of_recipes), omitted=tuple(player.omitted))
         with suppress(MootError, OSError):  # the cluster may have died, and left a history
             return Result(scenario, player.labelled(SavedRun(cluster.folder).history()), error=str(error))
         raise
@@ -115,7 +115,7 @@ def _versions(history: History) -> dict[str, str]:
     for program in dict.fromkeys(start.coverage.program for start in starts):
         builds = [start.build for start in starts if start.coverage.program == program and start.build]
         versions[program] = " and ".join(build_labels(builds).values())
-        if abilities_of(program).is_native:
+        if kind_of_program(program).is_native:
             versions[program] = look_up(program).describe_executable(None).version
     return {name: version for name, version in versions.items() if version}
 

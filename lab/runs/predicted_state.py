@@ -12,13 +12,13 @@ from moot.lab.language.faults import ActiveFaults, apply, changes_of, place_of
 from moot.lab.language.operations import Operation
 from moot.lab.language.selectors import CLONE, LEADER
 from moot.lab.world.connectivity import Connectivity
-from moot.lab.world.fates import Fate
+from moot.lab.world.prior_events import PriorEvent
 
 ISOLATE_LEADER: Final = op.Partition(((LEADER,),))
 """The only unresolved operation that an outlook accepts. It cannot tell which member is then cut off."""
 
 
-class Outlook:
+class PredictedState:
     """The state after some resolved operations, if each succeeds. At first, all `members` are running."""
 
     def __init__(self, members: Sequence[str]) -> None:
@@ -26,13 +26,13 @@ class Outlook:
         self._states = dict.fromkeys(members, ProcessState.RUNNING)
         self._faults: ActiveFaults = ()
         self._clone = ""
-        self._fates: dict[str, Fate] = {}
+        self._prior_events: dict[str, PriorEvent] = {}
 
-    def absence(self, member: str) -> Fate | None:
+    def absence(self, member: str) -> PriorEvent | None:
         """The fate of a member that is down or paused, or None if it is running. Every prune counts as `PRUNE`."""
         if self._states[member] is ProcessState.PAUSED:
-            return Fate.PAUSE
-        return self._fates[member] if self._states[member] is ProcessState.ENDED else None
+            return PriorEvent.PAUSE
+        return self._prior_events[member] if self._states[member] is ProcessState.ENDED else None
 
     def in_state(self, state: ProcessState) -> list[str]:
         return [name for name in self.members if self._states[name] is state]
@@ -85,11 +85,17 @@ class Outlook:
         match operation:
             case op.Kill(members) | op.Leave(members):
                 self._states |= dict.fromkeys(members, ProcessState.ENDED)
-                self._fates |= dict.fromkeys(members, Fate.CRASH if isinstance(operation, op.Kill) else Fate.LEAVE)
+                self._prior_events |= dict.fromkeys(
+                    members, PriorEvent.CRASH if isinstance(operation, op.Kill) else PriorEvent.LEAVE
+                )
             case op.ForceLeave(members):
-                self._fates |= {name: Fate.FORCE_LEAVE for name in members if self._fates.get(name) is not Fate.PRUNE}
+                self._prior_events |= {
+                    name: PriorEvent.FORCE_LEAVE
+                    for name in members
+                    if self._prior_events.get(name) is not PriorEvent.PRUNE
+                }
             case op.Prune(members):
-                self._fates |= dict.fromkeys(members, Fate.PRUNE)
+                self._prior_events |= dict.fromkeys(members, PriorEvent.PRUNE)
             case op.Pause(members):
                 self._states |= dict.fromkeys(members, ProcessState.PAUSED)
             case op.Clone(members):

@@ -54,7 +54,7 @@ def title_of(example: Example) -> str:
     return f"{subject} {verb} {_CLAIMS.get(symptom.claim, f'`{symptom.claim}`')} in {views}"
 
 
-def story_of(example: Example) -> list[Line]:
+def timeline_of(example: Example) -> list[Line]:
     """A line for each operation, with the changes of the views about the subject, and one for the evidence."""
     history = example.result.history
     failure = example.failure

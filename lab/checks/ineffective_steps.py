@@ -23,9 +23,9 @@ from moot.lab.language.scenario import Scenario, Step, Wait, schedule
 from moot.lab.language.selectors import ALL
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.walk import walk
+from moot.lab.world.current_state import CurrentState
 from moot.lab.world.epochs import Epochs, Trouble
 from moot.lab.world.goals import GoalCheck
-from moot.lab.world.present import Present
 from moot.lab.world.processes import Span
 from moot.lab.world.world import World
 
@@ -33,7 +33,7 @@ ROUNDING: Final = 2 * RESOLUTION
 """Two times that were equal can differ by this much in a history file."""
 
 
-def empty_pass(scenario: Scenario, history: History, world: World) -> str:
+def ineffective_step(scenario: Scenario, history: History, world: World) -> str:
     """A sentence that says why a run tested nothing, and what to write instead. It is empty if all is well."""
     return next(_early_goals(scenario, history), "") or next(_instant_faults(scenario, history, world), "")
 
@@ -76,7 +76,7 @@ def _is_during(record: Record, command: Command) -> bool:
 def _is_met(goal: Goal, history: History, now: float) -> bool:
     world = World.of(history)
     agents = {life.pool_name: life.agent for life in reversed(history.of(Life)) if life.pool_name}
-    check = GoalCheck(Present(world, Epochs(world).last, now), history.names, agent_names=agents)
+    check = GoalCheck(CurrentState(world, Epochs(world).last, now), history.names, agent_names=agents)
     try:
         return check.is_reached(goal)
     except MootError:  # a history file can have a goal that does not suit its members
