@@ -18,12 +18,12 @@ from tests.lab.page.pages import shows, until
 from tests.support.agents import do, reach
 from tests.support.chromium import chromium
 
-STORY = (
-    (("join 2 1", "join 3 1", "join 5 4", "join 6 4"), "groups 2"),
+STEPS = (
+    (("join 2 1", "join 3 1", "join 5 4", "join 6 4"), "pools 2"),
     (("join 4 1",), "agreed"),
     (("kill 3",), "3 failed"),
     (("force-leave 3",), "3 left"),
-    (("partition 1,2",), "groups 2"),
+    (("partition 1,2",), "pools 2"),
     (("heal",), "agreed"),
 )
 """Operations, and the goal that ends each scene."""
@@ -39,7 +39,7 @@ def play(cluster: Cluster) -> list[float]:
     cluster.start_agents()
     time.sleep(PAUSE)
     times = []
-    for operations, goal in STORY:
+    for operations, goal in STEPS:
         done = len(cluster.commands())
         began = time.monotonic()
         for operation in operations:

@@ -74,7 +74,7 @@ def measure_polling(samples: Samples) -> None:
         before = cpu_seconds(supervisor) + cpu_seconds(switch)
         time.sleep(IDLE_SECONDS)
         used = cpu_seconds(supervisor) + cpu_seconds(switch) - before
-        interval = max(life.coverage.interval for life in cluster.history().of(Life))
+        interval = max(life.capabilities.interval for life in cluster.history().of(Life))
     samples.add("30 Consul servers: time between the polls of each, s", interval)
     samples.add("30 Consul servers: supervisor and switch, % of a core", 100 * used / IDLE_SECONDS)
 

@@ -38,8 +38,8 @@ def run(trials: Sequence[Trial], jobs: int, folder: Path) -> list[Result]:
             name = result.scenario.name
             (folder / f"{name}.toml").write_text(scenario_file.dump(result.scenario))
             (folder / f"{name}-{number}.jsonl").write_text("".join(f"{line}\n" for line in result.history.dump()))
-    conclusions = Counter(result.conclusion.value for result in results)
-    print(f"{folder}: {', '.join(f'{count} {name}' for name, count in conclusions.items())}", flush=True)
+    outcomes = Counter(result.outcome.value for result in results)
+    print(f"{folder}: {', '.join(f'{count} {name}' for name, count in outcomes.items())}", flush=True)
     return results
 
 

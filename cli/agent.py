@@ -98,10 +98,10 @@ def config() -> None:
     """
 
 
-@config.command("check")
+@config.command("validate")
 @click.argument("paths", metavar="[PATH...]", nargs=-1, type=click.Path(path_type=Path))
 @click.option("--dev", is_flag=True, help="Use the defaults of `moot agent --dev`.")
-def check_command(paths: tuple[Path, ...], dev: bool) -> None:
+def validate(paths: tuple[Path, ...], dev: bool) -> None:
     """Check that an agent would start with these files.
 
     The check includes environment variables, certificates and secret files. The exit code is 1 if there is an error.

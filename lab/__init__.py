@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from moot.lab.checks.custom.loading import checker
     from moot.lab.checks.custom.run import Run, State
-    from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, unknown, violated
+    from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, failed, inconclusive, passed
 
-__all__ = ["Evidence", "Outcome", "Run", "State", "Verdict", "checker", "holds", "unknown", "violated"]
+__all__ = ["Evidence", "Outcome", "Run", "State", "Verdict", "checker", "failed", "inconclusive", "passed"]
 _MODULES = {"checker": "custom.loading", "Run": "custom.run", "State": "custom.run"}
 
 

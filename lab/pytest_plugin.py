@@ -16,7 +16,7 @@ import pytest
 from moot.lab.testing.watchers import WATCHERS, WatchedCluster
 
 if TYPE_CHECKING:
-    from moot.lab.testing.asynchronous import LocalCluster
+    from moot.lab.testing.asynchronous import AsyncCluster
     from moot.lab.testing.real import BlockingCluster
     from moot.lab.testing.simulated import SimulatedCluster
     from moot.lab.testing.snapshot import Snapshot
@@ -101,16 +101,16 @@ def moot_cluster(request: pytest.FixtureRequest) -> "Iterator[BlockingCluster]":
 
 
 @pytest.fixture
-def moot_async_cluster(request: pytest.FixtureRequest) -> "LocalCluster":
-    """A `moot.testing.LocalCluster` that wraps `moot_cluster` for trio or asyncio tests."""
-    from moot.lab.testing.asynchronous import LocalCluster
+def moot_async_cluster(request: pytest.FixtureRequest) -> "AsyncCluster":
+    """A `moot.testing.AsyncCluster` that wraps `moot_cluster` for trio or asyncio tests."""
+    from moot.lab.testing.asynchronous import AsyncCluster
 
     if not _is_async(request.function):
         pytest.fail(
             f"{request.node.name} is not async, so it cannot await moot_async_cluster; use moot_cluster",
             pytrace=False,
         )
-    return LocalCluster.of(request.getfixturevalue("moot_cluster"))
+    return AsyncCluster.of(request.getfixturevalue("moot_cluster"))
 
 
 def _is_async(test: Callable[..., object]) -> bool:

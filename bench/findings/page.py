@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from bench.findings.plan import Job
 from bench.findings.runner import summary_of
 from bench.findings.symptoms import FINDINGS, SYMPTOMS, Finding, Symptom
-from moot.lab.checks.results import Conclusion, Result
+from moot.lab.checks.results import Result, RunOutcome
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.programs.catalog import look_up
 from moot.lab.runs import library
@@ -29,8 +29,8 @@ METHOD: Final = """\
   not a ranking.
 - moot and Serf use the scenario's timing profile, which is `local` by default. That profile repeats gossip less often
   than `lan`, so members miss more of it. The other programs use their own timing and the settings of their
-  [recipes](../reference/recipes.md). A recipe's `pace` stretches all steps and bounds; Nomad's timing is that of
-  a WAN.
+  [recipes](../reference/recipes.md). A recipe's `time_factor` stretches all steps and bounds; Nomad's timing is that
+  of a WAN.
 - The recipes give a restarted member addresses to join. In `snapshot-in-outage`, only moot and Serf depend on their
   snapshots.
 - Alertmanager picks a new name at each start, so `replaced-pod` causes no name conflict there.
@@ -58,8 +58,8 @@ class Cell(NamedTuple):
         name = self.job.scenario.name
         return f"[{name}](../../{self.job.file or f'lab/runs/scenarios/{name}.toml'})"
 
-    def conclusions(self) -> Counter[Conclusion]:
-        return Counter(result.conclusion for result in self.results)
+    def outcomes(self) -> Counter[RunOutcome]:
+        return Counter(result.outcome for result in self.results)
 
     def symptoms(self) -> Counter[Symptom]:
         """The symptoms that occurred, each with its number of runs."""
@@ -150,7 +150,7 @@ def _violations(cell: Cell) -> list[str]:
         expect.name: verdict.summary
         for result in cell.results
         for expect, verdict in result.verdicts
-        if verdict.outcome is Outcome.VIOLATED
+        if verdict.outcome is Outcome.FAILED
     }
     return [
         f"- {cell.scenario_link} on {cell.program}: {summary} (`{check}`)." for check, summary in summaries.items()
@@ -166,7 +166,7 @@ def _result_table(cells: Sequence[Cell]) -> str:
 
 def _results(cell: Cell) -> str:
     parts = [
-        f"**{count} failed**" if conclusion is Conclusion.FAILED else f"{count} {conclusion}"
-        for conclusion, count in sorted(cell.conclusions().items())
+        f"**{count} failed**" if outcome is RunOutcome.FAILED else f"{count} {outcome}"
+        for outcome, count in sorted(cell.outcomes().items())
     ]
-    return ", ".join(parts) or Conclusion.SKIPPED
+    return ", ".join(parts) or RunOutcome.SKIPPED

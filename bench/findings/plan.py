@@ -137,7 +137,7 @@ def _folder_name(scenario: Scenario, steps: str, program: Program, version: str)
 
 def _without_remarks(scenario: Scenario) -> Scenario:
     """A copy without the parts that cannot change a verdict."""
-    return replace(scenario, story="", source=())
+    return replace(scenario, description="", references=())
 
 
 def _definition(program: Program) -> list[str]:

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from bench.findings.plan import ROOT, Job
 from moot.common.decoding import decode_json
-from moot.lab.checks.results import Conclusion
+from moot.lab.checks.results import RunOutcome
 
 MOOT: Final = (sys.executable, "-P", "-m", "moot")
 START_INTERVAL: Final = 3.0
@@ -26,12 +26,12 @@ LOG: Final = "progress.log"
 class Summary(Struct):
     """A run as `moot lab run --json` prints it. `error` is set if the run did not finish."""
 
-    result: Conclusion
+    outcome: RunOutcome
     error: str = ""
 
     @property
     def is_skipped(self) -> bool:
-        return self.result is Conclusion.SKIPPED
+        return self.outcome is RunOutcome.SKIPPED
 
 
 class _Output(Struct):
@@ -96,4 +96,4 @@ def _outcome(job: Job) -> str:
     summary = summary_of(job)
     if summary is None:
         return f"did not finish; see {job.folder}"
-    return summary.result
+    return summary.outcome

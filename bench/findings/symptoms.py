@@ -26,7 +26,7 @@ class Symptom(NamedTuple):
     matches: Callable[[Run], bool]
 
     def is_shown_by(self, result: Result) -> bool:
-        violated = {expect.name for expect, verdict in result.verdicts if verdict.outcome is Outcome.VIOLATED}
+        violated = {expect.name for expect, verdict in result.verdicts if verdict.outcome is Outcome.FAILED}
         return result.scenario.name == self.scenario and self.check in violated and self.matches(Run(result.history))
 
 
@@ -150,13 +150,13 @@ FINDINGS: Final = (
         (
             Symptom(
                 "zombie-after-prune",
-                "zombie",
+                "prune-removes-dead",
                 "the member that was cut off lists it",
                 lambda run: CUT_OFF in _views_with_pruned_member(run),
             ),
             Symptom(
                 "zombie-after-prune",
-                "zombie",
+                "prune-removes-dead",
                 "other members list it too",
                 lambda run: bool(_views_with_pruned_member(run) - {CUT_OFF}),
             ),
@@ -168,10 +168,10 @@ FINDINGS: Final = (
         "all views. But each push/pull raises the Lamport time of a member that has left, so some members take the "
         "prune for old news.",
         (
-            Symptom("prune-after-leave", "zombie", "after a leave", _ends_with_left_member_in_some_views),
+            Symptom("prune-after-leave", "prune-removes-dead", "after a leave", _ends_with_left_member_in_some_views),
             Symptom(
                 "prune-after-cleanup",
-                "zombie",
+                "prune-removes-dead",
                 "after Nomad has cleaned up a dead server",
                 _ends_with_left_member_in_some_views,
             ),
@@ -183,7 +183,7 @@ FINDINGS: Final = (
         "address, as Kubernetes does with a pod. The others should accept it, but do not list it as alive in time.",
         (
             Symptom("replaced-pod", "convergence", "the replacement stays outside", _ends_with_clone_rejected),
-            Symptom("replaced-pod", "exits", "the replacement exits by itself", _has_clone_that_exits),
+            Symptom("replaced-pod", "no-unexpected-exits", "the replacement exits by itself", _has_clone_that_exits),
         ),
     ),
     Finding(
@@ -210,7 +210,7 @@ FINDINGS: Final = (
         (
             Symptom(
                 "leave-twice",
-                "quiet",
+                "traffic-settles",
                 "traffic stays above three times the idle rate",
                 lambda run: True,  # the checker tests exactly this
             ),
@@ -220,13 +220,13 @@ FINDINGS: Final = (
         "A reused address merges two pools",
         "Run two separate pools. Let a member of the first one leave, and give its address to a new member of the "
         "second. The pools should stay apart.",
-        (Symptom("reused-address", "reached", "all members form one pool", _ends_as_one_pool),),
+        (Symptom("reused-address", "goals-reached", "all members form one pool", _ends_as_one_pool),),
     ),
     Finding(
         "A forgotten replica returns",
         "Make a Valkey Cluster of six forget a replica that is still running. It should stay out, but returns when "
         "Valkey's ban of 60 s has ended.",
-        (Symptom("forgotten-node", "stays-out", "the replica is listed again", _lists_forgotten_member_again),),
+        (Symptom("forgotten-node", "prune-is-final", "the replica is listed again", _lists_forgotten_member_again),),
     ),
     Finding(
         "Members that all change their addresses lose each other",

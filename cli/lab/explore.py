@@ -298,7 +298,7 @@ def _conclude(
                 "runs": counts,
                 "findings": findings,
                 "known": known,
-                "doubts": search.doubts,
+                "reasons": search.reasons,
                 "warning": warning,
                 "failed_requests": [failed._asdict() for failed in search.broken_requests],
             }
@@ -308,7 +308,7 @@ def _conclude(
     echo(f"{subject}: {runs}{categories}, {text.count(len(new), 'new finding' if known else 'finding')}")
     if warning:
         echo(f"  {warning}")
-    for category, reason in search.doubts.items():
+    for category, reason in search.reasons.items():
         echo(f"  first {category} run: {reason}")
     for failed in search.broken_requests:
         echo(f"  {failed}")
@@ -401,4 +401,4 @@ def _why_nothing(search: Search, symptom: str | None) -> str:
     if search.findings:
         return f"shows {', '.join(finding.name for finding in search.findings)}, but not {symptom}"
     outcomes = format_categories(search.categories.elements()) or "no run has finished"
-    return f"has no violation to shrink ({'; '.join([outcomes, *search.doubts.values()])})"
+    return f"has no violation to shrink ({'; '.join([outcomes, *search.reasons.values()])})"

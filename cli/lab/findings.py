@@ -86,9 +86,9 @@ def follow(search: Search, seconds: float, file_of: Callable[[Finding], Path | N
                             f"found {finding.name}: {describe_size(Size.of(finding.reported.scenario))}"
                         )
                     saved[finding.name] = finding.example
-            if not has_warned and Category.INVALID in search.doubts:
+            if not has_warned and Category.INVALID in search.reasons:
                 has_warned = True
-                progress.announce(f"a run was invalid: {search.doubts[Category.INVALID]}")
+                progress.announce(f"a run was invalid: {search.reasons[Category.INVALID]}")
             progress.show(search)
     finally:
         progress.erase()
@@ -137,8 +137,10 @@ def _renamed(finding: Finding) -> Result:
     """The finding's example, as a run of a scenario that is named after the finding."""
     result = finding.example.result
     speed = result.history.speed
-    story = f"{title_of(finding.example)}." + (f" Found at {speed:g} times the normal speed." if speed != 1 else "")
-    scenario = replace(result.scenario, name=finding.name, story=story)
+    description = f"{title_of(finding.example)}." + (
+        f" Found at {speed:g} times the normal speed." if speed != 1 else ""
+    )
+    scenario = replace(result.scenario, name=finding.name, description=description)
     return replace(result, scenario=scenario, history=replace(result.history, scenario=finding.name))
 
 
@@ -154,7 +156,7 @@ def save(finding: Finding, file: Path) -> Path:
     result = _renamed(finding)
     _write(file, dump(result.scenario))
     folder = _report_folder(file)
-    (name,) = library.run_names([(finding.name, result.history.source, result.history.seed)])
+    (name,) = library.run_names([(finding.name, result.history.backend, result.history.seed)])
     logs = folder / "logs" / name
     try:
         if result.logs:
@@ -197,9 +199,9 @@ def print_finding(
         return
     title = click.style(text.printable(title_of(finding.example)), bold=True)
     click.echo(f"\n{title}    {'; '.join([*remarks, rate])}")
-    story = timeline_of(finding.example)
-    width = max((len(line.operation) for line in story), default=0)
-    for line in story:
+    timeline = timeline_of(finding.example)
+    width = max((len(line.operation) for line in timeline), default=0)
+    for line in timeline:
         echo(f"  {line.at:4.0f} s  {line.operation:{width}}    {line.effect}".rstrip())
     echo(f"  {command_for(finding, file)}")
     echo(f"  report: {report}")
@@ -216,7 +218,7 @@ def finding_json(finding: Finding, file: Path, report: Path) -> dict[str, object
         "failed_repeats": case.failed_repeats,
         "size": Size.of(case.scenario)._asdict(),
         "speed": finding.example.result.history.speed,
-        "story": [line._asdict() for line in timeline_of(finding.example)],
+        "timeline": [line._asdict() for line in timeline_of(finding.example)],
         "scenario": str(file),
         "report": str(report),
         "command": command_for(finding, file),

@@ -42,9 +42,9 @@ from moot.cli.lab.sweep import sweep
 from moot.cli.lab.trace import trace
 from moot.common import text
 from moot.common.errors import ConfigError, MootError
-from moot.lab.checks.results import Conclusion, Result, Trial, exit_code, not_started
+from moot.lab.checks.results import Result, RunOutcome, Trial, exit_code, not_started
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
-from moot.lab.history.history import Source
+from moot.lab.history.history import BackendKind
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.spec import SIZE_MAX, NetworkKind, with_serf
 from moot.lab.report.redaction import Redaction
@@ -62,13 +62,13 @@ from moot.lab.runs.workers import workers
 from moot.lab.search.shrink import Size
 
 EVIDENCE_MAX = 5
-COLOURS = {Outcome.HOLDS: "green", Outcome.VIOLATED: "red", Outcome.UNKNOWN: "yellow", Outcome.ERROR: "red"}
-CONCLUSION_COLOURS = {
-    Conclusion.PASSED: "green",
-    Conclusion.SKIPPED: None,
-    Conclusion.VIOLATED_AS_EXPECTED: "yellow",
-    Conclusion.INCONCLUSIVE: "yellow",
-    Conclusion.FAILED: "red",
+COLOURS = {Outcome.PASSED: "green", Outcome.FAILED: "red", Outcome.INCONCLUSIVE: "yellow", Outcome.ERROR: "red"}
+RUN_COLOURS = {
+    RunOutcome.PASSED: "green",
+    RunOutcome.SKIPPED: None,
+    RunOutcome.FAILED_AS_EXPECTED: "yellow",
+    RunOutcome.INCONCLUSIVE: "yellow",
+    RunOutcome.FAILED: "red",
 }
 
 
@@ -194,8 +194,8 @@ def run(
             print_executables(executor.submit(executables_of, adapted).result())
     trials = [Trial(scenario, seed) for scenario in adapted for seed in seeds]
     results = _simulate(trials, jobs or CORES, dask) if simulated else _run_real(trials, jobs, dask, options)
-    source: Source = "simulator" if simulated else "processes"
-    return _follow(results, trials, source, report, verbose=verbose, as_json=as_json)
+    backend: BackendKind = "simulator" if simulated else "real"
+    return _follow(results, trials, backend, report, verbose=verbose, as_json=as_json)
 
 
 def _simulate(trials: Sequence[Trial], jobs: int, dask: str | None) -> Generator[Result, None, None]:
@@ -217,7 +217,7 @@ def _run_real(
 def _follow(
     results: Generator[Result, None, None],
     trials: Sequence[Trial],
-    source: Source,
+    backend: BackendKind,
     folder: Path | None,
     *,
     verbose: bool,
@@ -234,7 +234,7 @@ def _follow(
                         _print_result(result, verbose=verbose)
             return _conclude(finished, folder, as_json=as_json)
         except KeyboardInterrupt:
-            finished += [not_started(trial, source) for trial in trials[len(finished) :]]
+            finished += [not_started(trial, backend) for trial in trials[len(finished) :]]
             _conclude(finished, folder, as_json=as_json)
             raise
 
@@ -264,10 +264,10 @@ def _adapt(
 def _print_result(result: Result, *, verbose: bool) -> None:
     """Print what is wrong with a run, or which promises were kept."""
     headline = headline_of(result)
-    conclusion = click.style(headline.conclusion, fg=CONCLUSION_COLOURS.get(headline.conclusion))
-    click.echo(f"{text.printable(str(result))}, {result.history.source}: {conclusion}")
+    outcome = click.style(headline.outcome, fg=RUN_COLOURS.get(headline.outcome))
+    click.echo(f"{text.printable(str(result))}, {result.history.backend}: {outcome}")
     print_wrapped("  ", text.printable(headline.reason))
-    if headline.conclusion is Conclusion.INCONCLUSIVE:
+    if headline.outcome is RunOutcome.INCONCLUSIVE:
         _print_rest_of_error(result)
     for failed in never_succeeded(sent_requests(result.history)):
         echo(f"  {failed}")
@@ -289,7 +289,7 @@ def _print_rest_of_error(result: Result) -> None:
 
 
 def _print_details(result: Result) -> None:
-    if result.error and result.verdicts and result.conclusion is Conclusion.FAILED:
+    if result.error and result.verdicts and result.outcome is RunOutcome.FAILED:
         _print_line("ended", "yellow", result.error.splitlines()[0])
     for operation in result.omitted:
         _print_line("omitted", None, operation)
@@ -301,14 +301,14 @@ def _print_details(result: Result) -> None:
 
 def _print_verdict(expect: Expect, verdict: Verdict) -> None:
     label, colour = verdict.outcome.value, COLOURS.get(verdict.outcome)
-    if expect.verdict == "violated" and verdict.outcome is Outcome.VIOLATED:
+    if expect.must_fail and verdict.outcome is Outcome.FAILED:
         label += " (as expected)"
-    elif expect.verdict == "violated" and verdict.outcome is Outcome.HOLDS:
+    elif expect.must_fail and verdict.outcome is Outcome.PASSED:
         label, colour = f"{label} (expected: violated)", "red"
     _print_line(label, colour, f"{expect.name}: {verdict.summary}")
     for remark in verdict.remarks:
         _print_line("", None, f"({remark})")
-    if verdict.outcome is not Outcome.HOLDS:
+    if verdict.outcome is not Outcome.PASSED:
         for evidence in verdict.evidence[:EVIDENCE_MAX]:
             echo(f"             at {evidence.at:.1f}s: {evidence.text}")
         if verdict.evidence_count > EVIDENCE_MAX:
@@ -340,9 +340,9 @@ def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool)
 def _print_summary(finished: Sequence[Result]) -> None:
     """Name the runs that need attention, because their verdicts may have scrolled away."""
     click.echo()
-    for conclusion in (Conclusion.INCONCLUSIVE, Conclusion.FAILED):
-        if runs := [str(result) for result in finished if result.conclusion is conclusion]:
-            label = click.style(conclusion, fg=CONCLUSION_COLOURS[conclusion])
+    for outcome in (RunOutcome.INCONCLUSIVE, RunOutcome.FAILED):
+        if runs := [str(result) for result in finished if result.outcome is outcome]:
+            label = click.style(outcome, fg=RUN_COLOURS[outcome])
             print_wrapped(f"{label}: ", text.printable(", ".join(runs)))
     click.echo(format_tally(finished))
 
@@ -356,26 +356,25 @@ def _run_json(result: Result) -> dict[str, Any]:
         "speed": result.history.speed,
         "versions": result.history.versions,
         "size": result.scenario.cluster.size,
-        "result": headline.conclusion.value,
+        "outcome": headline.outcome.value,
         "reason": headline.reason,
         "published_problem": headline.link,
         **error,
-        "driver": result.history.source,
+        "backend": result.history.backend,
         "digest": result.digest,
-        "outcome": result.outcome.value,
         "as_expected": result.as_expected,
         "seconds": round(max((record.at for record in result.history.records), default=0.0), 3),
         "omitted": result.omitted,
         "failed_requests": [failed._asdict() for failed in never_succeeded(sent_requests(result.history))],
-        "properties": [
+        "checks": [
             {
                 "check": expect.name,
-                "bounds": expect.bounds,
-                "expected": expect.verdict,
+                "parameters": expect.parameters,
+                "must_fail": expect.must_fail,
                 "outcome": verdict.outcome.value,
                 "summary": verdict.summary,
                 "remarks": verdict.remarks,
-                "figures": {key: value if isfinite(value) else None for key, value in verdict.figures.items()},
+                "metrics": {key: value if isfinite(value) else None for key, value in verdict.metrics.items()},
                 "evidence": list(map(_evidence_json, verdict.evidence)),
             }
             for expect, verdict in result.verdicts
@@ -445,14 +444,14 @@ def list_(program: str | None, as_json: bool) -> None:
         print_table(["Name", "Applies", "Reason"], rows)
     else:
         rows = [[scenario.name, str(scenario.cluster.size), _first_sentence(scenario)] for scenario in scenarios]
-        print_table(["Name", "Members", "Story"], rows)
+        print_table(["Name", "Members", "Description"], rows)
 
 
 def _list_entry(scenario: Scenario, skip_reason: str) -> dict[str, object]:
     return {
         "name": scenario.name,
         "members": scenario.cluster.size,
-        "line": _first_sentence(scenario),
+        "description": _first_sentence(scenario),
         "applies": not skip_reason,
         "reason": skip_reason,
     }
@@ -460,8 +459,8 @@ def _list_entry(scenario: Scenario, skip_reason: str) -> dict[str, object]:
 
 def _first_sentence(scenario: Scenario) -> str:
     """The first sentence of a scenario's story, on one line."""
-    story = " ".join(scenario.story.split())
-    return story.partition(". ")[0].rstrip(".")
+    description = " ".join(scenario.description.split())
+    return description.partition(". ")[0].rstrip(".")
 
 
 @lab.command("show")
@@ -472,12 +471,12 @@ def show(name: str) -> None:
     click.echo(text.printable_lines(library.text(name).removesuffix("\n")))
 
 
-@lab.command("check")
+@lab.command("validate")
 @click.argument("files", nargs=-1, required=True, metavar="FILE...")
 @sim_option
 @program_option
 @network_option
-def check(files: tuple[str, ...], simulated: bool, program: str | None, network: NetworkKind | None) -> int:
+def validate(files: tuple[str, ...], simulated: bool, program: str | None, network: NetworkKind | None) -> int:
     """Check scenario files as `moot lab run` does before it starts any member.
 
     The exit code is 1 if a file is invalid, or if a run with the same options would be refused or skipped.

@@ -39,7 +39,7 @@ def _complete_setting(_ctx: click.Context, _param: click.Parameter, incomplete: 
     help="A setting, with values such as 2..8 or 0%,10%; repeatable.",
 )
 @click.option("--seeds", type=click.IntRange(min=1), default=20, show_default=True, help="Runs for each combination.")
-@click.option("--figures", metavar="NAME,NAME", help="Measurements to show, such as detection.last.  [default: all]")
+@click.option("--metrics", metavar="NAME,NAME", help="Measurements to show, such as detection.last.  [default: all]")
 @click.option(
     "--print-config",
     "row_number",
@@ -60,7 +60,7 @@ def sweep(
     name: str,
     axes: Sequence[Axis],
     seeds: int,
-    figures: str | None,
+    metrics: str | None,
     row_number: int | None,
     timeout: float | None,
     jobs: int,
@@ -94,7 +94,7 @@ def sweep(
     _warn_of_added_faults(scenario, [axis.name for axis in axes])
     for note in dict.fromkeys(note for row in rows if row.setup for note in row.setup.notes):
         echo(f"note: {note}", err=True)
-    wanted = figures.split(",") if figures else []
+    wanted = metrics.split(",") if metrics else []
     finished = []
     try:
         for row in _simulate(rows, seeds, timeout, jobs, dask):
@@ -142,10 +142,10 @@ def _row_line(row: Row, wanted: Sequence[str]) -> str:
     if row.error:
         return f"{title}: invalid: {row.error}"
     problems = [f"{problem} in {text.count(runs, 'run')}" for problem, runs in row.problems.most_common()]
-    figures = [
-        f"{name} {_format_median(figure)}" for name, figure in row.figures().items() if name in wanted or not wanted
+    metrics = [
+        f"{name} {_format_median(metric)}" for name, metric in row.metrics().items() if name in wanted or not wanted
     ]
-    return f"{title}: {'; '.join(filter(None, [format_categories(row.categories), *problems, ', '.join(figures)]))}"
+    return f"{title}: {'; '.join(filter(None, [format_categories(row.categories), *problems, ', '.join(metrics)]))}"
 
 
 def _settings_text(row: Row) -> str:
@@ -154,7 +154,7 @@ def _settings_text(row: Row) -> str:
 
 def _print_results(rows: Sequence[Row], seeds: int, wanted: Sequence[str], *, as_json: bool) -> None:
     """Print the `wanted` figures. If one was not measured, print all of them, and then raise UsageError."""
-    names = dict.fromkeys(name for row in rows for run in row.runs for name in run.figures)
+    names = dict.fromkeys(name for row in rows for run in row.runs for name in run.metrics)
     measured = sorted(names, key=lambda name: name.startswith("traffic."))
     unknown = [name for name in wanted if name not in measured]
     columns = wanted if wanted and not unknown else measured
@@ -167,7 +167,7 @@ def _print_results(rows: Sequence[Row], seeds: int, wanted: Sequence[str], *, as
         for name in without_effect(rows):
             echo(f"{name} made no difference in any run, so this scenario cannot show which value is best")
     if unknown:
-        raise click.UsageError(f"no run measured {unknown[0]}; choose --figures from {', '.join(measured)}")
+        raise click.UsageError(f"no run measured {unknown[0]}; choose --metrics from {', '.join(measured)}")
     if not as_json:
         echo("Figures are medians. Times are in seconds, and traffic is per member and second.", err=True)
         echo("For the agent's configuration of a row, add --print-config ROW to this command.", err=True)
@@ -177,17 +177,17 @@ def _row_json(row: Row, columns: Sequence[str]) -> dict[str, object]:
     head: dict[str, object] = {"row": row.number, "settings": row.settings}
     if row.error:
         return head | {"error": row.error}
-    figures = {name: figure for name, figure in row.figures().items() if name in columns}
-    return head | {"runs": count_categories(row.categories), "problems": row.problems, "figures": figures}
+    metrics = {name: metric for name, metric in row.metrics().items() if name in columns}
+    return head | {"runs": count_categories(row.categories), "problems": row.problems, "metrics": metrics}
 
 
 def _print_table(rows: Sequence[Row], columns: Sequence[str]) -> None:
     table = [["row", *rows[0].settings, "runs", *columns]]
     for row in rows:
-        figures = row.figures()
+        metrics = row.metrics()
         outcome = "invalid" if row.error else format_categories(row.categories)
         settings = [format_setting(name, value) for name, value in row.settings.items()]
-        medians = [_format_median(figures.get(column)) for column in columns]
+        medians = [_format_median(metrics.get(column)) for column in columns]
         table.append([str(row.number), *settings, outcome, *medians])
     transposed = [list(column) for column in zip(*table, strict=True)]
     if _width(table) > WIDTH_MAX and _width(transposed) < _width(table):
@@ -199,10 +199,10 @@ def _width(table: Sequence[Sequence[str]]) -> int:
     return sum(max(map(len, column)) + 2 for column in zip(*table, strict=True))
 
 
-def _format_median(figure: dict[str, float | None] | None) -> str:
-    if figure is None:
+def _format_median(metric: dict[str, float | None] | None) -> str:
+    if metric is None:
         return "-"
-    median = figure["median"]
+    median = metric["median"]
     if median is None:
         return "never"
     return f"{median:.0f}" if abs(median) >= 100 else f"{median:.3g}"

@@ -186,7 +186,7 @@ def _simulate(name: str, seed: int, selection: _Selection) -> list[str]:
 def _read_run(file: Path, packets: Path, selection: _Selection) -> list[str]:
     """Like `_simulate`, for a history and its capture."""
     history = library.history_of(file)
-    if history.source == "simulator":
+    if history.backend == "simulator":
         raise ConfigError(f"{file} is a simulated run; trace its scenario instead, with --seed {history.seed}")
     if not packets.is_file():
         raise ConfigError(f"there is no capture {packets}; record one with `moot lab run --capture --report DIR`")

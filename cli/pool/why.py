@@ -78,7 +78,7 @@ def why(member: str | None, address: str | None, as_json: bool) -> int:
             }
             for problem in problems
         ]
-        print_json({"observer": facts.observer, "findings": listing, "faults": faults, "unchecked": unchecked})
+        print_json({"observer": facts.observer, "problems": listing, "faults": faults, "unchecked": unchecked})
     else:
         summary = count(len(problems), "problem") if problems else "no problem"
         subject = f" with {name}" if name else ""

@@ -37,20 +37,20 @@ class Checker:
     """Tests one property of a simulated or real run.
 
     The fields of a subclass are its bounds, such as a `Count` or `Seconds`, each with a default. None means no limit.
-    Scenario files spell the class and its fields with hyphens, such as `left-stays-left` and `healthy-only`. Reports
+    Scenario files spell the class and its fields with hyphens, such as `left-stays-left` and `healthy_only`. Reports
     show the first paragraph of the subclass's docstring.
 
     A bound that the caller sets is exact. One that it leaves out follows the program's recipe and its pace.
     """
 
-    def __init__(self, **bounds: object) -> None:
+    def __init__(self, **parameters: object) -> None:
         """Raises ConfigError for a value that a scenario could not have either."""
-        known = _field_types(type(self))
-        if unknown := bounds.keys() - known.keys():
+        known = self.parameter_types()
+        if unknown := parameters.keys() - known.keys():
             raise TypeError(
                 f"{type(self).__name__} has no bound {min(unknown)}; it has: {', '.join(known) or 'none'}"
             )
-        self.given = TomlValue(bounds).typed_table(known)
+        self.given = TomlValue(parameters).typed_table(known)
         """The bounds that the caller has set."""
         vars(self).update(self.given)
 
@@ -76,7 +76,7 @@ class Checker:
             verdict = self.judge(observed)
         except NotApplicable as reason:
             return reason.verdict
-        if verdict.outcome is Outcome.VIOLATED:
+        if verdict.outcome is Outcome.FAILED:
             verdict = self._beyond_doubt(observed, verdict)
         if Observable.MEMBERS in self.needs():
             if verdict and context.is_lenient and context.epochs.last.noise:
@@ -85,10 +85,10 @@ class Checker:
                 )
             verdict = doubted(verdict, unreadable_list(observed)).noting(describe_list_gaps(observed))
         unobserved = set(context.observers).difference(observed.observers)
-        if ignored := sum(not context.world.coverage[agent].sends_heartbeats for agent in unobserved):
+        if ignored := sum(not context.world.capabilities[agent].sends_heartbeats for agent in unobserved):
             needs = " and ".join(need.noun for need in self.needs())
             verdict = verdict.noting(f"not judged: {count(ignored, 'member')} whose {needs} the lab cannot observe")
-        if verdict.outcome is Outcome.HOLDS:
+        if verdict.outcome is Outcome.PASSED:
             verdict = verdict.noting(describe_overloads(context.serious_overloads))
         return verdict
 
@@ -97,7 +97,7 @@ class Checker:
         if context.overloads:
             context = context.with_overloads_excused()
             excused = self.judge(context)
-            if excused.outcome is not Outcome.VIOLATED:
+            if excused.outcome is not Outcome.FAILED:
                 return explained(violation, describe_overloads(context.overloads), excused.decided_at)
             violation = excused
         delays = {}
@@ -114,12 +114,14 @@ class Checker:
         cause = max(delays, key=delays.__getitem__)
         slack = sum(delays.values())
         lenient = self._with_durations({name: seconds + slack for name, seconds in limits.items()}).judge(context)
-        return violation if lenient.outcome is Outcome.VIOLATED else explained(violation, cause, lenient.decided_at)
+        return violation if lenient.outcome is Outcome.FAILED else explained(violation, cause, lenient.decided_at)
 
-    def at_pace(self, pace: float) -> Self:
-        """A copy in which the durations that the caller has not set are `pace` times as long."""
+    def with_time_factor(self, time_factor: float) -> Self:
+        """A copy in which the durations that the caller has not set are `time_factor` times as long."""
         unset = {name: seconds for name, seconds in self.durations().items() if name not in self.given}
-        return self._with_durations({name: round(seconds * pace, TIME_DIGITS) for name, seconds in unset.items()})
+        return self._with_durations(
+            {name: round(seconds * time_factor, TIME_DIGITS) for name, seconds in unset.items()}
+        )
 
     def time_limit(self, slowdown: Slowdown) -> TimeLimit:
         """The bound `within`. Unless the caller has set it, a deadline gets extra time while the pool is slow."""
@@ -128,7 +130,7 @@ class Checker:
 
     def durations(self) -> dict[str, float]:
         """The bounds that are durations, in seconds, including those that have their default values."""
-        names = (name for name, kind in _field_types(type(self)).items() if Seconds in (kind, *get_args(kind)))
+        names = (name for name, kind in self.parameter_types().items() if Seconds in (kind, *get_args(kind)))
         return {name: getattr(self, name) for name in names if getattr(self, name) is not None}
 
     def _with_durations(self, durations: Mapping[str, float]) -> Self:
@@ -142,13 +144,9 @@ class Checker:
         return re.sub("(?<!^)(?=[A-Z])", "-", cls.__name__).lower()
 
     @classmethod
-    def bound_types(cls) -> dict[str, Any]:
+    def parameter_types(cls) -> dict[str, Any]:
         """The type of each bound, keyed as in scenario files."""
-        return {name.replace("_", "-"): kind for name, kind in _field_types(cls).items()}
-
-
-def _field_types(checker: type[Checker]) -> dict[str, Any]:
-    return get_type_hints(checker, include_extras=True)
+        return get_type_hints(cls, include_extras=True)
 
 
 def exceeds(amount: float, limit: float | None) -> bool:

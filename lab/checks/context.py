@@ -22,7 +22,8 @@ from moot.lab.world.world import World
 class CheckContext:
     """The world of a history, whose records must be in chronological order.
 
-    The methods that return a CheckContext make a copy that shares the world, so all checkers of a run read it only once.
+    The methods that return a CheckContext make a copy that shares the world, so all checkers of a run read it only
+    once.
     """
 
     def __init__(self, history: History) -> None:
@@ -101,11 +102,11 @@ class CheckContext:
 
     def supplying(self, needs: Collection[Observable]) -> list[str]:
         """The observers that supply all of `needs`. Raises NotApplicable if there are observers, but none does."""
-        coverages = {agent: self.world.coverage[agent] for agent in self.observers}
-        found = [agent for agent, coverage in coverages.items() if set(needs).issubset(coverage.observables)]
-        if coverages and not found:
-            programs = " or ".join(dict.fromkeys(coverage.program for coverage in coverages.values()))
-            missing = [need for need in needs if any(need not in each.observables for each in coverages.values())]
+        by_agent = {agent: self.world.capabilities[agent] for agent in self.observers}
+        found = [agent for agent, capabilities in by_agent.items() if set(needs).issubset(capabilities.observables)]
+        if by_agent and not found:
+            programs = " or ".join(dict.fromkeys(capabilities.program for capabilities in by_agent.values()))
+            missing = [need for need in needs if any(need not in each.observables for each in by_agent.values())]
             raise NotApplicable(f"the lab cannot observe {' and '.join(need.noun for need in missing)} of {programs}")
         return found
 
@@ -122,7 +123,7 @@ class CheckContext:
         return self._longest_interval()
 
     def _longest_interval(self) -> float:
-        return max((self.world.coverage[agent].interval for agent in self.observers), default=0.0)
+        return max((self.world.capabilities[agent].interval for agent in self.observers), default=0.0)
 
     @property
     def value_names(self) -> list[str]:

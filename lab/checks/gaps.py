@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from moot.common.text import count
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.silence import SILENCE_MAX, failed_polls, silences
-from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, too_early, took, unknown
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, inconclusive, too_early, took
 from moot.lab.history.records import Overload, Value
 from moot.lab.world.processes import Process, Span
 
@@ -32,9 +32,9 @@ def doubted(verdict: Verdict, doubt: Verdict | None) -> Verdict:
     """Let a doubt replace a verdict that holds, and add it to any other."""
     if doubt is None:
         return verdict
-    if verdict.outcome is Outcome.HOLDS:
+    if verdict.outcome is Outcome.PASSED:
         return doubt.noting(f"apart from that, {verdict.summary}", *verdict.remarks)
-    if verdict.outcome is Outcome.UNKNOWN:
+    if verdict.outcome is Outcome.INCONCLUSIVE:
         summary = f"{verdict.summary}; {doubt.summary}"
         return replace(verdict, summary=summary, is_vacuous=False, decided_at=verdict.decided_at or doubt.decided_at)
     return verdict.noting(doubt.summary)
@@ -43,7 +43,7 @@ def doubted(verdict: Verdict, doubt: Verdict | None) -> Verdict:
 def explained(violation: Verdict, cause: str, decided_at: float | None = None) -> Verdict:
     """The unknown verdict for a violation that the lab may have caused."""
     problem = violation.evidence[0].text if violation.evidence else violation.summary
-    return too_early(f"{cause}, which may explain this: {problem}", decided_at, **violation.figures)
+    return too_early(f"{cause}, which may explain this: {problem}", decided_at, **violation.metrics)
 
 
 def describe_overloads(overloads: Sequence[Overload]) -> str:
@@ -115,7 +115,7 @@ def _doubts_about_list(context: CheckContext, process: Process) -> Iterator[Verd
                 yield doubt
         elif follows_excuse:
             if span.ended == context.world.end:
-                yield replace(doubt, decided_at=span.began + SILENCE_MAX * context.world.pace)
+                yield replace(doubt, decided_at=span.began + SILENCE_MAX * context.world.time_factor)
         elif span.seconds > BRIEF_GAP + context.polling:
             yield doubt
 
@@ -139,11 +139,11 @@ def _no_answer(context: CheckContext, process: Process) -> Iterator[Verdict]:
         if gap.ended == context.world.end:
             yield too_early(summary, max([gap, *unexcused]).began + _start_time(context))
         elif gap.seconds > _start_time(context) or any(span.lasts(BRIEF_GAP + context.polling) for span in unexcused):
-            yield unknown(summary)
+            yield inconclusive(summary)
 
 
 def _start_time(context: CheckContext) -> float:
-    return START_ALLOWANCE * context.history.speed * max(1.0, context.world.pace)
+    return START_ALLOWANCE * context.history.speed * max(1.0, context.world.time_factor)
 
 
 # values
@@ -152,7 +152,7 @@ def _start_time(context: CheckContext) -> float:
 def reporters(context: CheckContext, name: str) -> list[Process]:
     """The processes of the observers whose programs have a value with this name."""
     names = context.world.value_names
-    return [process for process in context.processes if name in names.get(process.start.coverage.program, ())]
+    return [process for process in context.processes if name in names.get(process.start.capabilities.program, ())]
 
 
 def value_gaps(context: CheckContext, process: Process, name: str, longer_than: float = BRIEF_GAP) -> list[Span]:
@@ -191,7 +191,7 @@ def only_default(context: CheckContext, name: str) -> Verdict | None:
     values = [value for value in context.history.of(Value) if value.name == name and value.text is not None]
     if not values or not all(value.is_default for value in values):
         return None
-    return unknown(
+    return inconclusive(
         f"`{name}` was never found on any member, so it always had its default; "
         f"check the request, `path` and `pattern` of values.{name} in the recipe"
     )
@@ -202,7 +202,7 @@ def only_default(context: CheckContext, name: str) -> Verdict | None:
 
 def _unknown(subject: str, gap: Span, error: str = "") -> Verdict:
     summary = f"{subject} could not be read for {took(gap.seconds)}, from {gap.began:.1f}s"
-    return unknown(f"{summary}: {error.splitlines()[0]}" if error else summary)
+    return inconclusive(f"{summary}: {error.splitlines()[0]}" if error else summary)
 
 
 def _gaps(context: CheckContext, process: Process, readings: Sequence[_Reading]) -> Iterator[Span]:

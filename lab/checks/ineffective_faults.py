@@ -19,7 +19,11 @@ def ineffective_faults(scenario: Scenario, history: History) -> list[str]:
     if not records:
         return []
     carried = {kind for record in records for kind in record.kinds}
-    strict = [step for step in scenario.steps if isinstance(step, Step) and not (step.lenient or step.optional)]
+    strict = [
+        step
+        for step in scenario.steps
+        if isinstance(step, Step) and not (step.allow_failure or step.skip_if_unsupported)
+    ]
     written = [operation for step in strict for operation in step.do if isinstance(operation, LinkOperation)]
     unused = {_filter_of(fault.links) for fault in written if not _selects_any(fault.links, carried)} - {""}
     began = dict.fromkeys(record.operation for record in history.of(FaultBegan))

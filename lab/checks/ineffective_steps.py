@@ -40,7 +40,7 @@ def ineffective_step(scenario: Scenario, history: History, world: World) -> str:
 
 def _instant(history: History) -> float:
     """The most seconds between two actions that follow each other at once."""
-    return ROUNDING if history.source == "simulator" else STALL_MIN * history.speed
+    return ROUNDING if history.backend == "simulator" else STALL_MIN * history.speed
 
 
 # goals that are met too early
@@ -103,7 +103,7 @@ def _early_goals(scenario: Scenario, history: History) -> Iterator[str]:
 
 def _lasting_disruption(step: Step) -> op.Operation | None:
     """The disruption with which a strict step ends, apart from requests, if it outlasts the step."""
-    if step.lenient or not (step.lasts is None or step.background):
+    if step.allow_failure or not (step.lasts is None or step.background):
         return None
     last = next((each for each in reversed(step.do) if not isinstance(each, op.Request)), None)
     return last if last is not None and is_disruption(last) else None
@@ -120,7 +120,7 @@ def _instant_faults(scenario: Scenario, history: History, world: World) -> Itera
         return
     written: Counter[Trouble] = Counter()
     for number, step, part, roster in walk(scenario):
-        if not isinstance(part, Trouble) or not isinstance(step, Step) or step.lenient:
+        if not isinstance(part, Trouble) or not isinstance(step, Step) or step.allow_failure:
             continue
         written[part] += 1
         # A fault also has several spans if another one replaces it for a while.

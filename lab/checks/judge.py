@@ -12,10 +12,10 @@ from moot.lab.checks.custom.loading import Loaded, run_checker
 from moot.lab.checks.ineffective_faults import ineffective_faults
 from moot.lab.checks.ineffective_steps import ineffective_step
 from moot.lab.checks.registry import checker_for
-from moot.lab.checks.results import Conclusion, Result
+from moot.lab.checks.results import Result, RunOutcome
 from moot.lab.checks.selection import SelectedCheck, select_checks
 from moot.lab.checks.unchecked_ends import excused_silence, unchecked_end, unnoticed_partition
-from moot.lab.checks.verdicts import Outcome, Verdict, unknown
+from moot.lab.checks.verdicts import Outcome, Verdict, inconclusive
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Ended
 from moot.lab.language.scenario import Expect, Scenario
@@ -46,7 +46,7 @@ def judge(
         recipe_checks = read_recipe_checks(scenario)
     except ConfigError as error:  # a history can be judged on a machine that lacks the recipe
         recipe_checks = []
-        doubts.append((Expect(check="recipe"), unknown(f"its promises were not judged: {error}")))
+        doubts.append((Expect(check="recipe"), inconclusive(f"its promises were not judged: {error}")))
     try:
         context = CheckContext(history)
     except Exception as error:  # this says nothing about the program
@@ -66,10 +66,10 @@ def judge(
         ),
         unchecked_end=next((verdict.summary for _, verdict in judged if verdict.misses_end), ""),
     )
-    has_found_nothing = result.conclusion is Conclusion.PASSED or result.outcome is Outcome.NOT_APPLICABLE
+    has_found_nothing = result.outcome is RunOutcome.PASSED or result.worst_check_outcome is Outcome.SKIPPED
     if has_found_nothing and (advice := ineffective_step(scenario, history, context.world)):
-        return replace(result, verdicts=(*result.verdicts, (Expect(check="steps"), unknown(advice))))
-    if result.conclusion is Conclusion.PASSED:
+        return replace(result, verdicts=(*result.verdicts, (Expect(check="steps"), inconclusive(advice))))
+    if result.outcome is RunOutcome.PASSED:
         checks = {selected.expect.check for selected, _ in judged}
         clauses = [
             unchecked_end(context.leniently(), checks) or result.unchecked_end,
@@ -83,20 +83,20 @@ def judge(
 def _doubts(scenario: Scenario, history: History) -> Iterator[tuple[Expect, Verdict]]:
     """Yield an unknown verdict for each way in which the run was not the experiment that its scenario describes."""
     if idle := ineffective_faults(scenario, history):
-        yield Expect(check="faults"), unknown("; ".join(idle))
+        yield Expect(check="faults"), inconclusive("; ".join(idle))
     if unready := [command for command in history.of(Command) if command.is_unready]:
-        yield Expect(check="ready"), unknown(unready[0].error.partition("\n")[0])
+        yield Expect(check="ready"), inconclusive(unready[0].error.partition("\n")[0])
 
 
 def _verdict(selected: SelectedCheck, context: CheckContext, end: Ended, loaded: Loaded, *, trusted: bool) -> Verdict:
-    expect = replace(selected.expect, bounds=selected.bounds)
+    expect = replace(selected.expect, parameters=selected.parameters)
     if expect.is_own:
         if not trusted:
-            return unknown(f"{expect.check} was not run, because it is code; name the scenario with --scenario")
-        return run_checker(expect.check, expect.bounds, context.history, loaded)
+            return inconclusive(f"{expect.check} was not run, because it is code; name the scenario with --scenario")
+        return run_checker(expect.check, expect.parameters, context.history, loaded)
     checker = checker_for(expect)
     try:
-        verdict = checker.at_pace(context.world.pace).verdict(
+        verdict = checker.with_time_factor(context.world.time_factor).verdict(
             context.leniently() if selected.expect.lenient else context
         )
     except Exception as error:  # this says nothing about the program
@@ -108,7 +108,7 @@ def _verdict(selected: SelectedCheck, context: CheckContext, end: Ended, loaded:
 
 def _counts(selected: SelectedCheck, verdict: Verdict) -> bool:
     """A lenient checker is left out if it does not apply to the program, or had nothing to judge."""
-    return not selected.expect.lenient or not (verdict.is_vacuous or verdict.outcome is Outcome.NOT_APPLICABLE)
+    return not selected.expect.lenient or not (verdict.is_vacuous or verdict.outcome is Outcome.SKIPPED)
 
 
 def _bug(error: Exception) -> Verdict:

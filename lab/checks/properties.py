@@ -1,8 +1,8 @@
 """Promises, and the one function that judges whether they were kept in time.
 
 A promise says: while this premise holds, an observer is right about a subject after at most `within` seconds, and
-stays right. `evaluate` follows each pair of an observer and a subject through the epochs. A *term* is a time in which the
-premise holds without a change, and in which the observer is ready, awake and readable. Each has its own deadline:
+stays right. `evaluate` follows each pair of an observer and a subject through the epochs. A *term* is a time in which
+the premise holds without a change, and in which the observer is ready, awake and readable. Each has its own deadline:
 
 | the observer is             | the term                          | result                                     |
 | --------------------------- | --------------------------------- | ------------------------------------------ |
@@ -31,10 +31,10 @@ from moot.lab.checks.verdicts import (
     Evidence,
     Verdict,
     end_not_judged,
+    failed,
     not_yet_due,
     nothing_to_judge,
     took,
-    violated,
     wrong_view,
 )
 from moot.lab.history.records import RESOLUTION, Seen
@@ -206,7 +206,7 @@ class Evaluation:
     def verdict(self, success: Verdict, *, failure: str, subject: str) -> Verdict:
         """`failure` is the summary if an observer was late. `subject` is what they react to, such as `crash`."""
         if self.late:
-            verdict = violated(failure, self.late, **success.figures)
+            verdict = failed(failure, self.late, **success.metrics)
         elif self.decided_at is not None:
             verdict = not_yet_due(f"the run ended too early after the last {subject}", self.decided_at)
         elif not self.met:

@@ -24,21 +24,21 @@ _BUILT_IN: Final[tuple[type[Checker], ...]] = (
     detection.Detection,
     accuracy.Accuracy,
     convergence.Convergence,
-    removals.Zombie,
-    removals.StaysOut,
-    membership.Resurrection,
+    removals.PruneRemovesDead,
+    removals.PruneIsFinal,
+    membership.NoResurrection,
     removals.LeftStaysLeft,
-    membership.NeverFalls,
+    membership.MonotonicIncarnations,
     values.SameValue,
     values.AtMost,
-    traffic.Quiet,
+    traffic.TrafficSettles,
     events.Delivery,
-    keys.KeyCoverage,
+    keys.SameKeys,
     responsiveness.Responsiveness,
-    http_api.Answered,
-    steps.Commands,
-    exits.Exits,
-    steps.Reached,
+    http_api.HttpResponds,
+    steps.OperationsSucceed,
+    exits.NoUnexpectedExits,
+    steps.GoalsReached,
 )
 CHECKERS: Final[dict[str, type[Checker]]] = {checker.check_name(): checker for checker in _BUILT_IN}
 """The checkers by their names in scenario files."""
@@ -46,10 +46,9 @@ CHECKERS: Final[dict[str, type[Checker]]] = {checker.check_name(): checker for c
 
 def checker_for(expect: Expect) -> Checker:
     """The built-in checker that an expectation names, with the expectation's bounds."""
-    return CHECKERS[expect.check](**{key.replace("-", "_"): value for key, value in expect.bounds.items()})
+    return CHECKERS[expect.check](**expect.parameters)
 
 
 def expect_for(checker: Checker) -> Expect:
     """The expectation that names a built-in checker, with the bounds that were set."""
-    bounds = {name.replace("_", "-"): value for name, value in checker.given.items()}
-    return Expect(check=checker.check_name(), bounds=bounds)
+    return Expect(check=checker.check_name(), parameters=checker.given)

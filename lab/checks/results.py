@@ -8,12 +8,12 @@ from typing import Final, NamedTuple
 from msgspec import Struct, field
 
 from moot.lab.checks.verdicts import Outcome, Verdict
-from moot.lab.history.history import History, Source
+from moot.lab.history.history import BackendKind, History
 from moot.lab.history.records import Ended
 from moot.lab.language.scenario import Expect, Scenario
 
-_WORST_FIRST: Final = (Outcome.VIOLATED, Outcome.ERROR, Outcome.UNKNOWN, Outcome.HOLDS, Outcome.NOT_APPLICABLE)
-INCONCLUSIVE: Final = frozenset({Outcome.UNKNOWN, Outcome.ERROR})
+_WORST_FIRST: Final = (Outcome.FAILED, Outcome.ERROR, Outcome.INCONCLUSIVE, Outcome.PASSED, Outcome.SKIPPED)
+UNDECIDED: Final = frozenset({Outcome.INCONCLUSIVE, Outcome.ERROR})
 
 
 class Trial(NamedTuple):
@@ -31,11 +31,11 @@ class Crash(Struct, frozen=True):
         return f"{self.where}: {self.message}"
 
 
-class Conclusion(enum.StrEnum):
+class RunOutcome(enum.StrEnum):
     """The overall result of a run."""
 
     PASSED = "passed"
-    VIOLATED_AS_EXPECTED = "violated as expected"
+    FAILED_AS_EXPECTED = "failed as expected"
     FAILED = "failed"
     INCONCLUSIVE = "inconclusive"
     SKIPPED = "skipped"
@@ -79,36 +79,36 @@ class Result(Struct, frozen=True):
     @property
     def digest(self) -> str:
         """The digest of a simulated run. Runs on real agents are not reproducible, so they have none."""
-        return self.history.digest() if self.history.source == "simulator" else ""
+        return self.history.digest() if self.history.backend == "simulator" else ""
 
     @property
-    def outcome(self) -> Outcome:
+    def worst_check_outcome(self) -> Outcome:
         """The worst outcome of all verdicts. A run that did not finish, or that has no verdicts, never holds.
 
         If none of the scenario's expectations is applicable, the checkers that `judge` has added cannot pass it.
         """
         outcomes = {verdict.outcome for _, verdict in self.verdicts}
         if self.error:
-            outcomes.add(Outcome.VIOLATED if self.crash else Outcome.UNKNOWN)
+            outcomes.add(Outcome.FAILED if self.crash else Outcome.INCONCLUSIVE)
         stated = {verdict.outcome for expect, verdict in self.verdicts if expect in self.scenario.expects}
-        if stated == {Outcome.NOT_APPLICABLE}:
-            outcomes.discard(Outcome.HOLDS)
-        return next((outcome for outcome in _WORST_FIRST if outcome in outcomes), Outcome.NOT_APPLICABLE)
+        if stated == {Outcome.SKIPPED}:
+            outcomes.discard(Outcome.PASSED)
+        return next((outcome for outcome in _WORST_FIRST if outcome in outcomes), Outcome.SKIPPED)
 
     @property
-    def conclusion(self) -> Conclusion:
+    def outcome(self) -> RunOutcome:
         if self.skip_reason:
-            return Conclusion.SKIPPED
+            return RunOutcome.SKIPPED
         if self.crash or any(self.is_failure(*pair) for pair in self.verdicts):
-            return Conclusion.FAILED
-        is_undecided = any(verdict.outcome in INCONCLUSIVE for _, verdict in self.verdicts)
-        if self.error or is_undecided or self.outcome is Outcome.NOT_APPLICABLE:
-            return Conclusion.INCONCLUSIVE
-        return Conclusion.PASSED if self.outcome is Outcome.HOLDS else Conclusion.VIOLATED_AS_EXPECTED
+            return RunOutcome.FAILED
+        is_undecided = any(verdict.outcome in UNDECIDED for _, verdict in self.verdicts)
+        if self.error or is_undecided or self.worst_check_outcome is Outcome.SKIPPED:
+            return RunOutcome.INCONCLUSIVE
+        return RunOutcome.PASSED if self.worst_check_outcome is Outcome.PASSED else RunOutcome.FAILED_AS_EXPECTED
 
     @property
     def as_expected(self) -> bool:
-        return self.conclusion in (Conclusion.PASSED, Conclusion.VIOLATED_AS_EXPECTED)
+        return self.outcome in (RunOutcome.PASSED, RunOutcome.FAILED_AS_EXPECTED)
 
     @property
     def exit_code(self) -> int:
@@ -117,20 +117,20 @@ class Result(Struct, frozen=True):
 
     def is_failure(self, expect: Expect, verdict: Verdict) -> bool:
         """Whether a verdict fails the run. An expected violation may be missing because the run ended early."""
-        if expect.verdict == "violated":
-            return verdict.outcome is Outcome.HOLDS and not self.error
-        return verdict.outcome is Outcome.VIOLATED
+        if expect.must_fail:
+            return verdict.outcome is Outcome.PASSED and not self.error
+        return verdict.outcome is Outcome.FAILED
 
 
 def exit_code(results: Iterable[Result]) -> int:
     """1 if a run has failed, 2 if one is inconclusive or all were skipped, and otherwise 0."""
-    conclusions = {result.conclusion for result in results} - {Conclusion.SKIPPED}
-    if Conclusion.FAILED in conclusions:
+    outcomes = {result.outcome for result in results} - {RunOutcome.SKIPPED}
+    if RunOutcome.FAILED in outcomes:
         return 1
-    return 2 if Conclusion.INCONCLUSIVE in conclusions or not conclusions else 0
+    return 2 if RunOutcome.INCONCLUSIVE in outcomes or not outcomes else 0
 
 
-def not_started(trial: Trial, source: Source) -> Result:
+def not_started(trial: Trial, backend: BackendKind) -> Result:
     """The result of a trial that has no history, because the user interrupted the command."""
-    history = History(trial.scenario.cluster.names, trial.scenario.name, trial.seed, source)
+    history = History(trial.scenario.cluster.names, trial.scenario.name, trial.seed, backend)
     return Result(trial.scenario, history, error="the command was interrupted first")

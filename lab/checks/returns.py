@@ -1,7 +1,8 @@
 """The rule for a member that returns to a view, although it is still absent.
 
 A view may take a member back once in each absence, if news that the member sent earlier can have arrived late. Any
-other return means that old news has overridden newer news. `resurrection`, `zombie` and `stays-out` share this rule.
+other return means that old news has overridden newer news. `no-resurrection`, `prune-removes-dead` and
+`prune-is-final` share this rule.
 """
 
 from collections import Counter

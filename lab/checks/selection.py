@@ -1,11 +1,13 @@
 """Decides which checkers judge a run, and with which bounds.
 
-A program's standing promises judge each of its runs. They are the checkers in `DEFAULT_CHECKS`, and the `[[expect]]` tables
-of its recipe. A scenario's `[[expect]]` adds a checker, changes the bounds of a promise, or switches it off. Each
-bound comes from the scenario, or else from the recipe, or else it is the checker's default at the program's pace.
+A program's standing promises judge each of its runs. They are the checkers in `DEFAULT_CHECKS`, and the `[[expect]]`
+tables of its recipe. A scenario's `[[expect]]` adds a checker, changes the bounds of a promise, or switches it off.
+Each bound comes from the scenario, or else from the recipe, or else it is the checker's default at the program's
+pace.
 
-A standing promise is lenient, because nobody has chosen it for the run; `CheckContext.is_lenient` says what that excuses.
-It also says nothing if its premise never lasted for its bound, as when nobody crashed. A recipe can make it strict.
+A standing promise is lenient, because nobody has chosen it for the run; `CheckContext.is_lenient` says what that
+excuses. It also says nothing if its premise never lasted for its bound, as when nobody crashed. A recipe can make it
+strict.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -17,36 +19,44 @@ from moot.lab.history.history import History
 from moot.lab.history.records import Command, Waited
 from moot.lab.language.scenario import Expect, Scenario, Wait
 
-DEFAULT_CHECKS: Final = ("convergence", "detection", "accuracy", "resurrection", "quiet", "exits", "responsiveness")
-ABOUT_STEPS: Final = ("reached", "commands")
+DEFAULT_CHECKS: Final = (
+    "convergence",
+    "detection",
+    "accuracy",
+    "no-resurrection",
+    "traffic-settles",
+    "no-unexpected-exits",
+    "responsiveness",
+)
+ABOUT_STEPS: Final = ("goals-reached", "operations-succeed")
 """These checkers judge a scenario's steps, and not what its program promises."""
 IMPLICIT_CHECKS: Final = (*ABOUT_STEPS, *DEFAULT_CHECKS)
 """The checkers that can judge a run although neither its scenario nor a recipe names them."""
 
 
 class SelectedCheck(NamedTuple):
-    """A checker that judges a run. `expect` is as it was written, and `bounds` adds those of the recipe."""
+    """A checker that judges a run. `expect` is as it was written, and `parameters` adds those of the recipe."""
 
     expect: Expect
-    bounds: Mapping[str, object]
+    parameters: Mapping[str, object]
 
 
 def select_checks(
     scenario: Scenario, recipe_checks: Sequence[Expect], context: CheckContext
 ) -> Iterator[SelectedCheck]:
     """Yield the scenario's expectations, and then the promises and the checks of steps that they do not replace."""
-    source = context.history.source
-    recipe_checks = [expect for expect in recipe_checks if expect.on in (None, source)]
-    stated = [expect for expect in scenario.expects if expect.on in (None, source)]
+    backend = context.history.backend
+    recipe_checks = [expect for expect in recipe_checks if expect.backend in (None, backend)]
+    stated = [expect for expect in scenario.expects if expect.backend in (None, backend)]
     for expect in stated:
         if not (expect.off or (expect.lenient and is_switched_off(expect, recipe_checks))):
-            own = next((each.bounds for each in recipe_checks if is_same_check(each, expect)), {})
-            yield SelectedCheck(expect, {**own, **expect.bounds})
+            own = next((each.parameters for each in recipe_checks if is_same_check(each, expect)), {})
+            yield SelectedCheck(expect, {**own, **expect.parameters})
     built_in = [Expect(check=check, lenient=True) for check in DEFAULT_CHECKS]
     all_defaults = [*_not_replaced(built_in, recipe_checks, context), *recipe_checks]
     for expect in _not_replaced([*all_defaults, *_about_steps(scenario, context.history)], stated, context):
         if not expect.off:
-            yield SelectedCheck(expect, expect.bounds)
+            yield SelectedCheck(expect, expect.parameters)
 
 
 def is_switched_off(expect: Expect, recipe_checks: Sequence[Expect]) -> bool:
@@ -58,7 +68,8 @@ def is_same_check(one: Expect, other: Expect) -> bool:
     """Whether both name the same checker, and ask about the same value."""
     built_in = CHECKERS.get(one.check)
     return one.check == other.check and all(
-        one.bounds.get(key, getattr(built_in, key, None)) == other.bounds.get(key, getattr(built_in, key, None))
+        one.parameters.get(key, getattr(built_in, key, None))
+        == other.parameters.get(key, getattr(built_in, key, None))
         for key in ("name", "equals")
     )
 
@@ -74,15 +85,15 @@ def _replaces(expect: Expect, default: Expect, context: CheckContext) -> bool:
     if expect.off or expect.is_own:
         return True
     needed, needed_before = set(checker_for(expect).needs()), set(checker_for(default).needs())
-    supplies = (set(coverage.observables) for coverage in context.world.coverage.values())
+    supplies = (set(capabilities.observables) for capabilities in context.world.capabilities.values())
     return all(needed <= supplied for supplied in supplies if needed_before <= supplied)
 
 
 def _about_steps(scenario: Scenario, history: History) -> Iterator[Expect]:
-    """Yield `reached` if the run has waited for a goal, and `commands` if a command has failed."""
+    """Yield `goals-reached` if the run has waited for a goal, and `operations-succeed` if a command has failed."""
     waits = history.of(Waited)  # a cluster that was operated by hand records no waits
     has_waited = bool(waits) and any(isinstance(step, Wait) for step in scenario.steps)
     if has_waited or any(not wait.reached for wait in waits):
-        yield Expect(check="reached")
+        yield Expect(check="goals-reached")
     if any(command.error and not command.is_excused for command in history.of(Command)):
-        yield Expect(check="commands", bounds={"strict-only": True})
+        yield Expect(check="operations-succeed", parameters={"ignore_allowed_failures": True})

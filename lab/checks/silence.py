@@ -73,7 +73,7 @@ def _excuses(context: CheckContext, process: Process, silence: Span) -> Iterator
         if removal.member == process.member:
             yield Span(removal.at, _back_at(context, removal))
     for epoch in context.epochs.during(Span(process.began, silence.ended)):
-        if epoch.noise or (process.start.coverage.needs_majority and not epoch.has_quorum(process.agent)):
+        if epoch.noise or (process.start.capabilities.needs_majority and not epoch.has_quorum(process.agent)):
             yield epoch.span
 
 

@@ -6,7 +6,13 @@ from math import inf
 
 from moot.lab.checks.builtin.convergence import Convergence, DownIsGone, RunningIsAlive
 from moot.lab.checks.builtin.detection import Detection, LossIsNoticed
-from moot.lab.checks.builtin.removals import ForcedLeaveIsShown, LeaveIsShown, LeftStaysLeft, PrunedIsUnlisted, Zombie
+from moot.lab.checks.builtin.removals import (
+    ForcedLeaveIsShown,
+    LeaveIsShown,
+    LeftStaysLeft,
+    PrunedIsUnlisted,
+    PruneRemovesDead,
+)
 from moot.lab.checks.builtin.unheard import UnheardIsGone
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
@@ -50,7 +56,7 @@ def unchecked_end(context: CheckContext, checks: Collection[str]) -> str:
         (Convergence, _AliveIfWithinReach(context)),
         (LeftStaysLeft, LeaveIsShown(context)),
         (LeftStaysLeft, ForcedLeaveIsShown(context)),
-        (Zombie, PrunedIsUnlisted(context)),
+        (PruneRemovesDead, PrunedIsUnlisted(context)),
     ]
     for checker, prop in properties:
         for text, exemption in _wrong_entries(context, prop):
@@ -117,7 +123,7 @@ def _is_unnoticed(context: CheckContext, fault: Fault, span: Span) -> bool:
 def _wrong_entries(context: CheckContext, prop: ViewProperty) -> Iterator[tuple[str, Exemption | None]]:
     epoch = context.epochs.last
     for agent, observer in epoch.up.items():
-        if agent not in epoch.awake or not observer.start.coverage.has_list or not observer.is_readable:
+        if agent not in epoch.awake or not observer.start.capabilities.has_list or not observer.is_readable:
             continue
         window = CheckWindow(epoch.span, observer, epoch.disturbance, epoch)
         for member in prop.subjects(agent):

@@ -23,10 +23,10 @@ CAUSES_MAX = 3
 class Outcome(enum.StrEnum):
     """Whether a property holds; UNKNOWN if the history has too little data to judge."""
 
-    HOLDS = "holds"
-    VIOLATED = "violated"
-    UNKNOWN = "unknown"
-    NOT_APPLICABLE = "not applicable"
+    PASSED = "passed"
+    FAILED = "failed"
+    INCONCLUSIVE = "inconclusive"
+    SKIPPED = "skipped"
     """No member supplies what the checker needs. This neither passes nor fails a run."""
     ERROR = "error"
     """The checker raised an exception."""
@@ -55,7 +55,7 @@ class Verdict(Struct, frozen=True):
     outcome: Outcome
     summary: str
     evidence: tuple[Evidence, ...] = ()
-    figures: dict[str, float] = {}
+    metrics: dict[str, float] = {}
     evidence_count: int = 0
     """The total number of observations, including those omitted from `evidence`."""
     decided_at: float | None = None
@@ -70,7 +70,7 @@ class Verdict(Struct, frozen=True):
     """Whether the checker could not judge the end of the run. The summary then says why."""
 
     def __bool__(self) -> bool:
-        return self.outcome is Outcome.HOLDS
+        return self.outcome is Outcome.PASSED
 
     def noting(self, *remarks: str) -> "Verdict":
         """A copy that also has these remarks, such as what was not judged. Empty ones are skipped."""
@@ -91,22 +91,22 @@ class NotApplicable(Exception):
 
     @property
     def verdict(self) -> Verdict:
-        return Verdict(Outcome.NOT_APPLICABLE, str(self))
+        return Verdict(Outcome.SKIPPED, str(self))
 
 
-def holds(summary: str, **figures: float) -> Verdict:
-    """The verdict for a property that was tested and held. `figures` are measurements for `--json` and `sweep`."""
-    return Verdict(Outcome.HOLDS, summary, figures=figures)
+def passed(summary: str, **metrics: float) -> Verdict:
+    """The verdict for a property that was tested and held. `metrics` are measurements for `--json` and `sweep`."""
+    return Verdict(Outcome.PASSED, summary, metrics=metrics)
 
 
-def unknown(summary: str, **figures: float) -> Verdict:
+def inconclusive(summary: str, **metrics: float) -> Verdict:
     """The verdict for a run that has nothing to judge, or that ended too early."""
-    return Verdict(Outcome.UNKNOWN, summary, figures=figures)
+    return Verdict(Outcome.INCONCLUSIVE, summary, metrics=metrics)
 
 
 def nothing_to_judge(summary: str) -> Verdict:
     """The unknown verdict for a run in which the checker's premise never held."""
-    return Verdict(Outcome.UNKNOWN, summary, is_vacuous=True)
+    return Verdict(Outcome.INCONCLUSIVE, summary, is_vacuous=True)
 
 
 def end_not_judged(summary: str) -> Verdict:
@@ -114,20 +114,20 @@ def end_not_judged(summary: str) -> Verdict:
     return replace(nothing_to_judge(summary), misses_end=True)
 
 
-def not_yet_due(summary: str, decided_at: float, **figures: float) -> Verdict:
+def not_yet_due(summary: str, decided_at: float, **metrics: float) -> Verdict:
     """Like `too_early`, for a run that has ended before a deadline."""
-    return replace(too_early(summary, decided_at, **figures), is_vacuous=True, misses_end=True)
+    return replace(too_early(summary, decided_at, **metrics), is_vacuous=True, misses_end=True)
 
 
-def too_early(summary: str, decided_at: float | None, **figures: float) -> Verdict:
+def too_early(summary: str, decided_at: float | None, **metrics: float) -> Verdict:
     """An unknown verdict that asks a real run to continue until `decided_at`. None means that this would not help."""
-    return Verdict(Outcome.UNKNOWN, summary, figures=figures, decided_at=decided_at)
+    return Verdict(Outcome.INCONCLUSIVE, summary, metrics=metrics, decided_at=decided_at)
 
 
-def violated(summary: str, evidence: Sequence[Evidence] = (), **figures: float) -> Verdict:
-    """Build a VIOLATED verdict that keeps the earliest `EVIDENCE_MAX` pieces of evidence."""
+def failed(summary: str, evidence: Sequence[Evidence] = (), **metrics: float) -> Verdict:
+    """Build a FAILED verdict that keeps the earliest `EVIDENCE_MAX` pieces of evidence."""
     first = tuple(sorted(evidence, key=lambda piece: piece.at)[:EVIDENCE_MAX])
-    return Verdict(Outcome.VIOLATED, summary, first, figures, len(evidence))
+    return Verdict(Outcome.FAILED, summary, first, metrics, len(evidence))
 
 
 def excused_by(counts: Counter[str], noun: str) -> list[str]:

@@ -143,9 +143,9 @@ class Cluster:
         """Where an agent runs, for `enter_host`. Raises ClusterError on the loopback network."""
         return self._ask(control.GetHost(agent), HostLocation)
 
-    def do(self, operation: Operation, *, lenient: bool = False, background: bool = False) -> OperationResult:
+    def do(self, operation: Operation, *, allow_failure: bool = False, background: bool = False) -> OperationResult:
         """Run an operation, as `Interpreter.run` describes. Raises Refused if nothing changed, or ClusterError."""
-        return self._ask(control.Do(operation, lenient, background), OperationResult)
+        return self._ask(control.Do(operation, allow_failure, background), OperationResult)
 
     def supports(self, operation: Operation) -> bool:
         """Whether the programs and the network can carry out a resolved operation. Changes nothing."""

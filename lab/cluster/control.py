@@ -73,7 +73,7 @@ class GetHost(_Request):
 
 class Do(_Request):
     operation: Operation
-    lenient: bool = False
+    allow_failure: bool = False
     background: bool = False
 
 

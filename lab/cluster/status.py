@@ -280,9 +280,7 @@ class HistoryLocation(Struct):
         decoded = [decode_record(line) for line in lines]
         records = [record for record in decoded if not isinstance(record, Life) or record.agent in self.names]
         records.sort(key=lambda record: record.at)  # busy agents report late
-        return History(
-            self.names, source="processes", began=self.clock.began_at, records=records, speed=self.clock.speed
-        )
+        return History(self.names, backend="real", began=self.clock.began_at, records=records, speed=self.clock.speed)
 
 
 class RunSummary(Struct):

@@ -31,14 +31,14 @@ class Observable(enum.StrEnum):
         return {"members": "member lists", "events": "user events", "http": "response times"}.get(self, self.value)
 
 
-class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
+class Capabilities(Struct, frozen=True, forbid_unknown_fields=True):
     """The observations that an agent allows, and how to read them. `program` is a short name such as `nomad`."""
 
     program: str
     observables: tuple[Observable, ...]
     interval: Annotated[float, Meta(ge=0.0, le=1e6)] = 0.0
     """The time between polls in seconds, or 0 if the agent reports each change when it happens."""
-    pace: Annotated[float, Meta(gt=0.0, le=1e6)] = 1.0
+    time_factor: Annotated[float, Meta(gt=0.0, le=1e6)] = 1.0
     """How many times longer than moot the program takes to notice things."""
     is_exact: bool = True
     """Whether its list keeps the members that are gone, and tells `failed` from `left`, as Serf's does."""
@@ -87,4 +87,4 @@ class Coverage(Struct, frozen=True, forbid_unknown_fields=True):
         return self.unlisted | {status}
 
 
-MOOT: Final = Coverage("moot", tuple(kind for kind in Observable if kind is not Observable.VALUES))
+MOOT: Final = Capabilities("moot", tuple(kind for kind in Observable if kind is not Observable.VALUES))

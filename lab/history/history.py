@@ -3,7 +3,7 @@
 A file has one JSON object per line. The first is the header, and the rest are records, whose type is in `t`:
 
 ```json
-{"moot-history": 3, "scenario": "crash", "seed": 1, "source": "processes", "names": ["moot-1", "moot-2"]}
+{"moot-history": 4, "scenario": "crash", "seed": 1, "backend": "real", "names": ["moot-1", "moot-2"]}
 {"t":"life","at":0.01243,"agent":"moot-1","what":"started","address":"127.77.0.1:4648"}
 {"t":"seen","at":0.571,"observer":"moot-1","subject":"moot-2","status":"alive","incarnation":1}
 {"t":"command","at":2.6,"operation":{"verb":"kill","members":["moot-2"]},"display":{"text":"kill moot-2",…}}
@@ -39,8 +39,8 @@ from moot.lab.language.operations import (
 from moot.lab.language.selectors import Selector, format_selector
 from moot.lab.language.syntax import format_operation
 
-FORMAT: Final = 3
-Source: TypeAlias = Literal["simulator", "processes"]
+FORMAT: Final = 4
+BackendKind: TypeAlias = Literal["simulator", "real"]
 R = TypeVar("R", bound=Record)
 
 
@@ -55,7 +55,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
     names: list[str] = []
     scenario: str = ""
     seed: int = 0
-    source: Source = "simulator"
+    backend: BackendKind = "simulator"
     began: Time = 0.0
     records: list[Record] = []
     speed: Annotated[float, Meta(ge=1.0, le=1e6)] = 1.0
@@ -82,7 +82,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
             "moot-history": FORMAT,
             "scenario": self.scenario,
             "seed": self.seed,
-            "source": self.source,
+            "backend": self.backend,
             "names": self.names,
         }
         if self.began:

@@ -14,7 +14,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 from moot.common.text import count
 from moot.gossip.address import Transport
 from moot.lab.history.builds import Build
-from moot.lab.history.capabilities import MOOT, Coverage
+from moot.lab.history.capabilities import MOOT, Capabilities
 from moot.lab.history.crashes import LastOutput
 from moot.lab.history.symptoms import Obstacle
 from moot.lab.history.values import Json, text_of
@@ -120,7 +120,7 @@ class Life(_Record, frozen=True, tag="life"):
     `output` explains the exit of a real process that has crashed, or has exited by itself.
 
     Only the record of a start has the remaining fields. For a clone, `member` is the agent whose name it claims.
-    `is_client` marks an agent that is not a member, and so has no view. `coverage` says what can be observed.
+    `is_client` marks an agent that is not a member, and so has no view. `capabilities` says what can be observed.
     `peers` are the members whose pool it was started to join, and `pool_name` is its name there. `location` is its
     group's region and datacenter. `role` is empty if its program does not tell servers from clients. `command` is
     its recipe's environment and its command line, without secrets. moot's own agents have neither that nor a `build`.
@@ -133,7 +133,7 @@ class Life(_Record, frozen=True, tag="life"):
     member: str = ""
     address: str = ""
     is_client: bool = False
-    coverage: Coverage = MOOT
+    capabilities: Capabilities = MOOT
     is_unasked: bool = False
     peers: tuple[str, ...] = ()
     pool_name: str = ""

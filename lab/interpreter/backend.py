@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
-from moot.lab.history.capabilities import Coverage
+from moot.lab.history.capabilities import Capabilities
 from moot.lab.language.errors import Refused, Unsupported
 from moot.lab.language.faults import ActiveFaults
 from moot.lab.language.keys import without_key
@@ -89,7 +89,7 @@ class Backend(Protocol):
     def member_name(self, agent: AgentSpec) -> str:
         """The name under which the pool lists an agent."""
 
-    def coverage(self, name: str) -> Coverage:
+    def capabilities(self, name: str) -> Capabilities:
         """The kinds of observations that the backend can make of an agent."""
 
     def can_join(self, name: str, other: str) -> bool:
@@ -161,7 +161,7 @@ def check_operations(
     `check` is like `Backend.check`, and also gets the agents that exist by then.
     """
     for visit in walk(scenario, member_name):
-        if isinstance(visit.part, Operation) and not visit.is_optional:
+        if isinstance(visit.part, Operation) and not visit.skips_if_unsupported:
             _check_operation(visit.part, visit.roster, check)
 
 

@@ -175,10 +175,10 @@ class Interpreter:
         return any(map(self._has_view, self.roster.members))
 
     def _has_view(self, name: str) -> bool:
-        return self._backend.coverage(name).has_list
+        return self._backend.capabilities(name).has_list
 
     def _has_values(self, name: str) -> bool:
-        return Observable.VALUES in self._backend.coverage(name).observables
+        return Observable.VALUES in self._backend.capabilities(name).observables
 
     # reports from the backend
 
@@ -205,7 +205,7 @@ class Interpreter:
             member=original_of(name) if CLONE in name else "",
             address=address,
             is_client=not agent.is_member,
-            coverage=self._backend.coverage(name),
+            capabilities=self._backend.capabilities(name),
             peers=self._joining.pop(name, ()),
             pool_name=self.roster.member_name(name),
             location="/".join(filter(None, (agent.group.region, agent.group.datacenter))),
@@ -289,18 +289,20 @@ class Interpreter:
         startups += [Startup(name, servers) for name in self.in_state(ProcessState.NEW, clients)]
         await self._start(startups)
 
-    async def run(self, operation: Operation, *, lenient: bool = False, background: bool = False) -> OperationResult:
+    async def run(
+        self, operation: Operation, *, allow_failure: bool = False, background: bool = False
+    ) -> OperationResult:
         """Run an operation, and wait until it has finished. For a force-leave or prune, also wait for its effect.
 
         Raises Refused if nothing has changed, and another MootError if the operation failed after it had begun.
-        Only the latter is recorded, with `lenient` as excused. With `background`, this returns once a request has
-        been sent, and its result is only recorded. The operation continues if the caller is cancelled.
+        Only the latter is recorded, with `allow_failure` as excused. With `background`, this returns once a request
+        has been sent, and its result is only recorded. The operation continues if the caller is cancelled.
         """
         pinned = self._pin(operation)
         resolved = self._resolve(pinned)
         if isinstance(resolved, op.Heal) and pinned != operation and apply(self.faults, resolved) == self.faults:
             raise Refused(f"this now means `{format_operation(pinned)}`, and there is no such fault")
-        job = _Job(pinned, resolved, self._claims(resolved), lenient, background)
+        job = _Job(pinned, resolved, self._claims(resolved), allow_failure, background)
         self._jobs.append(job)
         self._scheduler.spawn(partial(self._run_job, job))
         await self._scheduler.until(lambda: job.is_done or (background and job.has_begun))
@@ -337,7 +339,7 @@ class Interpreter:
         reply = op.combine_replies(job.replies)
         result = OperationResult(
             operation=without_key(job.operation),
-            did=format_operation(without_key(job.given)),
+            text=format_operation(without_key(job.given)),
             agents=list(job.agents),
             faults=fault_texts(self.changes()),
             result="" if reply is None else str(reply),
@@ -346,7 +348,7 @@ class Interpreter:
         if job.watch is not None:
             return replace(result, result=job.watch.summary, problem=job.watch.problem, statuses=job.watch.statuses)
         if isinstance(job.operation, Removal):
-            return replace(result, result=f"{result.did}: sent, but no member list shows its effect")
+            return replace(result, result=f"{result.text}: sent, but no member list shows its effect")
         return result
 
     def _claims(self, operation: Operation) -> set[str]:
@@ -404,7 +406,7 @@ class Interpreter:
         operation = without_key(job.operation)
         self._record(Command(now, operation, now - began, error_text, reply, is_excused, is_unready=job.is_unready))
         if job.watch is not None and job.error is None:
-            lag = self._backend.coverage(job.watch.sender).interval  # of a view that is polled
+            lag = self._backend.capabilities(job.watch.sender).interval  # of a view that is polled
             await self._scheduler.until(job.watch.has_settled, PATIENCE + lag)
 
     def _narrow_all(self, job: _Job) -> None:
@@ -420,7 +422,7 @@ class Interpreter:
         if not isinstance(call, op.Custom) or not isinstance(job.given, op.Custom) or job.given.by == ALL:
             return []
         down = self.in_state(ProcessState.ENDED, call.by)
-        return [name for name in down if call.name in self._backend.coverage(name).commands]
+        return [name for name in down if call.name in self._backend.capabilities(name).commands]
 
     def _choose_sender(self, job: _Job, request: Removal) -> None:
         """Narrow `by` to a member that can force the other one out, and follow its view. Raises Refused."""
@@ -573,7 +575,7 @@ class Interpreter:
             return tuple(other for other in via if other != name)
         pool = pools.of(name if self.roster.agents[name].is_member else self.roster.members[0])
         related = [other for other in self.roster.members if other in pool and self._backend.can_join(name, other)]
-        same_pool = [other for other in related if not self._backend.coverage(other).sends_heartbeats]
+        same_pool = [other for other in related if not self._backend.capabilities(other).sends_heartbeats]
         running = [other for other in self.in_state(ProcessState.RUNNING, same_pool) if not self._is_leaving(other)]
         paused = self.in_state(ProcessState.PAUSED, same_pool)  # the agent retries until one of them resumes
         peers = running[:PEERS_MAX] or [*paused[:PEERS_MAX], *[other for other in same_pool if other in starting][:1]]

@@ -11,7 +11,7 @@ class OperationResult(Struct, kw_only=True):
 
     operation: Operation
     """The operation as it ran: resolved, and for a request, with the member that got it."""
-    did: str
+    text: str
     """The text of the operation as it was given."""
     agents: list[str] = []
     """The agents whose processes were affected."""

@@ -1,4 +1,4 @@
-"""Conditions that a step can wait for, such as `agreed`, `3 failed`, `groups 2` and `state=ok`."""
+"""Conditions that a step can wait for, such as `agreed`, `3 failed`, `pools 2` and `state=ok`."""
 
 import re
 from typing import TypeAlias, assert_never
@@ -29,16 +29,16 @@ class Agreed(_Goal, frozen=True, tag="agreed"):
     """
 
 
-class PoolCount(_Goal, frozen=True, tag="groups"):
+class PoolCount(_Goal, frozen=True, tag="pools"):
     """The running agents form this many pools, each of which has agreed."""
 
     count: int
 
 
 class HasStatus(_Goal, frozen=True, tag="status"):
-    """Every running agent sees these members with this status. In text, `Status.NONE` is written as `gone`.
+    """Every running agent sees these members with this status. In text, `Status.NONE` is written as `unlisted`.
 
-    The kinds of "gone" that a program has can stand in for each other; see `Coverage.equivalents`.
+    The kinds of "gone" that a program has can stand in for each other; see `Capabilities.equivalents`.
     """
 
     members: Selector
@@ -76,18 +76,18 @@ def parse_goal(text: str) -> Goal:
             return Agreed()
         case ["leader"]:
             return HasLeader()
-        case ["groups", count] if re.fullmatch("[1-9][0-9]{0,4}", count):
+        case ["pools", count] if re.fullmatch("[1-9][0-9]{0,4}", count):
             return PoolCount(int(count))
         case [members, "alive" | "failed" | "left" as status]:
             return HasStatus(_parse_members(members), Status(status))
-        case [members, "gone"]:
+        case [members, "unlisted"]:
             return HasStatus(_parse_members(members), Status.NONE)
         case [condition] if found := _CONDITION.fullmatch(condition):
             return HasValue(ALL, found[1], found[2])
         case [members, condition] if found := _CONDITION.fullmatch(condition):
             return HasValue(_parse_members(members), found[1], found[2])
         case _:
-            forms = "agreed, NAME alive|failed|left|gone, groups N, leader, or [MEMBERS] KEY=VALUE"
+            forms = "agreed, NAME alive|failed|left|unlisted, pools N, leader, or [MEMBERS] KEY=VALUE"
             raise ConfigError(f"{text!r} is not a goal; write {forms}")
 
 
@@ -103,9 +103,9 @@ def format_goal(goal: Goal) -> str:
         case Agreed():
             return "agreed"
         case PoolCount(count):
-            return f"groups {count}"
+            return f"pools {count}"
         case HasStatus(members, status):
-            return f"{format_selector(members)} {'gone' if status is Status.NONE else status}"
+            return f"{format_selector(members)} {'unlisted' if status is Status.NONE else status}"
         case HasValue(members, name, value):
             return f"{name}={value}" if members == ALL else f"{format_selector(members)} {name}={value}"
         case HasLeader():

@@ -67,18 +67,18 @@ class Loss(LinkOperation, frozen=True, tag="loss"):
 
 
 class Delay(LinkOperation, frozen=True, tag="delay"):
-    """Delay each message by `delay`, plus or minus up to `variation`."""
+    """Delay each message by `delay`, plus or minus up to `jitter`."""
 
     delay: Duration
-    variation: Duration = 0.0
+    jitter: Duration = 0.0
 
     def __post_init__(self) -> None:
-        if self.variation > self.delay:
+        if self.jitter > self.delay:
             raise ConfigError("the variation is larger than the delay, so the delay could be negative")
 
     @property
     def effect(self) -> LinkFault:
-        return LinkFault(delay=round(self.delay - self.variation, 9), jitter=round(2 * self.variation, 9))
+        return LinkFault(delay=round(self.delay - self.jitter, 9), jitter=round(2 * self.jitter, 9))
 
 
 class Duplicate(LinkOperation, frozen=True, tag="duplicate"):
@@ -147,7 +147,7 @@ class Drop(LinkOperation, frozen=True, tag="drop"):
 class Partition(_Operation, frozen=True, tag="partition"):
     """Block all messages between groups. The remaining members form one more group."""
 
-    groups: tuple[Selector, ...]
+    sides: tuple[Selector, ...]
 
 
 # faults of members
@@ -391,7 +391,7 @@ def map_selectors(operation: Op, convert: Callable[[Selector], Selector]) -> Op:
         case LinkOperation(links=links) | Heal(links=Links() as links):
             changes["links"] = replace(links, source=converted(links.source), to=converted(links.to))
         case Partition(groups):
-            changes["groups"] = tuple(converted(group) for group in groups)
+            changes["sides"] = tuple(converted(group) for group in groups)
         case StartOperation(members, via):
             changes = {"members": converted(members), "via": converted(via)}
         case Join(members, targets):

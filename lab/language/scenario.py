@@ -2,8 +2,8 @@
 
 ```toml
 name = "partition"
-story = "The network splits in two, and then heals."
-source = ["hashicorp/memberlist#222"]
+description = "The network splits in two, and then heals."
+references = ["hashicorp/memberlist#222"]
 
 [cluster]
 size = 5
@@ -14,7 +14,7 @@ do = "partition 1,2 3-5"       # an operation, or a list of operations
 for = "20s"                    # the operation is undone after this time, and then the next step follows
 
 [[step]]
-until = "agreed"               # or "3 failed", "3 gone", "groups 2"
+until = "agreed"               # or "3 failed", "3 unlisted", "pools 2"
 within = "60s"
 
 [[expect]]
@@ -86,10 +86,10 @@ class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
     """The step takes this long, and then undoes its operations. Other faults stay, and a replaced one returns."""
     background: bool = False
     """If true, the next step follows at once, while the time of `for` runs."""
-    lenient: bool = False
+    allow_failure: bool = False
     """If true, an operation that fails or is refused, such as `kill` of a dead member, does not fail the run.
     A fault that gets no time, or whose protocol or port is never used, does not make the run inconclusive."""
-    optional: bool = False
+    skip_if_unsupported: bool = False
     """If true, an operation that the program or the network lacks is omitted. Otherwise the scenario is skipped."""
 
     def __post_init__(self) -> None:
@@ -104,7 +104,7 @@ class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
     @property
     def needed_values(self) -> list[str]:
         selectors = (selector for operation in self.do for selector in selectors_in(operation))
-        return [] if self.optional else value_names(selectors)
+        return [] if self.skip_if_unsupported else value_names(selectors)
 
 
 class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
@@ -113,7 +113,7 @@ class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
     until: Goal
     """The goal to wait for."""
     within: Seconds = WITHIN
-    """If the wait takes longer, the checker `reached` is violated."""
+    """If the wait takes longer, the checker `goals-reached` is violated."""
 
     @property
     def needed_values(self) -> list[str]:
@@ -145,7 +145,6 @@ class RandomFaults(_AnyStep, frozen=True, kw_only=True, tag=True):
 
 
 AnyStep: TypeAlias = Step | Wait | RandomFaults
-Expected: TypeAlias = Literal["holds", "violated"]
 Need: TypeAlias = Literal["udp", "tcp", "events", "memberlist"]
 """The members listen on this transport, reveal the user events that they receive, or speak memberlist's protocol."""
 
@@ -164,11 +163,11 @@ class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     check: str
     """The name of a built-in checker, or `FILE.py:FUNCTION` for one of your own."""
-    bounds: Mapping[str, object] = field(default_factory=dict)
-    on: Literal["simulator", "processes"] | None = None
-    """With `simulator` or `processes`, the checker judges only runs of that kind."""
-    verdict: Expected = "holds"
-    """With `violated`, the check must fail. The run then exits with 0, and is shown as `violated as expected`."""
+    parameters: Mapping[str, object] = field(default_factory=dict)
+    backend: Literal["simulator", "real"] | None = None
+    """With `simulator` or `real`, the checker judges only runs of that kind."""
+    must_fail: bool = False
+    """If true, the check must fail. The run then exits with 0, and is shown as `failed as expected`."""
     off: bool = False
     """If true, the checker does not judge the run. This switches off a standing promise."""
     lenient: bool = False
@@ -185,7 +184,7 @@ class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         return self.check.rpartition(":")[2]
 
 
-EXPECT_KEYS: Final = ("check", "on", "verdict", "off", "lenient")
+EXPECT_KEYS: Final = ("check", "backend", "must_fail", "off", "lenient")
 """The keys of an `[[expect]]` table that are not bounds."""
 
 
@@ -194,9 +193,9 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     name: str
     """The name in verdicts and reports."""
-    story: str = ""
+    description: str = ""
     """A description in a sentence or two."""
-    source: tuple[str, ...] = ()
+    references: tuple[str, ...] = ()
     """The incidents or reports behind the scenario."""
     needs: tuple[Need, ...] = ()
     """Skip the scenario unless the members listen for their peers on `udp` or `tcp`, reveal user `events`, or speak

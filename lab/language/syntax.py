@@ -1,6 +1,6 @@
 """Operations as text, such as `loss 10% 1>2 udp`, `partition 1,2 3-5` and `kill 3`.
 
-The command line, scenarios and the live page share this grammar. MEMBERS is a selector, and WAY names links: `a>b`
+The command line, scenarios and the live page share this grammar. MEMBERS is a selector, and LINKS names links: `a>b`
 for one direction, `a<>b` for both, or `a` for all links to and from that member. A trailing `udp` or `tcp` limits a
 fault to that protocol, and `port NAME` to one port of the members' program. Arguments in brackets are optional.
 """
@@ -26,8 +26,8 @@ Word = TypeVar("Word", bound=str)
 S = TypeVar("S", bound=op.StartOperation)
 PROTOCOLS: Final[tuple[Protocol, ...]] = ("udp", "tcp")
 MESSAGE_KINDS: Final = tuple(MessageKind)
-_LINKS: Final = "[WAY] [udp|tcp] [port NAME]"
-_NEEDED_LINKS: Final = "WAY [udp|tcp] [port NAME]"
+_LINKS: Final = "[LINKS] [udp|tcp] [port NAME]"
+_NEEDED_LINKS: Final = "LINKS [udp|tcp] [port NAME]"
 _ADD_WORDS: Final = ("clients", "region", "dc", "config", "tag", "alone")
 PATH_WORDS: Final = ("binary", "config")
 """A path follows these words. It is written as `escaped` returns it."""
@@ -75,7 +75,7 @@ class _Arguments:
         return bool(self.rest) and self.rest[0] not in (*PROTOCOLS, "port")
 
     def links(self) -> Links:
-        """Read `[WAY] [udp|tcp] [port NAME]`."""
+        """Read `[LINKS] [udp|tcp] [port NAME]`."""
         if not self.has_way:
             return Links(protocol=self.one_of(PROTOCOLS), port=self.port())
         source, *rest = _ARROW.split(self.word(), maxsplit=1)
@@ -104,8 +104,8 @@ def _parse_time(text: str) -> float:
 
 def parse_delay(text: str) -> op.Delay:
     """Parse `50ms`, `50ms±20ms` or `50ms+-20ms` into a delay on all links. Raises ConfigError."""
-    delay, _, variation = text.replace("+-", "±").partition("±")
-    return op.Delay(_parse_time(delay), _parse_time(variation or "0"))
+    delay, _, jitter = text.replace("+-", "±").partition("±")
+    return op.Delay(_parse_time(delay), _parse_time(jitter or "0"))
 
 
 def _read_delay(args: _Arguments) -> op.Delay:
@@ -141,7 +141,7 @@ def _read_slow(args: _Arguments) -> op.Slow:
 
 def _read_clock(args: _Arguments) -> op.SetClock:
     members = args.members()
-    if args.flag("right"):
+    if args.flag("reset"):
         return op.SetClock(members, Clock())
     if args.flag("drift"):
         return op.SetClock(members, Clock(drift=_parse_signed(args.word(), parse_share)))
@@ -273,7 +273,7 @@ VERBS: Final[dict[str, Verb]] = {
     ),
     "leave": Verb("MEMBERS", "Make members leave the pool and exit.", lambda args: op.Leave(args.members())),
     "partition": Verb(
-        "GROUPS",
+        "SIDES",
         "Split the pool into groups, such as `1,2 3-5`. Any remaining members form another group.",
         _read_partition,
     ),
@@ -293,7 +293,7 @@ VERBS: Final[dict[str, Verb]] = {
         _read_mtu,
     ),
     "drop": Verb(
-        f"{'|'.join(MESSAGE_KINDS)} [WAY]",
+        f"{'|'.join(MESSAGE_KINDS)} [LINKS]",
         "Remove one kind of gossip message from UDP packets. Push/pulls, which use TCP, are left alone.",
         _read_drop,
     ),
@@ -319,8 +319,8 @@ VERBS: Final[dict[str, Verb]] = {
         _read_slow,
     ),
     "clock": Verb(
-        "MEMBERS [OFFSET] [drift PERCENT]|right",
-        "Make clocks jump (`+5s`) or run at the wrong speed (`drift 1%`); `right` resets them.",
+        "MEMBERS [OFFSET] [drift PERCENT]|reset",
+        "Make clocks jump (`+5s`) or run at the wrong speed (`drift 1%`); `reset` resets them.",
         _read_clock,
     ),
     "flood": Verb(
@@ -399,8 +399,8 @@ def _arguments_of(operation: Operation) -> list[str]:
     match operation:
         case op.Loss() | op.Duplicate():
             return [format_share(operation.share), *_links(operation.links)]
-        case op.Delay(delay, variation):
-            spread = f"±{format_duration(variation)}" if variation else ""
+        case op.Delay(delay, jitter):
+            spread = f"±{format_duration(jitter)}" if jitter else ""
             return [format_duration(delay) + spread, *_links(operation.links)]
         case op.Reorder(share, delay):
             return [format_share(share), format_duration(delay), *_links(operation.links)]
@@ -488,7 +488,7 @@ def _way(links: Links) -> str:
 
 def _clock(clock: Clock) -> list[str]:
     if clock == Clock():
-        return ["right"]
+        return ["reset"]
     offset = _format_signed(clock.offset, format_duration) if clock.offset else ""
     drift = f"drift {_format_signed(clock.drift, format_share)}" if clock.drift else ""
     return [offset, drift]

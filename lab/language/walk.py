@@ -34,8 +34,8 @@ class Visit(NamedTuple):
     roster: Roster
 
     @property
-    def is_optional(self) -> bool:
-        return isinstance(self.step, Step) and self.step.optional
+    def skips_if_unsupported(self) -> bool:
+        return isinstance(self.step, Step) and self.step.skip_if_unsupported
 
     def next_roster(self) -> Roster:
         """The agents that exist afterwards. An invalid operation creates none."""

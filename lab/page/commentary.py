@@ -37,7 +37,7 @@ class _Note(Struct, frozen=True, tag_field="t"): ...
 class Agreement(_Note, frozen=True, tag="agreement"):
     """From now on, the members form this many pools, each of which has agreed. It is 0 if any has not.
 
-    So 1 means that the goal `agreed` is reached, and 2 that `groups 2` is.
+    So 1 means that the goal `agreed` is reached, and 2 that `pools 2` is.
     """
 
     at: float

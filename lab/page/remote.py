@@ -116,7 +116,7 @@ class RemotePool:
         observer = listed.observer
         if observer not in self._views:
             own = next((address_of(member) for member in listed.members if member["Name"] == observer), "")
-            self._records.add(Life(now, observer, LifeEvent.STARTED, address=own, coverage=REMOTE))
+            self._records.add(Life(now, observer, LifeEvent.STARTED, address=own, capabilities=REMOTE))
         before = self._views.get(observer, {})
         view = {member["Name"]: STATUSES.get(member["Status"], Status.NONE) for member in listed.members}
         self._views[observer] = view

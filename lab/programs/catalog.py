@@ -84,7 +84,7 @@ def _from_recipe(recipe: Recipe) -> ProgramFacts:
         own_commands=command_templates(recipe),
         statuses=recipe.members.statuses if recipe.members else {},
         known_findings=KNOWN_OF_SERF if recipe.speaks_serf else KNOWN_OF_ANY_RECIPE,
-        published_problems=list(recipe.problems.values()),
+        published_problems=list(recipe.issue_links.values()),
     )
 
 

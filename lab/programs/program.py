@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Literal, NamedTuple, Protocol, TypeAlias
 
 from moot.lab.cluster.status import ClusterAgent, HostNeeds
-from moot.lab.history.capabilities import Coverage
+from moot.lab.history.capabilities import Capabilities
 from moot.lab.history.records import Record
 from moot.lab.interpreter.backend import Startup
 from moot.lab.language.operations import Operation, Reply, Request
@@ -33,7 +33,7 @@ class Program(Protocol):
     """For each process, the supervisor calls `launch`, starts it, and then runs `observe` and `ready` together."""
 
     @property
-    def coverage(self) -> Coverage:
+    def capabilities(self) -> Capabilities:
         """The program's short name, and what `observe` reports."""
 
     @property

@@ -12,7 +12,7 @@ from xml.etree import ElementTree as Xml
 from moot.common.errors import ConfigError
 from moot.common.text import printable
 from moot.lab.checks.registry import CHECKERS
-from moot.lab.checks.results import INCONCLUSIVE, Conclusion, Result
+from moot.lab.checks.results import UNDECIDED, Result, RunOutcome
 from moot.lab.checks.verdicts import Outcome, Verdict, took
 from moot.lab.history.history import History
 from moot.lab.language.scenario import Expect
@@ -46,11 +46,11 @@ table {{ border-collapse: collapse }}
 """
 NOT_XML: Final = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 MARKS: Final = {
-    Conclusion.PASSED: "good",
-    Conclusion.VIOLATED_AS_EXPECTED: "bad",
-    Conclusion.FAILED: "bad",
-    Conclusion.INCONCLUSIVE: "open",
-    Conclusion.SKIPPED: "none",
+    RunOutcome.PASSED: "good",
+    RunOutcome.FAILED_AS_EXPECTED: "bad",
+    RunOutcome.FAILED: "bad",
+    RunOutcome.INCONCLUSIVE: "open",
+    RunOutcome.SKIPPED: "none",
 }
 """The CSS class that gives a conclusion its colour."""
 
@@ -60,7 +60,7 @@ def write_report(runs: Sequence[Result], directory: Path, test_command: str = ""
 
     The run of a test has no scenario file, so `test_command` repeats it.
     """
-    names = run_names((result.scenario.name, result.history.source, result.history.seed) for result in runs)
+    names = run_names((result.scenario.name, result.history.backend, result.history.seed) for result in runs)
     replays = [
         test_command or _replay(result, directory / f"{name}.toml") for result, name in zip(runs, names, strict=True)
     ]
@@ -99,8 +99,8 @@ def _lines(run: Reported) -> list[str]:
     _, *records = result.history.dump()
     headline = headline_of(result)
     shown = {
-        "mark": MARKS[headline.conclusion],
-        "summary": headline.conclusion.capitalize(),
+        "mark": MARKS[headline.outcome],
+        "summary": headline.outcome.capitalize(),
         "details": printable(headline.reason),
         "link": headline.link,
         "violation": run.violation._asdict() if run.violation else None,
@@ -121,7 +121,7 @@ def _write(path: Path, text: str) -> None:
 def _replay(result: Result, scenario: Path) -> str:
     """The command that repeats a run."""
     command = ["moot", "lab", "run", str(scenario), "--seed", str(result.history.seed)]
-    if result.history.source == "simulator":
+    if result.history.backend == "simulator":
         command.append("--sim")
     if result.history.speed != 1:
         command += ["--speed", f"{result.history.speed:g}"]
@@ -138,7 +138,7 @@ def _verdicts(result: Result, replay: str) -> str:
     return f"""<section id="verdicts" aria-labelledby="verdicts-title">
 <h1 id="verdicts-title">{_text(str(headline))}</h1>
 <ul>{"".join(_verdict(result, *pair) for pair in judged)}</ul>
-<div><p>{_text(result.scenario.story)}</p>{"".join(f"<p>{_text(note)}</p>" for note in notes)}
+<div><p>{_text(result.scenario.description)}</p>{"".join(f"<p>{_text(note)}</p>" for note in notes)}
 {_setup(result.history, replay)}</div>
 </section>"""
 
@@ -152,12 +152,12 @@ def _setup(history: History, replay: str) -> str:
 
 
 def _is_marked(result: Result, expect: Expect, verdict: Verdict) -> bool:
-    return result.is_failure(expect, verdict) or verdict.outcome in (Outcome.VIOLATED, *INCONCLUSIVE)
+    return result.is_failure(expect, verdict) or verdict.outcome in (Outcome.FAILED, *UNDECIDED)
 
 
 def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     words = _text(verdict.in_full)
-    note = " The scenario expects a violation." if expect.verdict == "violated" else ""
+    note = " The scenario expects a violation." if expect.must_fail else ""
     mark = ' class="wrong"' if _is_marked(result, expect, verdict) else ""
     evidence = [
         f'<li><a href="#t={piece.at:.6f}">{_clock(piece.at)}</a> {_with_code(piece.text)}</li>'
@@ -168,22 +168,22 @@ def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
         evidence.append(f"<li>and {more} more</li>")
     # the summary of a user's checker may begin with a name
     sentence = f"{words}." if expect.is_own else f"{words[:1].upper()}{words[1:]}."
-    conclusion = _conclusion(result, expect, verdict)
+    outcome = _outcome(result, expect, verdict)
     return (
-        f'<li title="{_text(verdict.description)}"><b{mark}>{_text(expect.name)}: {conclusion}</b> '
+        f'<li title="{_text(verdict.description)}"><b{mark}>{_text(expect.name)}: {outcome}</b> '
         f"<small>{_text(_bounds(expect))}</small><p>{sentence}{note}</p><ul>{''.join(evidence)}</ul></li>"
     )
 
 
-def _conclusion(result: Result, expect: Expect, verdict: Verdict) -> str:
+def _outcome(result: Result, expect: Expect, verdict: Verdict) -> str:
     """A checker's outcome in the words for a whole run."""
     if result.is_failure(expect, verdict):
-        return Conclusion.FAILED
-    if verdict.outcome in INCONCLUSIVE:
-        return Conclusion.INCONCLUSIVE
-    if verdict.outcome is Outcome.VIOLATED:
-        return Conclusion.VIOLATED_AS_EXPECTED
-    return Conclusion.PASSED if verdict.outcome is Outcome.HOLDS else verdict.outcome
+        return RunOutcome.FAILED
+    if verdict.outcome in UNDECIDED:
+        return RunOutcome.INCONCLUSIVE
+    if verdict.outcome is Outcome.FAILED:
+        return RunOutcome.FAILED_AS_EXPECTED
+    return RunOutcome.PASSED if verdict.outcome is Outcome.PASSED else verdict.outcome
 
 
 def _bounds(expect: Expect) -> str:
@@ -191,7 +191,7 @@ def _bounds(expect: Expect) -> str:
     durations = CHECKERS[expect.check]().durations() if expect.check in CHECKERS else {}
     return ", ".join(
         f"{name} {took(value) if name in durations and isinstance(value, int | float) else value}"
-        for name, value in expect.bounds.items()
+        for name, value in expect.parameters.items()
     )
 
 
@@ -208,11 +208,11 @@ def _table(runs: Sequence[Result], names: Sequence[str]) -> str:
         link = f'<a href="{name}.html">{_text(str(result))}</a>' if _has_page(result) else _text(str(result))
         headline = headline_of(result)
         reason = _text(
-            result.error if headline.conclusion is Conclusion.INCONCLUSIVE and result.error else headline.reason
+            result.error if headline.outcome is RunOutcome.INCONCLUSIVE and result.error else headline.reason
         )
         if headline.link:
             reason += f' <a href="{_text(headline.link)}">Similar symptom</a>'
-        rows.append(f'<tr><td>{link}<td class="{MARKS[headline.conclusion]}">{headline.conclusion}<td>{reason}')
+        rows.append(f'<tr><td>{link}<td class="{MARKS[headline.outcome]}">{headline.outcome}<td>{reason}')
     return TABLE.format(title=format_tally(runs), rows="\n".join(rows))
 
 
@@ -232,10 +232,10 @@ def _junit(runs: Sequence[Result], replays: Sequence[str]) -> bytes:
     """JUnit XML with a test suite per run and a test case per checker. An unknown outcome counts as an error."""
     root = Xml.Element("testsuites", name="moot")
     for result, replay in zip(runs, replays, strict=True):
-        title = f"{result.scenario.name} ({result.history.source}, {result.conditions})"
+        title = f"{result.scenario.name} ({result.history.backend}, {result.conditions})"
         suite = Xml.SubElement(root, "testsuite", name=_clean(title))
         for case in _cases(result, replay):
-            case.set("classname", _clean(f"moot.{result.history.source}.{result.scenario.name}".replace(" ", "-")))
+            case.set("classname", _clean(f"moot.{result.history.backend}.{result.scenario.name}".replace(" ", "-")))
             suite.append(case)
         _count(suite)
     _count(root)
@@ -254,22 +254,26 @@ def _cases(result: Result, replay: str) -> Iterator[Xml.Element]:
         yield _case(f"optional operation {number}", "skipped", operation, [])
     names: list[str] = []
     for expect, verdict in result.verdicts:
-        name = " ".join([expect.name, *(f"{key}={value}" for key, value in expect.bounds.items())])
+        name = " ".join([expect.name, *(f"{key}={value}" for key, value in expect.parameters.items())])
         names.append(name)
         if names.count(name) > 1:  # a scenario may repeat an expectation
             name += f" #{names.count(name)}"
-        if verdict.outcome is Outcome.NOT_APPLICABLE:
+        if verdict.outcome is Outcome.SKIPPED:
             yield _case(name, "skipped", f"not applicable: {verdict.summary}", [])
-        elif verdict.outcome in INCONCLUSIVE or result.is_failure(expect, verdict):
-            lines = [f"expected: {expect.verdict}", *_evidence(verdict), f"replay: {replay}"]
+        elif verdict.outcome in UNDECIDED or result.is_failure(expect, verdict):
+            lines = [
+                f"expected: {Outcome.FAILED if expect.must_fail else Outcome.PASSED}",
+                *_evidence(verdict),
+                f"replay: {replay}",
+            ]
             if problem := published_problem(result, expect, verdict):
                 lines.append(f"similar symptom: {problem.link}")
-            yield _case(name, "error" if verdict.outcome in INCONCLUSIVE else "failure", verdict.summary, lines)
-        elif verdict.outcome is Outcome.VIOLATED:  # as pytest reports an expected failure
-            yield _case(name, "skipped", f"violated as expected: {verdict.summary}", _evidence(verdict))
+            yield _case(name, "error" if verdict.outcome in UNDECIDED else "failure", verdict.summary, lines)
+        elif verdict.outcome is Outcome.FAILED:  # as pytest reports an expected failure
+            yield _case(name, "skipped", f"failed as expected: {verdict.summary}", _evidence(verdict))
         else:
             yield _case(name, "system-out", "", [verdict.in_full, *_evidence(verdict)])
-    if result.outcome is Outcome.NOT_APPLICABLE and not result.skip_reason:
+    if result.worst_check_outcome is Outcome.SKIPPED and not result.skip_reason:
         yield _case("run", "error", headline_of(result).reason, [replay])
 
 

@@ -80,8 +80,8 @@ def _link_fault(fault: op.Loss | op.Delay | op.Duplicate | op.Reorder | op.Cut |
     match fault:
         case op.Loss(share):
             return f"Drop {100 * share:g}% of the {packets}"
-        case op.Delay(delay, variation):
-            return f"Delay the {packets} by {delay:g} s" + (f", plus or minus {variation:g} s" if variation else "")
+        case op.Delay(delay, jitter):
+            return f"Delay the {packets} by {delay:g} s" + (f", plus or minus {jitter:g} s" if jitter else "")
         case op.Duplicate(share):
             return f"Duplicate {100 * share:g}% of the {packets}"
         case op.Reorder(share, delay):

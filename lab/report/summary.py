@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from moot import __version__
 from moot.common.errors import ConfigError
 from moot.common.text import count, printable
-from moot.lab.checks.results import Conclusion, Result
+from moot.lab.checks.results import Result, RunOutcome
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.builds import Build, build_labels
 from moot.lab.history.history import History
@@ -48,7 +48,7 @@ _OWN_HOSTS: Final = (
     "loopback address below. On a shared host, connections can leave from another address, such as 127.0.0.1, "
     "and so escape the network faults."
 )
-_VIOLATIONS: Final = (Conclusion.FAILED, Conclusion.VIOLATED_AS_EXPECTED)
+_VIOLATIONS: Final = (RunOutcome.FAILED, RunOutcome.FAILED_AS_EXPECTED)
 
 
 class Reported(NamedTuple):
@@ -85,14 +85,14 @@ def _observer_log(result: Result, violation: Violation | None) -> list[LogLine]:
 def setup_of(history: History) -> list[tuple[str, str]]:
     """Labelled facts, such as `("Program", "consul 1.7.3")` and `("Servers", "moot-1, moot-2")`."""
     starts = _first_starts(history)
-    programs = list(dict.fromkeys(start.coverage.program for start in starts))
+    programs = list(dict.fromkeys(start.capabilities.program for start in starts))
     groups: dict[str, list[str]] = {}
     for start in starts:
         role = "client" if start.is_client else start.role or "member"
-        program = f" ({start.coverage.program})" if len(programs) > 1 else ""
+        program = f" ({start.capabilities.program})" if len(programs) > 1 else ""
         groups.setdefault(f"{role.capitalize()}s{program}", []).append(start.agent)
     described = ", ".join(_programs(history))
-    if history.source == "simulator":
+    if history.backend == "simulator":
         described += ", simulated"
     if history.speed != 1:
         described += f", at {history.speed:g} times its speed; all times are on its clock"
@@ -105,7 +105,7 @@ def _versions_of_members(history: History) -> Iterator[tuple[str, str]]:
     by_program: dict[str, dict[str, list[Build]]] = {}
     for life in history.of(Life):
         if life.build is not None:
-            by_program.setdefault(life.coverage.program, {}).setdefault(life.agent, []).append(life.build)
+            by_program.setdefault(life.capabilities.program, {}).setdefault(life.agent, []).append(life.build)
     for program, by_agent in by_program.items():
         labels = build_labels(build for builds in by_agent.values() for build in builds)
         agents: dict[str, list[str]] = {}
@@ -127,25 +127,23 @@ class _Experiment(NamedTuple):
 
     scenario: str
     programs: tuple[str, ...]
-    source: str
+    backend: str
     speed: float
 
     @classmethod
     def of(cls, result: Result) -> "_Experiment":
         history = result.history
-        return cls(result.scenario.name, tuple(_programs(history)), history.source, history.speed)
+        return cls(result.scenario.name, tuple(_programs(history)), history.backend, history.speed)
 
 
 def summary(runs: Sequence[Reported]) -> str:
     """The text of `summary.md`: a bug report for each of the first symptoms, or why runs were inconclusive."""
-    repeats: dict[tuple[Conclusion, _Experiment, str], list[Reported]] = {}
-    has_violation = any(run.result.conclusion in _VIOLATIONS for run in runs)
-    for conclusion in _VIOLATIONS if has_violation else (Conclusion.INCONCLUSIVE,):
+    repeats: dict[tuple[RunOutcome, _Experiment, str], list[Reported]] = {}
+    has_violation = any(run.result.outcome in _VIOLATIONS for run in runs)
+    for outcome in _VIOLATIONS if has_violation else (RunOutcome.INCONCLUSIVE,):
         for run in runs:
-            if run.result.conclusion is conclusion:
-                repeats.setdefault((conclusion, _Experiment.of(run.result), _symptom_name(run.result)), []).append(
-                    run
-                )
+            if run.result.outcome is outcome:
+                repeats.setdefault((outcome, _Experiment.of(run.result), _symptom_name(run.result)), []).append(run)
     reports = []
     for (_, experiment, _), alike in list(repeats.items())[:REPORTS_MAX]:
         tried = [run.result for run in runs if _Experiment.of(run.result) == experiment]
@@ -169,11 +167,11 @@ def _symptom_name(result: Result) -> str:
 def _frequency(alike: Sequence[Reported], tried: Sequence[Result]) -> str:
     """A text such as `2 of 3 runs; 1 passed`."""
     shown = {id(run.result) for run in alike}
-    others = Counter(result.conclusion for result in tried if id(result) not in shown)
-    same = alike[0].result.conclusion
+    others = Counter(result.outcome for result in tried if id(result) not in shown)
+    same = alike[0].result.outcome
     rest = [
-        f"{number} {conclusion} in another way" if conclusion is same else f"{number} {conclusion}"
-        for conclusion, number in others.items()
+        f"{number} {outcome} in another way" if outcome is same else f"{number} {outcome}"
+        for outcome, number in others.items()
     ]
     return "; ".join([f"{len(alike)} of {count(len(tried), 'run')}", *rest])
 
@@ -213,7 +211,7 @@ class _BugReport:
 
     def _title(self) -> str:
         programs = ", ".join(_programs(self._history)) or self._run.result.scenario.name
-        if self._headline.conclusion is Conclusion.INCONCLUSIVE:
+        if self._headline.outcome is RunOutcome.INCONCLUSIVE:
             return f"{programs}: the run was inconclusive"
         if self._wrong_view is not None:
             return f"{programs}: {self._wrong_view.title}"
@@ -342,7 +340,7 @@ def _groups_of(scenario: Scenario) -> dict[str, Group]:
 
 def _programs(history: History) -> list[str]:
     """Texts such as `consul 1.7.3`."""
-    programs = dict.fromkeys(start.coverage.program for start in _first_starts(history))
+    programs = dict.fromkeys(start.capabilities.program for start in _first_starts(history))
     return [f"{program} {history.versions.get(program, '')}".strip() for program in programs]
 
 

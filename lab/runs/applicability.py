@@ -25,7 +25,10 @@ def skip_reasons(scenarios: Sequence[Scenario], program: str) -> list[str]:
     with Cluster.start(spec, "lab", Purpose.EXPERIMENT, numbered=True) as cluster:
         if kind_of_program(program).has_recipe and not load_recipe(program).speaks_memberlist:
             cluster.start_agents()
-            if cluster.wait(spec.formed, spec.start_timeout * load_recipe(program).pace, starting=True) is None:
+            if (
+                cluster.wait(spec.formed, spec.start_timeout * load_recipe(program).time_factor, starting=True)
+                is None
+            ):
                 obstacles = "; ".join(map(str, cluster.obstacles(spec.formed)))
                 raise ClusterError(f"{size} members did not find each other: {obstacles}")
         return [_skip_reason(for_program(scenario, program, built_in=True), cluster) for scenario in scenarios]

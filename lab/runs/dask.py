@@ -35,7 +35,7 @@ def run_on_workers(trials: Sequence[Trial], scheduler: str, options: RunOptions)
 
     Closing the generator ends the runs that are in progress, without results.
     """
-    names = run_names((scenario.name, "processes", seed) for scenario, seed in trials)
+    names = run_names((scenario.name, "real", seed) for scenario, seed in trials)
     with workers(1, scheduler) as executor:
         for returned in executor.map(partial(_run, options), trials, names):
             yield _received(returned, options.report)

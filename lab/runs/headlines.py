@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from moot.common.errors import ConfigError
-from moot.lab.checks.results import INCONCLUSIVE, Conclusion, Result
+from moot.lab.checks.results import UNDECIDED, Result, RunOutcome
 from moot.lab.checks.selection import ABOUT_STEPS
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.language.scenario import Expect
@@ -19,52 +19,52 @@ class Headline(NamedTuple):
     `evidence` is the observation that the reason describes, if there is one.
     """
 
-    conclusion: Conclusion
+    outcome: RunOutcome
     reason: str = ""
     link: str = ""
     evidence: Evidence | None = None
 
     def __str__(self) -> str:
-        return f"{self.conclusion}: {self.reason}" if self.reason else self.conclusion
+        return f"{self.outcome}: {self.reason}" if self.reason else self.outcome
 
 
 def headline_of(result: Result) -> Headline:
-    conclusion = result.conclusion
-    match conclusion:
-        case Conclusion.SKIPPED:
-            return Headline(conclusion, result.skip_reason)
-        case Conclusion.PASSED:
-            return Headline(conclusion, _kept(result))
-        case Conclusion.INCONCLUSIVE:
-            return Headline(conclusion, _doubt(result))
+    outcome = result.outcome
+    match outcome:
+        case RunOutcome.SKIPPED:
+            return Headline(outcome, result.skip_reason)
+        case RunOutcome.PASSED:
+            return Headline(outcome, _kept(result))
+        case RunOutcome.INCONCLUSIVE:
+            return Headline(outcome, _doubt(result))
     if result.crash:
-        return Headline(conclusion, str(result.crash))
+        return Headline(outcome, str(result.crash))
     decisive = [pair for pair in result.verdicts if result.is_failure(*pair)]
-    decisive = decisive or [pair for pair in result.verdicts if pair[1].outcome is Outcome.VIOLATED]
+    decisive = decisive or [pair for pair in result.verdicts if pair[1].outcome is Outcome.FAILED]
     # the link must belong to the violation that the headline describes
     for expect, verdict in decisive:
         if problem := published_problem(result, expect, verdict):
-            return _violation(conclusion, expect, verdict, problem.symptom)._replace(link=problem.link)
+            return _violation(outcome, expect, verdict, problem.symptom)._replace(link=problem.link)
     # a missed goal is usually the effect of another violation
-    return _violation(conclusion, *min(decisive, key=lambda pair: pair[0].check == "reached"))
+    return _violation(outcome, *min(decisive, key=lambda pair: pair[0].check == "goals-reached"))
 
 
-def tally(results: Iterable[Result]) -> dict[Conclusion, int]:
+def tally(results: Iterable[Result]) -> dict[RunOutcome, int]:
     """The number of runs with each conclusion. Passed, failed and skipped runs are always included."""
-    counts = Counter(result.conclusion for result in results)
-    usual = (Conclusion.PASSED, Conclusion.FAILED, Conclusion.SKIPPED)
-    return {conclusion: counts[conclusion] for conclusion in Conclusion if counts[conclusion] or conclusion in usual}
+    counts = Counter(result.outcome for result in results)
+    usual = (RunOutcome.PASSED, RunOutcome.FAILED, RunOutcome.SKIPPED)
+    return {outcome: counts[outcome] for outcome in RunOutcome if counts[outcome] or outcome in usual}
 
 
 def format_tally(results: Iterable[Result]) -> str:
     """A line such as `20 passed, 1 failed, 13 skipped`."""
-    return ", ".join(f"{count} {conclusion}" for conclusion, count in tally(results).items())
+    return ", ".join(f"{count} {outcome}" for outcome, count in tally(results).items())
 
 
 def published_problem(result: Result, expect: Expect, verdict: Verdict) -> PublishedProblem | None:
     """The published problem that explains a verdict, if any."""
     program, *others = result.scenario.cluster.programs
-    if others or verdict.outcome is not Outcome.VIOLATED:  # in a mixed pool, any program may be at fault
+    if others or verdict.outcome is not Outcome.FAILED:  # in a mixed pool, any program may be at fault
         return None
     symptoms = {piece.symptom.name for piece in verdict.evidence if piece.symptom}
     try:
@@ -78,23 +78,23 @@ def published_problem(result: Result, expect: Expect, verdict: Verdict) -> Publi
     return None
 
 
-def _violation(conclusion: Conclusion, expect: Expect, verdict: Verdict, symptom: str = "") -> Headline:
+def _violation(outcome: RunOutcome, expect: Expect, verdict: Verdict, symptom: str = "") -> Headline:
     """The words of the earliest evidence that has a symptom, preferably the one with this name."""
-    if verdict.outcome is Outcome.HOLDS:
-        return Headline(conclusion, f"{expect.name} holds, but the scenario expects a violation")
+    if verdict.outcome is Outcome.PASSED:
+        return Headline(outcome, f"{expect.name} holds, but the scenario expects a violation")
     if expect.is_own or not verdict.evidence:
-        return Headline(conclusion, f"{verdict.summary} ({expect.name})", evidence=next(iter(verdict.evidence), None))
+        return Headline(outcome, f"{verdict.summary} ({expect.name})", evidence=next(iter(verdict.evidence), None))
     with_symptom = [piece for piece in verdict.evidence if piece.symptom]
     named = [piece for piece in with_symptom if piece.symptom and piece.symptom.name == symptom]
     evidence = (named or with_symptom or verdict.evidence)[0]
-    return Headline(conclusion, f"{evidence.text} ({expect.name})", evidence=evidence)
+    return Headline(outcome, f"{evidence.text} ({expect.name})", evidence=evidence)
 
 
 def _doubt(result: Result) -> str:
     if result.error:
         return result.error.splitlines()[0]
     for expect, verdict in result.verdicts:
-        if verdict.outcome in INCONCLUSIVE:
+        if verdict.outcome in UNDECIDED:
             return f"{verdict.summary} ({expect.name})"
     if result.unchecked_end:
         return result.unchecked_end

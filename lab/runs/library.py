@@ -93,8 +93,8 @@ def template(file: Path) -> str:
 def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario:
     """A copy in which all members run `program`, which is a name or the absolute path of a recipe.
 
-    Built-in scenarios are timed for moot, so the recipe's `pace` stretches them, and they know no roles, so its
-    `scenario_servers` assigns those. They also lose the expectations that it switches off. Raises ConfigError.
+    Built-in scenarios are timed for moot, so the recipe's `time_factor` stretches them, and they know no roles, so
+    its `scenario_servers` assigns those. They also lose the expectations that it switches off. Raises ConfigError.
     """
     first, *others = scenario.cluster.groups
     if others:
@@ -113,7 +113,7 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
         changed = replace(changed, cluster=changed.cluster.with_servers(recipe.scenario_servers))
     if not joins_peers(recipe) and len(changed.cluster.pools) == 1:
         changed = replace(changed, steps=tuple(map(_without_incidental_via, changed.steps)))
-    return _stretched(changed, recipe.pace) if recipe.pace != 1.0 else changed
+    return _stretched(changed, recipe.time_factor) if recipe.time_factor != 1.0 else changed
 
 
 def with_binary(scenario: Scenario, binary: str) -> Scenario:
@@ -178,14 +178,14 @@ def _values_in(scenario: Scenario) -> Iterator[tuple[str, str]]:
             yield expect.check, checker.name
 
 
-def _stretched(scenario: Scenario, pace: float) -> Scenario:
-    """A copy in which the steps' times, the time limits and the expectations' durations are `pace` times longer.
+def _stretched(scenario: Scenario, time_factor: float) -> Scenario:
+    """A copy in which the times of the steps, the timeouts and the checks are multiplied by `time_factor`.
 
     Durations inside operations, such as that of `delay 40ms`, stay as they are.
     """
 
     def stretch(seconds: float) -> float:
-        return round(seconds * pace, TIME_DIGITS)
+        return round(seconds * time_factor, TIME_DIGITS)
 
     def stretch_step(step: AnyStep) -> AnyStep:
         step = step.with_delay(stretch(step.delay))
@@ -197,8 +197,8 @@ def _stretched(scenario: Scenario, pace: float) -> Scenario:
 
     def stretch_expect(expect: Expect) -> Expect:
         durations = {} if expect.is_own else checker_for(expect).durations()
-        stated = {key: stretch(seconds) for key, seconds in durations.items() if key in expect.bounds}
-        return replace(expect, bounds={**expect.bounds, **stated})
+        stated = {key: stretch(seconds) for key, seconds in durations.items() if key in expect.parameters}
+        return replace(expect, parameters={**expect.parameters, **stated})
 
     return replace(
         scenario,
@@ -231,10 +231,10 @@ def file_name(text: str) -> str:
 
 
 def run_names(runs: Iterable[tuple[str, str, int]]) -> list[str]:
-    """A unique file name for each run, from its scenario, driver and seed."""
+    """A unique file name for each run, from its scenario, backend and seed."""
     taken: list[str] = []
-    for scenario, driver, seed in runs:
-        name = file_name(f"{file_name(scenario)}-{driver}-{seed}")
+    for scenario, backend, seed in runs:
+        name = file_name(f"{file_name(scenario)}-{backend}-{seed}")
         repeats = sum(other == name or other.startswith(f"{name}-again-") for other in taken)
         taken.append(f"{name}-again-{repeats}" if repeats else name)
     return taken

@@ -98,17 +98,19 @@ class Player:
         text = format_operation(without_key(operation))
         try:
             if undo_at is not None:
-                _, injection = session.inject(operation, undo_at=undo_at, lenient=step.lenient, background=background)
+                _, injection = session.inject(
+                    operation, undo_at=undo_at, allow_failure=step.allow_failure, background=background
+                )
                 return injection
             if background:
-                session.begin(operation, lenient=step.lenient)
+                session.begin(operation, allow_failure=step.allow_failure)
             else:
-                session.do(operation, lenient=step.lenient)
+                session.do(operation, allow_failure=step.allow_failure)
         except Refused as error:
             session.report(f"{text}: {error}")
-            if step.optional and isinstance(error, Unsupported):
+            if step.skip_if_unsupported and isinstance(error, Unsupported):
                 self.omitted.append(f"{text}: {error}")
-            elif not step.lenient:
+            elif not step.allow_failure:
                 session.record_refusal(operation, str(error))
         except Aborted:
             raise

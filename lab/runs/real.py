@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from moot.common.errors import ConfigError, MootError
 from moot.lab.checks.judge import judge
-from moot.lab.checks.results import Conclusion, Result, Trial, not_started
+from moot.lab.checks.results import Result, RunOutcome, Trial, not_started
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.clock import SPEED_MAX
 from moot.lab.cluster.discovery import Purpose
@@ -112,8 +112,8 @@ def _versions(history: History) -> dict[str, str]:
     """The known versions of the programs that have run, by their short names."""
     starts = [life for life in history.of(Life) if life.what is LifeEvent.STARTED]
     versions = {}
-    for program in dict.fromkeys(start.coverage.program for start in starts):
-        builds = [start.build for start in starts if start.coverage.program == program and start.build]
+    for program in dict.fromkeys(start.capabilities.program for start in starts):
+        builds = [start.build for start in starts if start.capabilities.program == program and start.build]
         versions[program] = " and ".join(build_labels(builds).values())
         if kind_of_program(program).is_native:
             versions[program] = look_up(program).describe_executable(None).version
@@ -194,7 +194,7 @@ def run_trial_on_agents(
     """Run one trial, whose files in the report have this name. Setting `stop` aborts it."""
     scenario, seed = trial
     report = options.report
-    history = History(scenario.cluster.names, scenario.name, seed, "processes", speed=options.speed)
+    history = History(scenario.cluster.names, scenario.name, seed, "real", speed=options.speed)
     logs = report / "logs" / name if report else None
     try:
         pcap = _capture_path(report, name) if report and options.capture else None
@@ -207,7 +207,7 @@ def run_trial_on_agents(
             for warning in known:
                 progress(f"warning: {warning}")
             result = _play(scenario, seed, session, options.speed)
-            cluster.keeps_run = options.keeps_failed and result.conclusion is Conclusion.FAILED
+            cluster.keeps_run = options.keeps_failed and result.outcome is RunOutcome.FAILED
             if logs is not None:
                 result = replace(result, logs=_copy_logs(cluster, logs))
             with suppress(ClusterError):  # the cluster has died
@@ -239,11 +239,11 @@ def run_on_agents(
 
     def run(trial: Trial, name: str) -> Result:
         if stop.is_set():
-            return not_started(trial, "processes")
+            return not_started(trial, "real")
         prefix = f"{trial.scenario.name} (seed {trial.seed}): " if len(trials) > 1 else ""
         return run_trial_on_agents(trial, name, options or RunOptions(), lambda line: progress(prefix + line), stop)
 
-    names = run_names((scenario.name, "processes", seed) for scenario, seed in trials)
+    names = run_names((scenario.name, "real", seed) for scenario, seed in trials)
     with ThreadPoolExecutor(jobs) as threads:
         pending: deque[Future[Result]] = deque()
         try:

@@ -38,22 +38,22 @@ def scenario_of(status: ClusterStatus, commands: Sequence[Command]) -> Scenario:
     steps = []
     if absent := tuple(name for name in status.not_started if name in members):
         steps.append(Step(do=(Kill(absent),), at=0.0))
-    story = "Recorded from a cluster."
+    description = "Recorded from a cluster."
     for command in done:
         if operation := _within(members, command.operation):
             steps.append(Step(do=(operation,), at=round(command.began - done[0].began, 1)))
         if operation != command.operation:
-            story += f" Omitted{' in part' if operation else ''}: {format_operation(command.operation)}."
+            description += f" Omitted{' in part' if operation else ''}: {format_operation(command.operation)}."
     if status.faults:
         steps.append(Step(do=(Clear(),), after=SETTLE))
-        story += " Added: clear, because faults were still active."
+        description += " Added: clear, because faults were still active."
     has_survivors = not all(agent.has_ended for agent in status.members)
     scenario = Scenario(
         name=status.name,
-        story=story,
+        description=description,
         cluster=replace(status.spec, clients=0) if status.spec.moot_clients else status.spec,
         steps=(*steps, Wait(until=status.settled)) if has_survivors else tuple(steps),
-        expects=(Expect(check="commands"),),
+        expects=(Expect(check="operations-succeed"),),
         settle=SETTLE,
     )
     return without_unused_settings(scenario)

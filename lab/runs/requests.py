@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from moot.common.text import count
-from moot.lab.checks.results import Conclusion, Result
-from moot.lab.checks.verdicts import unknown
+from moot.lab.checks.results import Result, RunOutcome
+from moot.lab.checks.verdicts import inconclusive
 from moot.lab.history.history import History
 from moot.lab.history.records import Command
 from moot.lab.language import operations as op
@@ -37,7 +37,7 @@ class FailedRequest(NamedTuple):
 def sent_requests(history: History) -> Iterator[Command]:
     """The requests that have succeeded, and the excused failures that the lab has not caused itself.
 
-    The checker `commands` judges the other failures, which include all refusals that a history has.
+    The checker `operations-succeed` judges the other failures, which include all refusals that a history has.
     """
     for command in history.of(Command):
         request = command.operation
@@ -88,21 +88,21 @@ def _kind_of(request: op.Operation) -> str:
             return request.verb
 
 
-def is_all_lenient(scenario: Scenario) -> bool:
+def allows_all_failures(scenario: Scenario) -> bool:
     """True for generated cases. In other scenarios, a lenient step marks a request that the program may refuse."""
-    return all(isinstance(step, Step) and step.lenient for step in scenario.steps)
+    return all(isinstance(step, Step) and step.allow_failure for step in scenario.steps)
 
 
 def unproven_passes(results: Iterable[Result]) -> dict[str, str]:
     """The all-lenient scenarios that have passed although a request never succeeded, by name, each with a reason."""
     repeats: dict[str, list[Result]] = defaultdict(list)
     for result in results:
-        if is_all_lenient(result.scenario):
+        if allows_all_failures(result.scenario):
             repeats[result.scenario.name].append(result)
     reasons = {}
     for name, runs in repeats.items():
         failed = never_succeeded(request for run in runs for request in sent_requests(run.history))
-        if failed and all(run.conclusion is Conclusion.PASSED for run in runs):
+        if failed and all(run.outcome is RunOutcome.PASSED for run in runs):
             kinds = " and ".join(f"`{request.kind}`" for request in failed)
             reasons[name] = f"{name} may have passed only because {kinds} never succeeded"
     return reasons
@@ -111,5 +111,7 @@ def unproven_passes(results: Iterable[Result]) -> dict[str, str]:
 def with_doubts(result: Result, unproven: Mapping[str, str]) -> Result:
     """Make a run inconclusive if its scenario is among the `unproven_passes`."""
     if reason := unproven.get(result.scenario.name):
-        return replace(result, verdicts=(*result.verdicts, (Expect(check="commands"), unknown(reason))))
+        return replace(
+            result, verdicts=(*result.verdicts, (Expect(check="operations-succeed"), inconclusive(reason)))
+        )
     return result

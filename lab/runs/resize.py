@@ -34,7 +34,7 @@ def resized(scenario: Scenario, size: int) -> tuple[Scenario, list[str]]:
             for selector in selectors_of(part):
                 _check_selector(old.with_agent_names(selector), old, new, cluster.names, target.cluster.names)
             # the members of a selector by value are known only during the run
-            if isinstance(part, Partition) and not value_names(part.groups):
+            if isinstance(part, Partition) and not value_names(part.sides):
                 part = _partition(part, old, new)
                 notes.append(f"step {visit.number}: {_describe(part, new)}")
         except ConfigError as error:
@@ -106,7 +106,7 @@ def _selected(selector: Selector, names: Sequence[str]) -> Selector:
 
 def _sides(partition: Partition, roster: Roster) -> list[Selector]:
     """The members on each side. The last side has those that the partition does not name, if there are any."""
-    sides = [select(roster.with_agent_names(group), roster.members) for group in partition.groups]
+    sides = [select(roster.with_agent_names(group), roster.members) for group in partition.sides]
     named = {name for side in sides for name in side}
     unnamed = tuple(name for name in roster.members if name not in named)
     return [*sides, unnamed] if unnamed else sides

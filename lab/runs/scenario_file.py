@@ -83,7 +83,7 @@ def _read_scenario(file: TomlValue, folder: Path, *, import_checkers: bool) -> S
         )
     scenario = file.struct(
         Scenario,
-        source=read_strings,
+        references=read_strings,
         cluster=lambda table: read_cluster(table, folder),
         step=each(lambda step: _read_step(step, folder)),
         expect=each(lambda expect: _read_expect(expect, folder)),
@@ -102,7 +102,7 @@ def _import_checkers(expects: Sequence[Expect]) -> None:
             with errors_at(("expect", index, "check")):
                 checker = load_checker(expect.check)
             with errors_at(("expect", index)):
-                checker.arguments(expect.bounds)
+                checker.arguments(expect.parameters)
 
 
 def _read_step(step: TomlValue, folder: Path) -> AnyStep:
@@ -130,11 +130,11 @@ def _read_expect(expect: TomlValue, folder: Path) -> Expect:
     check = table["check"].parse(lambda text: _locate_checker(text, folder))
     given = TomlValue({key: value.raw for key, value in table.items() if key not in EXPECT_KEYS}, expect.place)
     if check in CHECKERS:
-        bounds = given.typed_table(CHECKERS[check].bound_types())
+        parameters = given.typed_table(CHECKERS[check].parameter_types())
     else:
-        bounds = {key: value.convert(_Scalar | list[_Scalar]) for key, value in given.table().items()}
+        parameters = {key: value.convert(_Scalar | list[_Scalar]) for key, value in given.table().items()}
     plain = {key: value.raw for key, value in table.items() if key in EXPECT_KEYS}
-    return msgspec.structs.replace(TomlValue(plain, expect.place).struct(Expect), check=check, bounds=bounds)
+    return msgspec.structs.replace(TomlValue(plain, expect.place).struct(Expect), check=check, parameters=parameters)
 
 
 def _locate_checker(text: str, folder: Path) -> str:
@@ -205,5 +205,5 @@ def _step_table(step: AnyStep) -> dict[str, object]:
 
 def _expect_text(expect: Expect) -> str:
     table = table_of(expect)
-    table.pop("bounds", None)
-    return tomli_w.dumps({**table, **expect.bounds})
+    table.pop("parameters", None)
+    return tomli_w.dumps({**table, **expect.parameters})

@@ -95,7 +95,7 @@ CLEANUP_SHARE: Final = 0.6
 REPAIR_INTERVAL: Final = 30.0
 """The time between push/pulls, and between attempts to reconnect."""
 IDLE_WAIT: Final = (13, 35)
-"""Before the first operation, the gossip about the start dies down, and `quiet` measures the idle rate."""
+"""Before the first operation, the gossip about the start dies down, and `traffic-settles` measures the idle rate."""
 NO_WAIT: Final = (0, 0)
 GOSSIP_WAIT: Final = (1, 3)
 DETECTION_WAIT: Final = (8, 30)
@@ -130,7 +130,7 @@ class Target(Struct, frozen=True):
 
     program: str = "moot"
     kinds: tuple[str, ...] = SEARCHED_KINDS
-    pace: float = 1.0
+    time_factor: float = 1.0
     sizes: Sequence[int] = (3, 4, 5)
     has_members: bool = True
     has_leader: bool = False
@@ -161,7 +161,9 @@ def examine(program: str, binary: str | None = None) -> Target:
     if kind_of_program(program).has_recipe:
         recipe = load_recipe(program)
         has_members = recipe.members is not None
-        target = replace(target, pace=recipe.pace, has_members=has_members, has_leader=LEADER in recipe.values)
+        target = replace(
+            target, time_factor=recipe.time_factor, has_members=has_members, has_leader=LEADER in recipe.values
+        )
         target = replace(target, recipe_checks=tuple(expects_of(recipe)))
         if has_fixed_peers(recipe):  # the others may keep sending to the old address
             target = replace(target, kinds=tuple(kind for kind in target.kinds if kind != "move"))
@@ -202,18 +204,18 @@ def generate(target: Target, seed: int) -> Scenario:
     cleanup = list(operator.perform(operator.returns() if is_about_leader else operator.cleanup()))
     steps = (
         *_failover(rng, target),
-        *_timed(rng, incident, IDLE_WAIT, tempo, target.pace),
-        *_timed(rng, cleanup, CLEANUP_WAIT, tempo, target.pace),
+        *_timed(rng, incident, IDLE_WAIT, tempo, target.time_factor),
+        *_timed(rng, cleanup, CLEANUP_WAIT, tempo, target.time_factor),
     )
     scenario = Scenario(
         name=f"case-{seed}",
-        settle=(REPAIR_INTERVAL + 5) * target.pace,
-        start_within=120.0 * max(1.0, target.pace),
+        settle=(REPAIR_INTERVAL + 5) * target.time_factor,
+        start_within=120.0 * max(1.0, target.time_factor),
         cluster=cluster,
         steps=steps,
         expects=tuple(_expectations(target, [*incident, *cleanup], operator.predicted)),
     )
-    scenario = replace(scenario, timeout=round(scenario.least_seconds + 1200.0 * max(1.0, target.pace)))
+    scenario = replace(scenario, timeout=round(scenario.least_seconds + 1200.0 * max(1.0, target.time_factor)))
     return renumber(scenario, {number: number for number in range(1, size + 1)})  # numbers are easier to read
 
 
@@ -295,19 +297,21 @@ class _Operator:
 def _failover(rng: Random, target: Target) -> Iterator[Step]:
     """Isolate the leader for a while. This comes first, because an outlook cannot tell which member that is."""
     if target.has_leader and "partition" in target.kinds and rng.random() < FAILOVER_SHARE:
-        yield _step(rng, ISOLATE_LEADER, IDLE_WAIT, target.pace)
-        yield _step(rng, op.Heal(), FAILOVER_WAIT, target.pace)
+        yield _step(rng, ISOLATE_LEADER, IDLE_WAIT, target.time_factor)
+        yield _step(rng, op.Heal(), FAILOVER_WAIT, target.time_factor)
 
 
-def _step(rng: Random, operation: Operation, wait: Wait, pace: float) -> Step:
+def _step(rng: Random, operation: Operation, wait: Wait, time_factor: float) -> Step:
     """A step is lenient, because a program may refuse a request, and a process may have exited by itself."""
-    return Step(do=(operation,), after=round(rng.randint(*wait) * pace, 3), lenient=True)
+    return Step(do=(operation,), after=round(rng.randint(*wait) * time_factor, 3), allow_failure=True)
 
 
-def _timed(rng: Random, operations: Sequence[Operation], wait: Wait, tempo: Tempo, pace: float) -> Iterator[Step]:
+def _timed(
+    rng: Random, operations: Sequence[Operation], wait: Wait, tempo: Tempo, time_factor: float
+) -> Iterator[Step]:
     """`wait` comes before the first operation."""
     for operation in operations:
-        yield _step(rng, operation, wait, pace)
+        yield _step(rng, operation, wait, time_factor)
         (wait,) = rng.choices(list(tempo.waits), list(tempo.waits.values()))
         if isinstance(operation, op.StartOperation):
             wait = max(wait, GOSSIP_WAIT)  # the new process must join first
@@ -318,16 +322,18 @@ def _timed(rng: Random, operations: Sequence[Operation], wait: Wait, tempo: Temp
 def _expectations(target: Target, operations: Sequence[Operation], end: PredictedState) -> Iterator[Expect]:
     absent = [member for member in end.members if end.absence(member)]
     if target.has_members:
-        yield Expect(check="never-falls", lenient=True)
+        yield Expect(check="monotonic-incarnations", lenient=True)
         if any(isinstance(operation, op.Leave | op.ForceLeave) for operation in operations):
             yield Expect(check="left-stays-left", lenient=True)
         if any(isinstance(operation, op.Prune) for operation in operations):
-            yield Expect(check="zombie", lenient=True)
+            yield Expect(check="prune-removes-dead", lenient=True)
     # A consensus protocol can lose its quorum for good if members stay down, or lose their files or addresses.
     # It may also drop a voter that is out of touch, so the lab cannot count a majority until all are back.
     if target.has_leader and not absent and not any(map(_replaces_member, operations)):
         # servers may have to find each other again before they can elect a leader
-        one_leader = Expect(check="same-value", bounds={"within": REPAIR_TIME * target.pace, "calm-only": True})
+        one_leader = Expect(
+            check="same-value", parameters={"within": REPAIR_TIME * target.time_factor, "calm_only": True}
+        )
         if not any(is_same_check(one_leader, own) for own in target.recipe_checks):
             yield one_leader
 

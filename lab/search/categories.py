@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from moot.lab.checks.context import CheckContext
-from moot.lab.checks.results import Conclusion, Result
+from moot.lab.checks.results import Result, RunOutcome
 from moot.lab.checks.verdicts import Outcome
 
 
@@ -14,7 +14,7 @@ class Category(enum.StrEnum):
     """The run met all expectations of its scenario."""
     FAILED = "failed"
     INCONCLUSIVE = "inconclusive"
-    """A verdict is `unknown`, or the scenario expects nothing that applies."""
+    """A verdict is `inconclusive`, or the scenario expects nothing that applies."""
     INVALID = "invalid"
     """The run did not finish, a checker raised an exception, or an overloaded lab made the run inconclusive."""
 
@@ -22,7 +22,7 @@ class Category(enum.StrEnum):
 def category_of(result: Result) -> Category:
     if result.as_expected:
         return Category.PASSED
-    if result.conclusion is Conclusion.FAILED:
+    if result.outcome is RunOutcome.FAILED:
         return Category.FAILED
     has_error = any(verdict.outcome is Outcome.ERROR for _, verdict in result.verdicts)
     return Category.INVALID if result.error or has_error or was_overloaded(result) else Category.INCONCLUSIVE
@@ -30,7 +30,7 @@ def category_of(result: Result) -> Category:
 
 def was_overloaded(result: Result) -> bool:
     """Whether the lab stalled or dropped packets in a run on real agents."""
-    return result.history.source == "processes" and bool(CheckContext(result.history).serious_overloads)
+    return result.history.backend == "real" and bool(CheckContext(result.history).serious_overloads)
 
 
 def count_categories(categories: Iterable[Category]) -> dict[Category, int]:
@@ -46,5 +46,7 @@ def format_categories(categories: Iterable[Category]) -> str:
 
 def is_spoiled(result: Result) -> bool:
     """Whether an overload has left a checker without a verdict, even if another one has failed the run."""
-    is_undecided = bool(result.error) or any(verdict.outcome is Outcome.UNKNOWN for _, verdict in result.verdicts)
+    is_undecided = bool(result.error) or any(
+        verdict.outcome is Outcome.INCONCLUSIVE for _, verdict in result.verdicts
+    )
     return is_undecided and was_overloaded(result)

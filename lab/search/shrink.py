@@ -74,7 +74,7 @@ def _tidied(scenario: Scenario) -> Scenario | None:
     predicted = PredictedState(scenario.cluster.names)
     kept = []
     for index, step in enumerate(scenario.steps):
-        if not (isinstance(step, Step) and step.lenient and step.lasts is None and len(step.do) == 1):
+        if not (isinstance(step, Step) and step.allow_failure and step.lasts is None and len(step.do) == 1):
             return None
         operation = _resolved(scenario, step.do[0])
         if predicted.allows(operation):

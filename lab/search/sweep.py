@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from moot.common.decoding import convert
 from moot.common.errors import ConfigError
 from moot.gossip.faults.model import LinkFault
-from moot.lab.checks.results import INCONCLUSIVE, Result, Trial
+from moot.lab.checks.results import UNDECIDED, Result, Trial
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.history.history import History
 from moot.lab.history.records import SAMPLE_INTERVAL, Sample, Waited
@@ -62,12 +62,12 @@ class Setup(Struct, frozen=True):
 class Measurement(Struct, frozen=True):
     """A run's summary, which is cheaper to send between processes than its history.
 
-    `figures` are measurements such as `detection.last`. `problems` say why the run did not pass.
+    `metrics` are measurements such as `detection.last`. `problems` say why the run did not pass.
     """
 
     category: Category
     is_unfinished: bool
-    figures: dict[str, float]
+    metrics: dict[str, float]
     problems: tuple[str, ...]
     digest: str
 
@@ -90,11 +90,11 @@ class Row(Struct):
         """How many runs had each problem."""
         return Counter(problem for run in self.runs for problem in run.problems)
 
-    def figures(self) -> dict[str, dict[str, float | None]]:
+    def metrics(self) -> dict[str, dict[str, float | None]]:
         """The minimum, median and maximum of each measurement. Infinite values become None."""
         summaries = {}
-        for name in dict.fromkeys(name for run in self.runs for name in run.figures):
-            values = [run.figures[name] for run in self.runs if name in run.figures]
+        for name in dict.fromkeys(name for run in self.runs for name in run.metrics):
+            values = [run.metrics[name] for run in self.runs if name in run.metrics]
             summary = {"min": min(values), "median": median(values), "max": max(values)}
             summaries[name] = {key: value if value < inf else None for key, value in summary.items()}
         return summaries
@@ -183,16 +183,16 @@ def measure(setup: Setup, timeout: float | None, seed: int) -> Measurement:
     """Simulate a setup with a seed, in at most `timeout` seconds of CPU time. The default grows with the size."""
     cpu_limit = timeout or TIMEOUT + TIMEOUT_EACH * setup.scenario.cluster.size
     result = run_trial(Trial(setup.scenario, seed), setup.baseline, cpu_limit)
-    figures = {
+    metrics = {
         f"{expect.name}.{name}": value
         for expect, verdict in result.verdicts
-        if verdict.outcome not in INCONCLUSIVE  # a crash that was not judged must not look like a fast detection
-        for name, value in verdict.figures.items()
+        if verdict.outcome not in UNDECIDED  # a crash that was not judged must not look like a fast detection
+        for name, value in verdict.metrics.items()
     }
     problems = tuple(dict.fromkeys(_problems(result)))
     is_unfinished = bool(result.error) and not result.crash
     return Measurement(
-        category_of(result), is_unfinished, figures | _traffic(result.history), problems, result.digest
+        category_of(result), is_unfinished, metrics | _traffic(result.history), problems, result.digest
     )
 
 
@@ -202,12 +202,12 @@ def _problems(result: Result) -> Iterator[str]:
     elif not result.verdicts:
         yield "nothing was judged"
     for expect, verdict in result.verdicts:
-        if verdict.outcome in INCONCLUSIVE:
+        if verdict.outcome in UNDECIDED:
             yield f"{expect.name} {verdict.outcome} ({verdict.summary})"
         elif result.is_failure(expect, verdict):
             yield f"{expect.name} {verdict.outcome}"
-        elif verdict.outcome is Outcome.VIOLATED:
-            yield f"{expect.name} violated as expected"
+        elif verdict.outcome is Outcome.FAILED:
+            yield f"{expect.name} failed as expected"
 
 
 def _traffic(history: History) -> dict[str, float]:

@@ -72,8 +72,8 @@ def names_members_in_text(scenario: Scenario) -> bool:
 
     Only the program knows whether the 2 in `call failover 2`, `leader=node2` or `equals = "2"` is a member.
     """
-    bounds = [bound for expect in scenario.expects for bound in expect.bounds.values()]
-    texts = [item for bound in bounds for item in (bound if isinstance(bound, list) else [bound])]
+    parameters = [value for expect in scenario.expects for value in expect.parameters.values()]
+    texts = [item for value in parameters for item in (value if isinstance(value, list) else [value])]
     for _, _, part, roster in walk(scenario):
         items = [item.removeprefix("!") for selector in selectors_of(part) for item in selector]
         texts += [item for item in items if not _agents_named(item, roster)]

@@ -34,12 +34,12 @@ class Injections:
     def __init__(self) -> None:
         self._open: list[Injection] = []
 
-    def add(self, operation: Operation, before: Sequence[Change], *, lenient: bool) -> Injection:
+    def add(self, operation: Operation, before: Sequence[Change], *, allow_failure: bool) -> Injection:
         """Note an operation that will be undone. `before` are the cluster's changes before it ran."""
         changes = _by_place(changes_of(operation))
         # A member that was killed while it was leaving had not gone yet, so a kill covers nothing.
         covered = [change for change in before if place_of(change) in changes and not isinstance(change, op.Kill)]
-        self._open.append(Injection(changes, _by_place(covered), lenient))
+        self._open.append(Injection(changes, _by_place(covered), allow_failure))
         return self._open[-1]
 
     def keep(self, operation: Operation) -> None:

@@ -77,9 +77,9 @@ class ProcessSession(Session):
     def _start_agents(self, within: float) -> Future[None]:
         return _in_thread(partial(self.cluster.start_agents, within / self._clock.speed))
 
-    def _submit(self, operation: Operation, *, lenient: bool, background: bool) -> Future[OperationResult]:
+    def _submit(self, operation: Operation, *, allow_failure: bool, background: bool) -> Future[OperationResult]:
         self._has_open_requests |= isinstance(operation, Request) and self._progress is not None
-        return _in_thread(partial(self.cluster.do, operation, lenient=lenient, background=background))
+        return _in_thread(partial(self.cluster.do, operation, allow_failure=allow_failure, background=background))
 
     def _pass_time(self, until: float, pending: Future[Any] | None) -> None:
         seconds = max(0.0, min((until - self.now) / self._clock.speed, POLL_INTERVAL))

@@ -66,7 +66,7 @@ class Session(ABC):
     """An experiment on the cluster that `spec` describes.
 
     Methods that run an operation raise Refused if nothing has changed, and another MootError if it failed after
-    it had begun. With `lenient`, such a failure is recorded as excused.
+    it had begun. With `allow_failure`, such a failure is recorded as excused.
     """
 
     def __init__(
@@ -92,18 +92,23 @@ class Session(ABC):
         self._complete(self._start_agents(within))
         return self._wait(self.spec.formed, max(0.0, within - self.now), is_startup=True)
 
-    def do(self, operation: Operation, *, lenient: bool = False) -> OperationResult:
+    def do(self, operation: Operation, *, allow_failure: bool = False) -> OperationResult:
         """Run an operation, and return once it has finished."""
-        result = self._run(operation, lenient=lenient, background=False)
+        result = self._run(operation, allow_failure=allow_failure, background=False)
         self._injections.keep(result.operation)
         return result
 
-    def begin(self, operation: Operation, *, lenient: bool = False) -> None:
+    def begin(self, operation: Operation, *, allow_failure: bool = False) -> None:
         """Like `do`, but leave a request in the background once it has been sent. Its result is only recorded."""
-        self._injections.keep(self._run(operation, lenient=lenient, background=True).operation)
+        self._injections.keep(self._run(operation, allow_failure=allow_failure, background=True).operation)
 
     def inject(
-        self, operation: Operation, *, undo_at: float | None = None, lenient: bool = False, background: bool = False
+        self,
+        operation: Operation,
+        *,
+        undo_at: float | None = None,
+        allow_failure: bool = False,
+        background: bool = False,
     ) -> tuple[OperationResult, Injection]:
         """Run an operation that will be undone: at the time `undo_at`, or else by a call of `undo`.
 
@@ -111,8 +116,8 @@ class Session(ABC):
         """
         with self._injecting:
             before = self.changes()
-            result = self._run(operation, lenient=lenient, background=background)
-            injection = self._injections.add(result.operation, before, lenient=lenient)
+            result = self._run(operation, allow_failure=allow_failure, background=background)
+            injection = self._injections.add(result.operation, before, allow_failure=allow_failure)
         if undo_at is not None:
             self._undo_times[injection] = round(undo_at, TIME_DIGITS)
         return result, injection
@@ -122,15 +127,15 @@ class Session(ABC):
         with self._injecting:
             self._undo_times.pop(injection, None)
             for step in self._injections.remove(injection, self.changes()):
-                self._run(step, lenient=injection.is_lenient, background=False)
+                self._run(step, allow_failure=injection.is_lenient, background=False)
 
     def record_refusal(self, operation: Operation, reason: str) -> None:
         """Add a refused operation to the history as a failed command. The interpreter records no refusals."""
         self._record(Command(self.now, without_key(operation), error=reason))
 
-    def _run(self, operation: Operation, *, lenient: bool, background: bool) -> OperationResult:
+    def _run(self, operation: Operation, *, allow_failure: bool, background: bool) -> OperationResult:
         self.report(format_operation(without_key(operation)))
-        pending = self._submit(operation, lenient=lenient, background=background)
+        pending = self._submit(operation, allow_failure=allow_failure, background=background)
         # No undo may run during a quick operation, because `inject` would miss its effect.
         if isinstance(operation, op.Lengthy) and not (background and isinstance(operation, op.Request)):
             self._complete(pending)
@@ -285,7 +290,7 @@ class Session(ABC):
         """Start the agents. The task is done once all are running."""
 
     @abstractmethod
-    def _submit(self, operation: Operation, *, lenient: bool, background: bool) -> Future[OperationResult]:
+    def _submit(self, operation: Operation, *, allow_failure: bool, background: bool) -> Future[OperationResult]:
         """Pass an operation to `Interpreter.run`."""
 
     @abstractmethod

@@ -44,7 +44,7 @@ class SimulatedSession(Session):
     ) -> None:
         super().__init__(spec)
         self.seed = seed
-        self._history = History(seed=seed, source="simulator")
+        self._history = History(seed=seed, backend="simulator")
         self.simulator = SimulatedBackend(spec, seed, self._history.add, wire=wire, baseline=baseline)
         self._scheduler = self.simulator.scheduler
         self._interpreter = self.simulator.interpreter
@@ -74,8 +74,10 @@ class SimulatedSession(Session):
     def _start_agents(self, within: float) -> Future[None]:
         return self._spawn(self._interpreter.start_cluster)
 
-    def _submit(self, operation: Operation, *, lenient: bool, background: bool) -> Future[OperationResult]:
-        return self._spawn(partial(self._interpreter.run, operation, lenient=lenient, background=background))
+    def _submit(self, operation: Operation, *, allow_failure: bool, background: bool) -> Future[OperationResult]:
+        return self._spawn(
+            partial(self._interpreter.run, operation, allow_failure=allow_failure, background=background)
+        )
 
     def _spawn(self, task: Callable[[], Awaitable[T]]) -> Future[T]:
         """Run a task as far as it gets without any time passing."""

@@ -19,7 +19,7 @@ from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.sim.host import Done, Host
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import JoinDone, Ticket
-from moot.lab.history.capabilities import MOOT, Coverage
+from moot.lab.history.capabilities import MOOT, Capabilities
 from moot.lab.history.observer import Observer
 from moot.lab.history.records import Introduced, Record, Sample
 from moot.lab.interpreter.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup, check_operations
@@ -94,7 +94,7 @@ class SimulatedBackend:
     def member_name(self, agent: AgentSpec) -> str:
         return self._spec.member_name(agent)
 
-    def coverage(self, name: str) -> Coverage:
+    def capabilities(self, name: str) -> Capabilities:
         return MOOT
 
     def can_join(self, name: str, other: str) -> bool:

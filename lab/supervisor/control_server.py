@@ -78,8 +78,8 @@ class ControlServer:
                 return supervisor.variables_for(address, is_inside=is_inside)
             case control.GetHost(agent):
                 return supervisor.host_of(agent)
-            case control.Do(operation, lenient, background):
-                return await supervisor.do(operation, lenient=lenient, background=background)
+            case control.Do(operation, allow_failure, background):
+                return await supervisor.do(operation, allow_failure=allow_failure, background=background)
             case control.Supports(operation):
                 return supervisor.supports(operation)
             case control.CheckScenario():

@@ -81,7 +81,7 @@ class RecentRecords:
         """The records sorted by time. They arrive out of order, because busy agents may report up to 2 s late."""
         ordered = sorted(self.records, key=lambda record: record.at)
         clock = self.clock
-        return History(list(names), source="processes", began=clock.began_at, records=ordered, speed=clock.speed)
+        return History(list(names), backend="real", began=clock.began_at, records=ordered, speed=clock.speed)
 
     async def wait(self, position: int) -> None:
         """Wait until more than `position` records have been added."""

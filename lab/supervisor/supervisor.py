@@ -28,7 +28,7 @@ from moot.lab.cluster.status import (
     RunSummary,
     SavedCluster,
 )
-from moot.lab.history.capabilities import Coverage, Observable
+from moot.lab.history.capabilities import Capabilities, Observable
 from moot.lab.history.records import Command, GeneratedFile, Overload, Record, Sample, Sockets
 from moot.lab.interpreter.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup
 from moot.lab.interpreter.interpreter import Interpreter
@@ -288,7 +288,7 @@ class Supervisor:
         support = Support(scenario.cluster, self._programs, self._network)
         support.check_needs(scenario.needs, self.members)
         support.check_steps(scenario)
-        has_drop = any(isinstance(visit.part, op.Drop) and not visit.is_optional for visit in walk(scenario))
+        has_drop = any(isinstance(visit.part, op.Drop) and not visit.skips_if_unsupported for visit in walk(scenario))
         if has_drop and self._namespaces is not None:
             await self._namespaces.check_gossip()
 
@@ -305,14 +305,16 @@ class Supervisor:
         self._is_new = False
         await self.store.try_to_save()
 
-    async def do(self, operation: Operation, *, lenient: bool = False, background: bool = False) -> OperationResult:
+    async def do(
+        self, operation: Operation, *, allow_failure: bool = False, background: bool = False
+    ) -> OperationResult:
         """Run an operation as `Interpreter.run` does, and wait until it is on the disk. Raises MootError."""
         if isinstance(operation, op.Drop) and self._namespaces is not None:
             await self._namespaces.check_gossip()
         if isinstance(operation, op.Add) and operation.config is not None:
             operation = await self._located(operation)
         try:
-            result = await self.interpreter.run(operation, lenient=lenient, background=background)
+            result = await self.interpreter.run(operation, allow_failure=allow_failure, background=background)
             return replace(result, warnings=self._warnings(operation))
         finally:
             await self._save_now()
@@ -393,7 +395,7 @@ class Supervisor:
         steady = set() if self._is_new else {name for name in self._steady if not latest[name].is_leaving(now)}
         return {agent.pid: agent.name in steady for agent in running}
 
-    def _follow_pace(self) -> None:
+    def _follow_time_factor(self) -> None:
         """Members on a faster clock, or with a lower pace, are misled by shorter overloads."""
         harmful = self.interpreter.world.shortest / self._clock.speed
         self._starvation.interval = harmful
@@ -413,7 +415,7 @@ class Supervisor:
         agent = self.agents.get(sample.agent)
         if agent is None or not agent.is_running:
             return
-        if Observable.TRAFFIC not in self._program_of(agent.name).coverage.observables:
+        if Observable.TRAFFIC not in self._program_of(agent.name).capabilities.observables:
             self.on_record(sample)
 
     # for the launcher
@@ -469,9 +471,11 @@ class Supervisor:
     def member_name(self, agent: AgentSpec) -> str:
         return self.support.member_name(agent)
 
-    def coverage(self, name: str) -> Coverage:
-        coverage = self.support.coverage(self.interpreter.roster.agents[name])
-        return replace(coverage, interval=coverage.interval * self._clock.speed)  # polls keep the machine's pace
+    def capabilities(self, name: str) -> Capabilities:
+        capabilities = self.support.capabilities(self.interpreter.roster.agents[name])
+        return replace(
+            capabilities, interval=capabilities.interval * self._clock.speed
+        )  # polls keep the machine's pace
 
     def can_join(self, name: str, other: str) -> bool:
         agents = self.interpreter.roster.agents
@@ -560,7 +564,7 @@ class Supervisor:
                 await self._launch(agent, startup)
                 launched.append(agent)
         finally:  # an agent that cannot be launched must not leave the others half started
-            self._follow_pace()
+            self._follow_time_factor()
             await self.set_faults(self.interpreter.faults)
             await self.launcher.wait_until_ready(launched)
             self._steady.update(agent.name for agent in launched)

@@ -11,7 +11,7 @@ from moot.common.errors import ConfigError
 from moot.gossip.address import Transport
 from moot.gossip.faults.model import GOSSIP_PORT
 from moot.lab.cluster.status import ClusterAgent, Endpoint
-from moot.lab.history.capabilities import Coverage, Observable
+from moot.lab.history.capabilities import Capabilities, Observable
 from moot.lab.interpreter.backend import check_operations
 from moot.lab.interpreter.force_leave import Removal
 from moot.lab.language import operations as op
@@ -58,13 +58,13 @@ class Support:
             token_variable=program.traits.token_variable,
         )
 
-    def coverage(self, agent: AgentSpec) -> Coverage:
+    def capabilities(self, agent: AgentSpec) -> Capabilities:
         """The coverage of the agent's program, and what the network adds to it."""
         is_open = self._spec.network_kind == "loopback"
-        coverage = replace(self._programs(agent.group).coverage, admits_outsiders=is_open)
-        if not is_open and Observable.TRAFFIC not in coverage.observables:
-            return replace(coverage, observables=(*coverage.observables, Observable.TRAFFIC))
-        return coverage
+        capabilities = replace(self._programs(agent.group).capabilities, admits_outsiders=is_open)
+        if not is_open and Observable.TRAFFIC not in capabilities.observables:
+            return replace(capabilities, observables=(*capabilities.observables, Observable.TRAFFIC))
+        return capabilities
 
     def can_join(self, agent: AgentSpec, other: AgentSpec) -> bool:
         """Whether two agents run the same program, both speak memberlist, or have the same port for their peers.
@@ -134,7 +134,7 @@ class Support:
             self._programs(roster.agents[operation.by[0]].group).check(operation)
         if isinstance(operation, Removal):
             for agent in (roster.agents[name] for name in operation.member if name in roster.agents):
-                if self.coverage(agent).sends_heartbeats:
+                if self.capabilities(agent).sends_heartbeats:
                     raise Unsupported(f"`{operation.verb}` cannot remove {agent.name}, a client that does not gossip")
 
     def _members(self, roster: Roster) -> list[ClusterAgent]:
@@ -159,7 +159,7 @@ class Support:
             program = self._programs(roster.agents[name].group)
             if not program.speaks_memberlist:
                 raise Unsupported(
-                    f"a flood is in memberlist's protocol, and the recipe of {program.coverage.program} "
+                    f"a flood is in memberlist's protocol, and the recipe of {program.capabilities.program} "
                     "does not set `speaks_memberlist`"
                 )
 
@@ -189,13 +189,13 @@ class Support:
 
     def check_needs(self, needs: Sequence[Need], members: Sequence[ClusterAgent]) -> None:
         """Raises Unsupported if a need is known to be unmet. `members` are those that have been started."""
-        coverages = [self.coverage(agent) for agent in self._spec.agents()]
-        if "events" in needs and not any(Observable.EVENTS in coverage.observables for coverage in coverages):
-            raise Unsupported(f"the scenario needs user events, which {coverages[0].program} does not reveal")
+        by_agent = [self.capabilities(agent) for agent in self._spec.agents()]
+        if "events" in needs and not any(Observable.EVENTS in capabilities.observables for capabilities in by_agent):
+            raise Unsupported(f"the scenario needs user events, which {by_agent[0].program} does not reveal")
         for program in (self._programs(group) for group in self._spec.member_groups):
             if "memberlist" in needs and not program.speaks_memberlist:
                 raise Unsupported(
-                    f"the scenario tests a feature of memberlist, which {program.coverage.program} does not use"
+                    f"the scenario tests a feature of memberlist, which {program.capabilities.program} does not use"
                 )
         for need, transport in _TRANSPORTS.items():
             for agent in members:
@@ -212,7 +212,7 @@ class Support:
         """
         check_operations(scenario, self.check, self.member_name)
         roster = final_roster(scenario, self.member_name)
-        observables = {each for name in roster.members for each in self.coverage(roster.agents[name]).observables}
+        observables = {each for name in roster.members for each in self.capabilities(roster.agents[name]).observables}
         goals = [step.until for step in scenario.steps if isinstance(step, Wait)]
         if Observable.MEMBERS not in observables and not all(isinstance(goal, ValueGoal) for goal in goals):
             raise Unsupported(NO_VIEWS)
@@ -222,7 +222,7 @@ class Support:
 
 def _lack_for(drop: op.Drop, program: Program) -> str | None:
     """The reason why a drop cannot affect a program, or None if it can."""
-    recipe = f"the recipe of {program.coverage.program}"
+    recipe = f"the recipe of {program.capabilities.program}"
     if not program.speaks_memberlist:
         return f"{recipe} does not set `speaks_memberlist`"
     if drop.kind.is_intent and not program.speaks_serf:

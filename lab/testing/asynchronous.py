@@ -27,8 +27,8 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class LocalCluster:
-    """A BlockingCluster for async tests: `async with LocalCluster(5) as c: await c.do("kill 3")`.
+class AsyncCluster:
+    """A BlockingCluster for async tests: `async with AsyncCluster(5) as c: await c.do("kill 3")`.
 
     It takes the same arguments. `blocking` gives access to agents, clients and logs.
     """
@@ -38,7 +38,7 @@ class LocalCluster:
         self.blocking = BlockingCluster(size, **options)
 
     @classmethod
-    def of(cls, blocking: BlockingCluster) -> "LocalCluster":
+    def of(cls, blocking: BlockingCluster) -> "AsyncCluster":
         """Wrap a cluster that has started."""
         _require_anyio()
         cluster = cls.__new__(cls)
@@ -98,7 +98,7 @@ class LocalCluster:
 
 def _require_anyio() -> None:
     if find_spec("anyio") is None:
-        raise ModuleNotFoundError("LocalCluster needs anyio: pip install anyio", name="anyio")
+        raise ModuleNotFoundError("AsyncCluster needs anyio: pip install anyio", name="anyio")
 
 
 async def _shielded(function: Callable[[], T]) -> T:

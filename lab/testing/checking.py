@@ -12,7 +12,7 @@ from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import CHECKERS, expect_for
 from moot.lab.checks.results import Result
 from moot.lab.checks.selection import ABOUT_STEPS, IMPLICIT_CHECKS
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, unknown
+from moot.lab.checks.verdicts import Evidence, Verdict, inconclusive, passed
 from moot.lab.history.history import History
 from moot.lab.history.records import Life, LifeEvent
 from moot.lab.language.scenario import Expect, Scenario
@@ -34,7 +34,7 @@ def prepare_check(
 ) -> Callable[[History], Checked]:
     """The function that the arguments of `BaseCluster.check` ask for. Raises TypeError or ConfigError."""
     if isinstance(checker, OwnChecker):
-        expect = Expect(check=checker.reference, bounds=checker.bind(args, kwargs))
+        expect = Expect(check=checker.reference, parameters=checker.bind(args, kwargs))
         return partial(_by_expect, scenario, expect, {expect.check: checker})
     if checker is None and not (args or kwargs):
         return partial(_by_default_checks, scenario)
@@ -47,10 +47,10 @@ def prepare_check(
 
 
 def unexpected_exits(scenario: Scenario, history: History) -> Sequence[Evidence]:
-    """The exits that break the standing promise `exits`."""
+    """The exits that break the standing promise `no-unexpected-exits`."""
     if not any(life.what is LifeEvent.ENDED or life.is_unasked for life in history.of(Life)):
         return ()  # most tests need not pay for a verdict
-    expect = Expect(check="exits", lenient=True)
+    expect = Expect(check="no-unexpected-exits", lenient=True)
     result = _judge_only(scenario, expect, {}, history)
     return [piece for _, verdict in result.verdicts for piece in verdict.evidence]
 
@@ -79,5 +79,5 @@ def _by_default_checks(scenario: Scenario, history: History) -> Checked:
             return Checked(expect.name, verdict, (), result)
     reason = headline_of(result).reason
     return Checked(
-        "standing promises", holds(reason) if result.as_expected else unknown(reason), result.undecided, result
+        "default checks", passed(reason) if result.as_expected else inconclusive(reason), result.undecided, result
     )

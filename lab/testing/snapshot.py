@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from moot.common.text import printable, without_colours
 from moot.lab.checks.results import Result
-from moot.lab.checks.verdicts import Evidence, violated
+from moot.lab.checks.verdicts import Evidence, failed
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Ended, Life, LifeEvent
 from moot.lab.language.scenario import Expect, Scenario
@@ -54,9 +54,9 @@ class Snapshot:
 
         result = self._result(error)
         history = replace(result.history, scenario=test)
-        if history.source == "processes":
+        if history.backend == "real":
             history = with_versions(history)
-        (run,) = run_names([(test, history.source, history.seed)])
+        (run,) = run_names([(test, history.backend, history.seed)])
         logs = {agent: self.folder / "logs" / run / log.name for agent, log in self.logs.items()}
         for agent, log in logs.items():
             os.renames(self.logs[agent], log)
@@ -71,7 +71,7 @@ class Snapshot:
         if failure.result is not None:
             return failure.result
         message, *details = without_colours(f"{type(error).__name__}: {error}").splitlines()[:MESSAGE_LINES]
-        verdict = violated(message, [Evidence(failure.at, message)]).noting(*map(str.strip, details))
+        verdict = failed(message, [Evidence(failure.at, message)]).noting(*map(str.strip, details))
         abort_reason = next((end.abort_reason for end in self.history.of(Ended)), "")
         return Result(self.scenario, self.history, ((Expect(check="test"), verdict),), error=abort_reason)
 

@@ -43,7 +43,7 @@ class CurrentState:
     def _awake_with(self, observable: Observable) -> list[str]:
         world = self.world
         awake = (agent for agent in dict.fromkeys([*world.names, *world.by_agent]) if agent in self.epoch.awake)
-        return [agent for agent in awake if observable in world.coverage[agent].observables]
+        return [agent for agent in awake if observable in world.capabilities[agent].observables]
 
     # member lists
 
@@ -63,15 +63,17 @@ class CurrentState:
 
     def shows(self, observer: str, member: str, status: Status) -> bool:
         """Whether an observer gives a member this status, or one that means the same in its program."""
-        equivalents = self.world.as_shown(self.world.coverage[observer]).equivalents(status)
+        equivalents = self.world.as_shown(self.world.capabilities[observer]).equivalents(status)
         return self._status(observer, member) in equivalents and member not in self._outdated.get(observer, ())
 
     def able_to_change(self, member: str) -> list[str]:
         """The observers whose entries for a member can change now. Some entries need a majority for that."""
         world = self.world
         observers = list(self.views)
-        if member in world.coverage and world.coverage[member].sends_heartbeats:
-            observers = [each for each in observers if world.coverage[each].program == world.coverage[member].program]
+        if member in world.capabilities and world.capabilities[member].sends_heartbeats:
+            observers = [
+                each for each in observers if world.capabilities[each].program == world.capabilities[member].program
+            ]
         return [each for each in observers if not world.needs_majority(each, member) or self.epoch.has_quorum(each)]
 
     def _status(self, observer: str, member: str) -> Status:
@@ -88,8 +90,8 @@ class CurrentState:
     @cached_property
     def _viewless(self) -> frozenset[str]:
         """These members need not be part of the pool, so no list has to have them."""
-        coverages = self.world.coverage.items()
-        return frozenset(agent for agent, each in coverages if not each.has_list)
+        by_agent = self.world.capabilities.items()
+        return frozenset(agent for agent, each in by_agent if not each.has_list)
 
     def _alive_for(self, observer: str) -> frozenset[str]:
         """The members that count as alive in a view."""
@@ -100,7 +102,7 @@ class CurrentState:
     def _alive_or_reached(self, observer: str) -> frozenset[str]:
         """A list that needs a majority is out of date without one, so take the members that the observer reaches."""
         epoch = self.epoch
-        if self.world.coverage[observer].needs_majority and not epoch.has_quorum(observer):
+        if self.world.capabilities[observer].needs_majority and not epoch.has_quorum(observer):
             reached = epoch.links.connected_to([observer], self.views.keys() & epoch.pool_of(observer))
             return frozenset(map(original_of, reached))
         return self._alive_for(observer)
@@ -114,7 +116,7 @@ class CurrentState:
 
     def dissent(self) -> Iterator[Dissent]:
         """Yield what keeps all observers from seeing exactly the running members as alive."""
-        needs_majority = any(self.world.coverage[observer].needs_majority for observer in self.views)
+        needs_majority = any(self.world.capabilities[observer].needs_majority for observer in self.views)
         has_majority = needs_majority and any(map(self.epoch.has_quorum, self.views))
         alive_for = self._alive_or_reached if has_majority else self._alive_for
         yield from self._dissent({observer: alive_for(observer) for observer in self.views})
@@ -144,13 +146,13 @@ class CurrentState:
 
     def _lingering(self, observer: str) -> set[str]:
         """The members without a process that an observer lists as leaving, and so not yet as gone."""
-        if self.world.coverage[observer].needs_majority and not self.epoch.has_quorum(observer):
+        if self.world.capabilities[observer].needs_majority and not self.epoch.has_quorum(observer):
             return set()
         leaving = self.world.claims.with_status(observer, Status.LEAVING) - self.world.outsiders - self._viewless
         return {member for member in leaving if not self.epoch.processes_of(member)}
 
     def _dissent_about_clients(self) -> Iterator[Dissent]:
-        clients = [agent for agent, coverage in self.world.coverage.items() if coverage.sends_heartbeats]
+        clients = [agent for agent, capabilities in self.world.capabilities.items() if capabilities.sends_heartbeats]
         running = {original_of(agent) for agent in clients if agent in self.epoch.awake}
         for member in dict.fromkeys(map(original_of, clients)):
             servers = self.able_to_change(member)

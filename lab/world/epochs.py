@@ -109,7 +109,7 @@ class Epoch:
     @cached_property
     def gossiping(self) -> frozenset[str]:
         """The agents that can pass news on. Clients that only send heartbeats cannot."""
-        return frozenset(agent for agent in self.awake if not self._world.coverage[agent].sends_heartbeats)
+        return frozenset(agent for agent in self.awake if not self._world.capabilities[agent].sends_heartbeats)
 
     def pause_of(self, process: Process) -> Span | None:
         return next((each for each in process.pauses if each.covers(self.began) and each.lasts(self._shortest)), None)
@@ -302,7 +302,7 @@ class Epoch:
 
     def leader_scope_of(self, agent: str) -> LeaderScope:
         start = self._world.latest[agent].start
-        return LeaderScope(self.pool_of(agent), start.coverage.program, start.location)
+        return LeaderScope(self.pool_of(agent), start.capabilities.program, start.location)
 
     def electorate_of(self, agent: str) -> Electorate:
         """The electorate of a server, or that of a client's servers, which may be in another datacenter."""
@@ -312,7 +312,7 @@ class Epoch:
                 each for each in self._world.processes if each.agent in scope.pool and each.began <= self.began
             )
             latest = {process.agent: process for process in started}.values()
-            servers = [each for each in latest if each.votes and each.start.coverage.program == scope.program]
+            servers = [each for each in latest if each.votes and each.start.capabilities.program == scope.program]
             nearby = [each for each in servers if each.start.location == scope.location]
             self._electorates[scope] = self._count(nearby or servers)
         return self._electorates[scope]
@@ -339,7 +339,7 @@ class Epoch:
             known = [each.text for each in values if each.text is not None and each.at <= self.began]
             return known[-1] if known else None
 
-        return all(last_value(name) == value for name, value in server.start.coverage.voters)
+        return all(last_value(name) == value for name, value in server.start.capabilities.voters)
 
     def _is_retired(self, process: Process) -> bool:
         """Whether a server no longer counts, because a majority has recorded its removal, or a reset omits it."""
@@ -418,7 +418,7 @@ def is_disturbing(world: World, command: Command) -> bool:
     """Whether a request is meant to change the membership or the leader."""
     match command.operation:
         case op.Custom(name=name, by=by):
-            return any(name in world.coverage[agent].disturbing for agent in by if agent in world.coverage)
+            return any(name in world.capabilities[agent].disturbing for agent in by if agent in world.capabilities)
         case operation:
             return isinstance(operation, op.Join | op.ForceLeave | op.Prune)
 
@@ -533,5 +533,5 @@ def _reset_times(world: World, pool: Set[str]) -> Iterator[float]:
     for command in world.commands:
         match command.operation:
             case op.Custom(name=name, by=[agent]) if agent in pool and not command.error:
-                if name in world.coverage[agent].resetting_voters:
+                if name in world.capabilities[agent].resetting_voters:
                     yield sent_at(command)

@@ -123,11 +123,11 @@ class Excuses:
 
     def _kinds_for(self, accusation: Seen) -> Iterator[ExcuseKind]:
         """Yield the kinds of rumours that explain only some accusations, if they explain this one."""
-        coverage = self._world.coverage[accusation.observer]
+        capabilities = self._world.capabilities[accusation.observer]
         status = accusation.status
-        if status in (Status.FAILED, coverage.missing):
+        if status in (Status.FAILED, capabilities.missing):
             yield ExcuseKind.LOST_REFUTATION
-        shows_removal_as_failure = coverage.missing is Status.FAILED or not coverage.has_left
+        shows_removal_as_failure = capabilities.missing is Status.FAILED or not capabilities.has_left
         if status is not Status.ALIVE and (status is not Status.FAILED or shows_removal_as_failure):
             yield ExcuseKind.REMOVAL
 
@@ -154,7 +154,7 @@ class Excuses:
 
     def _may_have_accused(self, agent: str, member: str, span: Span) -> bool:
         """Whether an agent suspected or accused a member during an interval, or does not reveal its suspicions."""
-        if Observable.SUSPICIONS not in self._world.coverage[agent].observables:
+        if Observable.SUSPICIONS not in self._world.capabilities[agent].observables:
             return True
         timeline = self._world.claims.timeline(agent, member, Span(span.began, span.ended + RESOLUTION))
         return any(seen.suspected or seen.status is not Status.ALIVE for _, seen in timeline)
@@ -206,7 +206,7 @@ class Excuses:
                     ExcuseKind.LOST_REFUTATION, partial(self._unable_to_refute, _SUSPICION, process)
                 )
                 yield from self._while(ExcuseKind.SILENCE, partial(self._unable_to_refute_removal, process))
-            if process.start.coverage.sends_heartbeats:
+            if process.start.capabilities.sends_heartbeats:
                 yield from self._lost_heartbeats(process)
         for clone in clones_among(processes):
             yield self._throughout(ExcuseKind.REMOVAL, clone)
@@ -311,9 +311,11 @@ class Excuses:
     def _lost_heartbeats(self, client: Process) -> Iterator[Excuse]:
         """A client sends its heartbeats to any server, which passes them on to the leader."""
         world = self._world
-        program = client.start.coverage.program
+        program = client.start.capabilities.program
         servers = {
-            agent for agent, each in world.coverage.items() if each.program == program and not each.sends_heartbeats
+            agent
+            for agent, each in world.capabilities.items()
+            if each.program == program and not each.sends_heartbeats
         }
 
         def blocked_between(ones: Set[str], others: Set[str], epoch: Epoch) -> _Reasons:
@@ -338,7 +340,7 @@ class Excuses:
                 yield self._throughout(ExcuseKind.ISOLATED_OBSERVER, start, {server.agent})
 
     def _without_majority(self, epoch: Epoch) -> _Reasons:
-        dependent = (agent for agent in epoch.awake if self._world.coverage[agent].needs_majority)
+        dependent = (agent for agent in epoch.awake if self._world.capabilities[agent].needs_majority)
         agents = frozenset(agent for agent in dependent if not epoch.has_quorum(agent))
         return {_MISSING_MAJORITY: agents} if agents else {}
 

@@ -92,7 +92,7 @@ class GoalCheck:
 
     def _check_is_observable(self, goal: Goal) -> None:
         needed = Observable.VALUES if isinstance(goal, ValueGoal) else Observable.MEMBERS
-        if not any(needed in coverage.observables for coverage in self.state.world.coverage.values()):
+        if not any(needed in capabilities.observables for capabilities in self.state.world.capabilities.values()):
             raise no_values(value_name_of(goal)) if isinstance(goal, ValueGoal) else Unsupported(NO_VIEWS)
 
     def _wrong_values(self, goal: HasValue) -> Iterator[Obstacle]:
@@ -148,7 +148,7 @@ class GoalCheck:
 
     def _wrong_statuses(self, name: str, status: Status) -> Iterator[Obstacle]:
         state = self.state
-        if name not in self.members and name not in state.world.claims.listed:  # a typo must not count as `gone`
+        if name not in self.members and name not in state.world.claims.listed:  # a typo must not count as `unlisted`
             text = f"{name} is not a member of this cluster, and no view has ever listed it"
             yield Obstacle(text, Symptom("", name, Truth.NONEXISTENT, Claim.UNLISTED))
             return

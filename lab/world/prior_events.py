@@ -131,7 +131,7 @@ def _return(world: World, before: Process, process: Process) -> PriorEvent:
 
 def _prior_event_after(world: World, epochs: Epochs, removal: Removal) -> PriorEvent:
     """A removal that gets lost in a fault has other causes than one that fails on a healthy network."""
-    spreading = epochs.during(Span(removal.at, removal.at + SPREAD_TIME * world.pace))
+    spreading = epochs.during(Span(removal.at, removal.at + SPREAD_TIME * world.time_factor))
     processes = world.by_member.get(removal.member, ())
     running = [each for each in processes if each.began <= removal.done_at and removal.at < each.stopped_at]
     if not removal.is_prune:
@@ -154,7 +154,9 @@ def _has_kept(world: World, observer: Process, prune: Removal) -> bool:
     if observer.member == prune.member:
         return False
     afterwards = Span(prune.at, observer.ended)
-    return world.claims.first_time(observer.agent, prune.member, observer.start.coverage.unlisted, afterwards) == inf
+    return (
+        world.claims.first_time(observer.agent, prune.member, observer.start.capabilities.unlisted, afterwards) == inf
+    )
 
 
 def _may_not_hear(world: World, spreading: Sequence[Epoch], listener: Process, removal: Removal) -> bool:

@@ -105,7 +105,7 @@ class Process:
     @property
     def votes(self) -> bool:
         """Whether it takes part in elections, if its program has any. Clients do not."""
-        return self.start.role != "client" and not self.start.coverage.sends_heartbeats
+        return self.start.role != "client" and not self.start.capabilities.sends_heartbeats
 
     @property
     def id(self) -> str:

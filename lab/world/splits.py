@@ -59,7 +59,7 @@ def _is_seed(world: World, joining: Process, other: Process) -> bool:
 
 def _lists_as_left(world: World, observer: Process, subject: Process, until: float) -> bool:
     _, latest = world.claims.timeline(observer.agent, subject.member, Span(observer.began, until))[-1]
-    return latest.status in world.coverage[observer.agent].equivalents(Status.LEFT) | {Status.NONE}
+    return latest.status in world.capabilities[observer.agent].equivalents(Status.LEFT) | {Status.NONE}
 
 
 def _knows_address(world: World, observer: Process, subject: Process, until: float) -> bool:

@@ -30,7 +30,7 @@ from msgspec.structs import replace
 from moot.gossip.address import Transport
 from moot.gossip.config import LAN, LOCAL
 from moot.gossip.faults.model import FORGED_NAMES
-from moot.lab.history.capabilities import Coverage
+from moot.lab.history.capabilities import Capabilities
 from moot.lab.history.history import History
 from moot.lab.history.records import (
     RESOLUTION,
@@ -78,19 +78,19 @@ class Removal(NamedTuple):
 class _Times(NamedTuple):
     """The times of one process; see the properties of `World` with these names."""
 
-    pace: float
+    time_factor: float
     shortest: float
     memory: float
 
     @classmethod
     def of(cls, start: Life) -> "_Times":
-        pace, timing = start.coverage.pace, start.timing
+        time_factor, timing = start.capabilities.time_factor, start.timing
         if timing is None:
-            return cls(pace, SHORTEST * pace, LOCAL.gossip_to_the_dead_time)
+            return cls(time_factor, SHORTEST * time_factor, LOCAL.gossip_to_the_dead_time)
         probing = timing.probe_interval / LAN.probe_interval
         suspecting = probing * timing.suspicion_mult / LAN.suspicion_mult
         # Fast probes notice brief faults, but shorten no deadline: push/pulls and reconnects keep their times.
-        return cls(max(pace, suspecting), SHORTEST * min(pace, probing), timing.gossip_to_the_dead_time)
+        return cls(max(time_factor, suspecting), SHORTEST * min(time_factor, probing), timing.gossip_to_the_dead_time)
 
 
 class World:
@@ -113,7 +113,7 @@ class World:
         self.by_member: dict[str, list[Process]] = {}
         self.latest: dict[str, Process] = {}
         """The latest process of each agent, even if that is not a member."""
-        self.coverage: dict[str, Coverage] = {}
+        self.capabilities: dict[str, Capabilities] = {}
         self.transports: dict[str, tuple[Transport, ...]] = {}
         """The transports on which an agent listens, if they are known."""
         self.pools = Pools(())
@@ -194,7 +194,7 @@ class World:
         process = self.latest[start.agent] = Process(start)
         self.claims.forget(start.agent, start.at)
         self.outsiders.discard(start.agent)
-        self._admits_outsiders |= start.coverage.admits_outsiders
+        self._admits_outsiders |= start.capabilities.admits_outsiders
         if start.address:
             self._addresses.add(start.address)
             self._hosts.add(host_of(start.address))
@@ -202,7 +202,7 @@ class World:
             self.processes.append(process)
             self.by_agent.setdefault(process.agent, []).append(process)
             self.by_member.setdefault(process.member, []).append(process)
-            self.coverage[process.agent] = start.coverage
+            self.capabilities[process.agent] = start.capabilities
             self._times.add(_Times.of(start))
 
     def _apply_seen(self, seen: Seen) -> None:
@@ -211,8 +211,8 @@ class World:
             observer.first_answer_at = seen.at
         if seen.subject in self.by_member and seen.address not in ("", self.by_member[seen.subject][-1].address):
             self._unexpected_addresses.add((seen.observer, seen.subject))
-        if seen.status is Status.LEFT and seen.observer in self.coverage:
-            self._programs_with_left.add(self.coverage[seen.observer].program)
+        if seen.status is Status.LEFT and seen.observer in self.capabilities:
+            self._programs_with_left.add(self.capabilities[seen.observer].program)
         if seen.subject not in self.latest and seen.subject not in (*FORGED_NAMES, *self.names):
             # An outside agent can join on the loopback network. In namespaces, it has to run on a member's host.
             is_beside_member = host_of(seen.address) in self._hosts and seen.address not in self._addresses
@@ -224,7 +224,7 @@ class World:
         if not self._keeps_past:
             changes.clear()
         changes.append(value)
-        self.value_names.setdefault(process.start.coverage.program, set()).add(value.name)
+        self.value_names.setdefault(process.start.capabilities.program, set()).add(value.name)
 
     def _apply_command(self, command: Command) -> None:
         self.commands.append(command)
@@ -264,14 +264,14 @@ class World:
     # times
 
     @property
-    def pace(self) -> float:
+    def time_factor(self) -> float:
         """How many times longer than with the profile `lan` the slowest members may take to notice things."""
-        return max((times.pace for times in self._times), default=1.0)
+        return max((times.time_factor for times in self._times), default=1.0)
 
     @property
     def aftermath(self) -> float:
         """`AFTERMATH` at the pace of the members."""
-        return AFTERMATH * self.pace
+        return AFTERMATH * self.time_factor
 
     @property
     def shortest(self) -> float:
@@ -298,8 +298,8 @@ class World:
 
     def needs_majority(self, observer: str, member: str) -> bool:
         """Whether an observer can change its entry for a member only while it belongs to a majority."""
-        is_client = member in self.coverage and self.coverage[member].sends_heartbeats
-        return is_client or self.coverage[observer].needs_majority
+        is_client = member in self.capabilities and self.capabilities[member].sends_heartbeats
+        return is_client or self.capabilities[observer].needs_majority
 
     def process_at(self, agent: str, at: float) -> Process | None:
         """The process of a member's agent that was running or paused at a time."""
@@ -352,7 +352,7 @@ class World:
 
     def is_turned_away(self, process: Process, until: float) -> bool:
         """Whether a process is alone because the lab has given up on adding it to the pool."""
-        if not process.start.coverage.needs_admission:
+        if not process.start.capabilities.needs_admission:
             return False
         for command in self.commands:
             match command.operation:
@@ -372,7 +372,7 @@ class World:
 
         The lab cannot tell that of an observer without a member list, and assumes that it would.
         """
-        if not self.coverage[observer].has_list:
+        if not self.capabilities[observer].has_list:
             return True
         seen = self.view(observer, member, at)
         return seen.status is Status.ALIVE and self.misplacement(seen, at) is None
@@ -382,15 +382,15 @@ class World:
         peers = (agent for agent in pool if self.latest[agent].member != member and self.process_at(agent, at))
         return self.next_start(member, at) == at and all(self.is_in_touch(peer, member, at) for peer in peers)
 
-    def as_shown(self, coverage: Coverage) -> Coverage:
+    def as_shown(self, capabilities: Capabilities) -> Capabilities:
         """A coverage that has the status `left` if the program has shown it, even if its recipe does not say so."""
-        is_new = not coverage.has_left and coverage.program in self._programs_with_left
-        return replace(coverage, has_left=True) if is_new else coverage
+        is_new = not capabilities.has_left and capabilities.program in self._programs_with_left
+        return replace(capabilities, has_left=True) if is_new else capabilities
 
     def reporter(self, agent: str) -> Reporter:
         """The latest values of an agent that has been started."""
         process = self.latest[agent]
-        unread = dict.fromkeys(sorted(self.value_names.get(process.start.coverage.program, ())))
+        unread = dict.fromkeys(sorted(self.value_names.get(process.start.capabilities.program, ())))
         values = {name: changes[-1].text for name, changes in process.values.items()}
         return Reporter(agent, process.pool_name, process.address, unread | values)
 
@@ -410,12 +410,12 @@ class World:
         started = [each for each in self.by_member.get(suspicion.subject, ()) if each.covers(at)]
         if not started:
             return inf
-        return max(suspicion.at, started[-1].began) + SUSPICION_MAX * _Times.of(started[-1].start).pace
+        return max(suspicion.at, started[-1].began) + SUSPICION_MAX * _Times.of(started[-1].start).time_factor
 
     def outdated(self, now: float) -> dict[tuple[str, str], Claim]:
         """The entries of running members that say `alive`, but do not count as such, by observer and member."""
         found = dict(self._misplaced(now))
-        shortest = SUSPICION_MAX * min((times.pace for times in self._times), default=1.0)
+        shortest = SUSPICION_MAX * min((times.time_factor for times in self._times), default=1.0)
         for pair, first in self.claims.open_suspicions.items():
             if first.at + shortest <= now and self.overdue_at(first, now) <= now:  # the first test is much faster
                 found.setdefault(pair, Claim.SUSPECT)

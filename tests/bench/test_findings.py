@@ -13,7 +13,7 @@ from bench.findings.plan import EXAMPLES, PROGRAMS, ROOT, SCENARIOS, Job, plan
 from bench.findings.symptoms import SYMPTOMS
 from moot.lab.checks.results import Result
 from moot.lab.checks.selection import IMPLICIT_CHECKS
-from moot.lab.checks.verdicts import Evidence, holds, unknown, violated
+from moot.lab.checks.verdicts import Evidence, failed, inconclusive, passed
 from moot.lab.history.history import History
 from moot.lab.history.records import Ended, Life, LifeEvent, Record, Seen
 from moot.lab.language.scenario import Expect
@@ -25,7 +25,7 @@ SCENARIO = library.scenario("servers-return")
 FAKE_MOOT = """
 import pathlib, sys
 pathlib.Path(sys.argv[-1], "run.jsonl").touch()
-print('{"runs": [{"result": "failed"}]}')
+print('{"runs": [{"outcome": "failed"}]}')
 """
 
 
@@ -42,17 +42,17 @@ def test_only_runs_without_a_result_are_performed(tmp_path: Path, monkeypatch: p
     monkeypatch.setattr(runner, "MOOT", (sys.executable, "-c", FAKE_MOOT))
     monkeypatch.setattr(runner, "START_INTERVAL", 0.0)
     finished, unsupported, interrupted, failed, without_report, _ = jobs = jobs_of("consul", tmp_path, 6)
-    store(finished, '{"runs": [{"result": "passed"}]}')
+    store(finished, '{"runs": [{"outcome": "passed"}]}')
     (finished.folder / "run.jsonl").touch()
-    store(unsupported, '{"runs": [{"result": "skipped"}]}')
+    store(unsupported, '{"runs": [{"outcome": "skipped"}]}')
     store(interrupted, "")
-    store(failed, '{"runs": [{"result": "inconclusive", "error": "the run was interrupted"}]}')
+    store(failed, '{"runs": [{"outcome": "inconclusive", "error": "the run was interrupted"}]}')
     (failed.folder / "run.jsonl").touch()
-    store(without_report, '{"runs": [{"result": "passed"}]}')
+    store(without_report, '{"runs": [{"outcome": "passed"}]}')
     lines: list[str] = []
     runner.run_missing(jobs, 1.0, 60.0, lines.append)
     assert lines[0] == "2 of 6 runs have a result already"
-    outcomes = [summary.result for summary in map(runner.summary_of, jobs) if summary]
+    outcomes = [summary.outcome for summary in map(runner.summary_of, jobs) if summary]
     assert outcomes == ["passed", "skipped", "failed", "failed", "failed", "failed"]
 
 
@@ -68,7 +68,7 @@ def test_a_new_version_or_changed_steps_need_new_runs_but_a_new_story_does_not(t
     def folder(version: str = "1", **changes: object) -> Path:
         return plan(msgspec.structs.replace(SCENARIO, **changes), PROGRAM["consul"], version, 1, tmp_path)[0].folder
 
-    assert folder(story="Another story.") == folder()
+    assert folder(description="Another story.") == folder()
     assert len({folder(), folder("2"), folder(steps=SCENARIO.steps[1:])}) == 3
 
 
@@ -88,8 +88,8 @@ def result_ending_with(status: Status) -> Result:
         Seen(1.0, "a", "b", status),
         Ended(9.0),
     ]
-    verdicts = {Status.ALIVE: holds("views agreed"), Status.NONE: unknown("too early")}
-    verdict = verdicts.get(status, violated("views did not agree", [Evidence(8.0, f"b is {status}")]))
+    verdicts = {Status.ALIVE: passed("views agreed"), Status.NONE: inconclusive("too early")}
+    verdict = verdicts.get(status, failed("views did not agree", [Evidence(8.0, f"b is {status}")]))
     return Result(SCENARIO, History(["a", "b"], records=records), ((Expect(check="convergence"), verdict),))
 
 
@@ -124,7 +124,7 @@ def test_an_inconclusive_run_is_no_finding() -> None:
 
 def test_an_unsupported_scenario_is_shown_as_skipped(tmp_path: Path) -> None:
     (job,) = jobs_of("alertmanager", tmp_path)
-    store(job, json.dumps({"runs": [{"result": "skipped"}]}))
+    store(job, json.dumps({"runs": [{"outcome": "skipped"}]}))
     assert "| skipped |" in render([load_cell([job])])
 
 

@@ -98,7 +98,7 @@ def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries(
         ("chaos key foo", "write it as: key list|install KEY|use KEY|remove KEY [by MEMBER]"),
         ("query load --timeout 0", "--timeout must be at least 10ms"),
         ("events --since 10", "--since needs a unit, as in 10s or 10m"),
-        ("lab sweep dead-seed --vary size=5 --seeds 1 --jobs 1 --figures x", "no run measured x; choose --figures"),
+        ("lab sweep dead-seed --vary size=5 --seeds 1 --jobs 1 --metrics x", "no run measured x; choose --metrics"),
         ("chaos join 1 2", "use `moot join TARGET --address MEMBER`"),
         ("chaos prune 3", "use `moot force-leave --prune MEMBER`"),
         ("leave 3 --address 2", "either MEMBERS or --address"),

@@ -7,7 +7,7 @@ import pytest
 
 from tests.cli.commands import moot
 
-HEADER = {"moot-history": 3, "scenario": "dark-host"}
+HEADER = {"moot-history": 4, "scenario": "dark-host"}
 
 
 @pytest.fixture(autouse=True)
@@ -22,9 +22,9 @@ def history(*lines: object) -> str:
 @pytest.mark.parametrize(
     ("command", "name", "text"),
     [
-        ("lab check", "a.toml", 'name = "x"\n[cluster]\nsize = ' + "9" * 5000),
-        ("config check", "a.toml", "ports.http = " + "9" * 5000),
-        ("config check", "a.hcl", "ports { http = " + "9" * 5000 + " }"),
+        ("lab validate", "a.toml", 'name = "x"\n[cluster]\nsize = ' + "9" * 5000),
+        ("config validate", "a.toml", "ports.http = " + "9" * 5000),
+        ("config validate", "a.hcl", "ports { http = " + "9" * 5000 + " }"),
         *(("lab judge", "a.jsonl", history(HEADER | {"scenario": name})) for name in ("\0.x", "\ud800.x", "x" * 300)),
     ],
     ids=range(6),
@@ -39,7 +39,7 @@ def test_an_invalid_file_is_named(command: str, name: str, text: str) -> None:
 @pytest.mark.parametrize("name", ["\udcff", "\ud800 alone", "9" * 5000], ids=["not UTF-8", "surrogate", "digits"])
 def test_a_history_can_have_any_member_name(name: str) -> None:
     seen = {"t": "seen", "at": 1, "observer": "a", "subject": name, "status": "alive"}
-    fault = {"t": "fault-began", "at": 2, "operation": {"verb": "partition", "groups": [["a"], [name]]}}
+    fault = {"t": "fault-began", "at": 2, "operation": {"verb": "partition", "sides": [["a"], [name]]}}
     Path("a.jsonl").write_text(history(HEADER | {"names": ["a", name]}, seen, fault))
     assert "digest" in moot("lab", "judge", "a.jsonl", "--report", "report", "--verbose").stdout
 
@@ -60,8 +60,8 @@ def test_a_report_is_written_despite_odd_logs() -> None:
         ("lab judge --report RAW", "a.jsonl", history(HEADER)),
         ("lab run", "a.toml", 'name = "x"\n"SEQUENCE" = 1'),
         ("lab show", "a.toml", 'name = "x"\n# RAW'),
-        ("config check", "a.json", '{"moot": {"SEQUENCE": 1}}'),
-        ("config check", "RAW.json", "{"),
+        ("config validate", "a.json", '{"moot": {"SEQUENCE": 1}}'),
+        ("config validate", "RAW.json", "{"),
         ("ui", "RAW.jsonl", "{"),
     ],
     ids=range(8),

@@ -77,7 +77,7 @@ def test_no_response_error_or_log_line_contains_a_secret(tmp_path: Path) -> None
 def test_configuration_errors_contain_no_secret(tmp_path: Path, broken: dict[str, Any]) -> None:
     path = tmp_path / "agent.json"
     path.write_text(json.dumps(CONFIG | broken))
-    done = moot("config", "check", str(path))
+    done = moot("config", "validate", str(path))
     assert done.returncode != 0
     assert done.stderr.startswith("moot: ")
     assert secrets_in(done.stdout + done.stderr) == []

@@ -58,7 +58,7 @@ def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: S
     pool.wait_for_view(pool.all_alive | {"s1": "failed"})
     for address in (moot_agent.api.url, serf_agent.rpc):
         done = moot("why", "--json", "--address", address)
-        assert "failed" in [finding["situation"] for finding in json.loads(done.stdout)["findings"]]
+        assert "failed" in [finding["situation"] for finding in json.loads(done.stdout)["problems"]]
 
 
 @pytest.mark.slow

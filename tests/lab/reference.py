@@ -36,7 +36,7 @@ def with_generated_parts(page: str) -> str:
         "do": keys(Step),
         "until": keys(Wait),
         "random": keys(RandomFaults),
-        "expect": keys(Expect, without=("bounds",)),
+        "expect": keys(Expect, without=("parameters",)),
     }
     return GENERATED.sub(lambda found: f"<!-- make docs: {found[1]} -->\n\n{parts[found[1]]}\n\n<!-- end -->", page)
 
@@ -57,11 +57,11 @@ def checkers() -> str:
     rows, details = [], []
     for name, checker in CHECKERS.items():
         summary, _, detail = docstring(checker).partition("\n\n")
-        bounds = [
+        parameters = [
             f"`{key}` ({spelled(getattr(checker, key.replace('-', '_')), kind) or 'not set'})"
-            for key, kind in checker.bound_types().items()
+            for key, kind in checker.parameter_types().items()
         ]
-        rows.append((f"[`{name}`](#{name})" if detail else f"`{name}`", summary, ", ".join(bounds)))
+        rows.append((f"[`{name}`](#{name})" if detail else f"`{name}`", summary, ", ".join(parameters)))
         if detail:
             details += [f"### {name}", detail]
     return "\n\n".join([table(["check", "what must hold", "bounds and their defaults"], rows), *details])

@@ -113,8 +113,8 @@ def comparable(record: Record) -> Record | None:
         case Life(agent="moot-3~2", what="ended"):
             return None  # the clone notices the conflict some time later
         case Life():
-            coverage = replace(record.coverage, admits_outsiders=False)
-            return replace(record, at=0.0, address="", coverage=coverage, exit_code=None)
+            capabilities = replace(record.capabilities, admits_outsiders=False)
+            return replace(record, at=0.0, address="", capabilities=capabilities, exit_code=None)
         case FaultBegan() | FaultEnded() | EventSent():
             return replace(record, at=0.0)
         case _:

@@ -38,7 +38,7 @@ def findings(*options: str, **variables: str) -> dict[str, Mapping[str, str]]:
     """The problems that `moot why` finds, by situation."""
     done = moot("why", "--json", *options, **variables)
     assert done.returncode in (0, 1), done.stderr
-    return {finding["situation"]: finding for finding in json.loads(done.stdout)["findings"]}
+    return {finding["situation"]: finding for finding in json.loads(done.stdout)["problems"]}
 
 
 def test_nomad_with_a_token_from_a_healthy_cluster_to_a_lost_leader(monkeypatch: pytest.MonkeyPatch) -> None:

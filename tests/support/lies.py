@@ -86,7 +86,7 @@ def _lies_about(world: World, observer: Process, member: str, peers: list[Proces
     timeline = world.claims.timeline(observer.agent, member, Span(observer.began, inf))
 
     def shown(at: float, status: Status) -> Seen:
-        """It has no counters, as in a polled program, so that `never-falls` cannot catch it by luck."""
+        """It has no counters, as in a polled program, so that `monotonic-incarnations` cannot catch it by luck."""
         return Seen(at, observer.agent, member, status, address=last.address)
 
     for truth, wrong in _wrong_statuses(world, observer, last, peers):

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.verdicts import Outcome, Verdict
-from moot.lab.history.capabilities import Coverage, Observable
+from moot.lab.history.capabilities import Capabilities, Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Ended, FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen
 from moot.lab.language.operations import Fault, ForceLeave, Prune
@@ -20,9 +20,9 @@ from moot.lab.world.goals import GoalCheck
 from moot.lab.world.world import World
 
 NAMES = ("a", "b", "c")
-WITHIN = {"convergence": 60.0, "zombie": 60.0, "left-stays-left": 30.0}
+WITHIN = {"convergence": 60.0, "prune-removes-dead": 60.0, "left-stays-left": 30.0}
 """Runs written by hand are too short for the default bounds."""
-POLLED = Coverage("polled", (Observable.MEMBERS, Observable.VALUES), 0.5, is_exact=False)
+POLLED = Capabilities("polled", (Observable.MEMBERS, Observable.VALUES), 0.5, is_exact=False)
 
 
 def pool(names: Sequence[str] = NAMES) -> list[Record]:
@@ -81,28 +81,28 @@ def history(*parts: Record | Iterable[Record], end: float = 100.0, names: Sequen
     return History(list(names), "by hand", records=[*records, Ended(end)])
 
 
-def outcome(run: History, checker: str, **bounds: float | str) -> Outcome:
-    return verdict(run, checker, **bounds).outcome
+def outcome(run: History, checker: str, **parameters: float | str) -> Outcome:
+    return verdict(run, checker, **parameters).outcome
 
 
-def verdict(run: History, checker: str, **bounds: float | str) -> Verdict:
+def verdict(run: History, checker: str, **parameters: float | str) -> Verdict:
     """The key `lenient` is as in a scenario."""
-    context = CheckContext(run).leniently() if bounds.pop("lenient", False) else CheckContext(run)
+    context = CheckContext(run).leniently() if parameters.pop("lenient", False) else CheckContext(run)
     if checker in WITHIN:
-        bounds.setdefault("within", WITHIN[checker])
-    return CHECKERS[checker](**bounds).verdict(context)
+        parameters.setdefault("within", WITHIN[checker])
+    return CHECKERS[checker](**parameters).verdict(context)
 
 
-def symptoms(run: History, checker: str, **bounds: float | str) -> list[str]:
+def symptoms(run: History, checker: str, **parameters: float | str) -> list[str]:
     """Each violation as `observer subject truth-as-claim`."""
-    found = [evidence.symptom for evidence in verdict(run, checker, **bounds).evidence]
+    found = [evidence.symptom for evidence in verdict(run, checker, **parameters).evidence]
     return [f"{symptom.observer} {symptom.subject} {symptom.name}" for symptom in found if symptom]
 
 
-def covered(run: History, coverage: Coverage, names: Sequence[str] = NAMES) -> History:
+def covered(run: History, capabilities: Capabilities, names: Sequence[str] = NAMES) -> History:
     """A copy of a history in which the named members run another program."""
     records = [
-        replace(record, coverage=coverage) if isinstance(record, Life) and record.agent in names else record
+        replace(record, capabilities=capabilities) if isinstance(record, Life) and record.agent in names else record
         for record in run.records
     ]
     return replace(run, records=records)

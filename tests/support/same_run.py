@@ -13,8 +13,8 @@ from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.results import Result
 from moot.lab.checks.selection import IMPLICIT_CHECKS
-from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, unknown
-from moot.lab.history.capabilities import Coverage, Observable
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, inconclusive
+from moot.lab.history.capabilities import Capabilities, Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import Life, Record, Refuted, Seen
 from moot.lab.history.symptoms import Claim
@@ -27,16 +27,16 @@ from tests.support.runs import fault, pause
 
 INTERVAL = 0.2
 SEVERAL_POLLS = 3 * INTERVAL
-COVERAGE = Coverage("polled", (Observable.MEMBERS,), INTERVAL, is_exact=False)
+CAPABILITIES = Capabilities("polled", (Observable.MEMBERS,), INTERVAL, is_exact=False)
 BLIP = 0.05
-ON_VIEWS = ["accuracy", "convergence", "detection", "left-stays-left", "resurrection", "zombie"]
+ON_VIEWS = ["accuracy", "convergence", "detection", "left-stays-left", "no-resurrection", "prune-removes-dead"]
 
 
 def polled(history: History) -> History:
     """What polling would show: each change up to one interval late, and no suspicions, incarnations or accusers."""
     world = World.of(history)
     records: list[Record] = [
-        replace(record, coverage=COVERAGE) if isinstance(record, Life) else record
+        replace(record, capabilities=CAPABILITIES) if isinstance(record, Life) else record
         for record in history.records
         if not isinstance(record, Seen | Refuted)
     ]
@@ -83,7 +83,7 @@ def verdict_of(scenario: Scenario, expect: Expect, history: History) -> Verdict:
     """The verdict of one expectation. The other checkers are switched off, which saves time."""
     others = (Expect(check=check, off=True) for check in IMPLICIT_CHECKS)
     verdicts = judge(replace(scenario, expects=(expect, *others)), history, checks_of_recipes).verdicts
-    return verdicts[0][1] if verdicts else unknown("a lenient checker had nothing to say")
+    return verdicts[0][1] if verdicts else inconclusive("a lenient checker had nothing to say")
 
 
 def check_same_run(result: Result) -> None:
@@ -94,15 +94,15 @@ def check_same_run(result: Result) -> None:
     reduced = polled(history)
     for expect in [*expects, *(Expect(check=check) for check in ON_VIEWS)]:
         verdict, less = verdict_of(scenario, expect, history), verdict_of(scenario, expect, reduced)
-        if verdict.outcome is Outcome.HOLDS:
-            assert less.outcome is not Outcome.VIOLATED, (expect, less)
-        if verdict.outcome is not Outcome.VIOLATED:
+        if verdict.outcome is Outcome.PASSED:
+            assert less.outcome is not Outcome.FAILED, (expect, less)
+        if verdict.outcome is not Outcome.FAILED:
             continue
         checker = checker_for(expect)
-        tolerated = checker.most if isinstance(checker, Accuracy) else 0
+        tolerated = checker.max_false_failures if isinstance(checker, Accuracy) else 0
         if sum(lasts_several_polls(world, evidence) for evidence in verdict.evidence) > tolerated:
-            assert less.outcome is not Outcome.HOLDS or less.figures.get("second_hand"), (expect, verdict, less)
+            assert less.outcome is not Outcome.PASSED or less.metrics.get("second_hand"), (expect, verdict, less)
         first = verdict.evidence[0].at
         for seen_as, before in ((history, verdict), (reduced, less)):
             for changed in with_blips(seen_as, [first - 1, first - BLIP / 2]) if before.evidence else ():
-                assert verdict_of(scenario, expect, changed).outcome is not Outcome.HOLDS, (expect, before)
+                assert verdict_of(scenario, expect, changed).outcome is not Outcome.PASSED, (expect, before)

@@ -16,11 +16,11 @@ from moot.lab.checks.verdicts import (
     Evidence,
     Verdict,
     excused_by,
-    holds,
+    failed,
     not_yet_due,
     nothing_to_judge,
+    passed,
     took,
-    violated,
     wrong_view,
 )
 from moot.lab.history.capabilities import Observable
@@ -49,24 +49,26 @@ class _Accusations:
 class Accuracy(Checker):
     """Running members are rarely accused without cause, and no view lists a member that never existed.
 
-    A false failure is a change from alive to failed, left, leaving or unlisted. `most` limits them in all, `per-view`
-    limits them for each observer and member, and `suspicions` limits false suspicions. If you set `per-view` but
-    not `most`, the total has no limit.
+    A false failure is a change from alive to failed, left, leaving or unlisted. `max_false_failures` limits them in
+    all, `max_per_view` limits them for each observer and member, and `max_false_suspicions` limits false suspicions.
+    If you set `max_per_view` but not `max_false_failures`, the total has no limit.
 
     An accusation is excused if the observer can have heard a rumour whose cause ended at most `grace` seconds ago.
-    With `direct-only`, the cause must have affected the observer or the accused member. If `healthy-only` is set,
+    With `direct_only`, the cause must have affected the observer or the accused member. If `healthy_only` is set,
     members that are slow or have a clock fault may be accused too.
     """
 
-    most: Count = 0
-    per_view: Count | None = None
-    suspicions: Count | None = None
+    max_false_failures: Count = 0
+    max_per_view: Count | None = None
+    max_false_suspicions: Count | None = None
     healthy_only: bool = False
     direct_only: bool = False
     grace: Seconds = 30.0
 
     def needs(self) -> list[Observable]:
-        return [Observable.MEMBERS] if self.suspicions is None else [Observable.MEMBERS, Observable.SUSPICIONS]
+        return (
+            [Observable.MEMBERS] if self.max_false_suspicions is None else [Observable.MEMBERS, Observable.SUSPICIONS]
+        )
 
     def judge(self, context: CheckContext) -> Verdict:
         world = context.world
@@ -76,7 +78,7 @@ class Accuracy(Checker):
         failures = self._sort(context, _failures(context))
         suspicions = self._sort(context, _suspicions(context))
         phantoms = list(_phantoms(context))
-        figures = {
+        metrics = {
             "false_failures": len(failures.false),
             "false_suspicions": len(suspicions.false),
             "excused": failures.excused.total(),
@@ -84,8 +86,8 @@ class Accuracy(Checker):
             "longest": max((_lasted(world, seen) for seen in failures.false), default=0.0),
             "watched": watched,
         }
-        if not any(Observable.SUSPICIONS in world.coverage[agent].observables for agent in context.observers):
-            del figures["false_suspicions"]
+        if not any(Observable.SUSPICIONS in world.capabilities[agent].observables for agent in context.observers):
+            del metrics["false_suspicions"]
         parts = [f"{count(len(failures.false), 'false failure')} in {count(watched, 'view')}"]
         if suspicions.false:
             parts.append(count(len(suspicions.false), "false suspicion"))
@@ -97,11 +99,11 @@ class Accuracy(Checker):
         summary = ", ".join(parts)
         calm_at = self._calm_at(failures)
         if evidence:
-            verdict = violated(summary, evidence, **figures)
+            verdict = failed(summary, evidence, **metrics)
         elif calm_at > world.end:
-            verdict = not_yet_due(f"{summary}, but the run ended while a view was still flapping", calm_at, **figures)
+            verdict = not_yet_due(f"{summary}, but the run ended while a view was still flapping", calm_at, **metrics)
         else:
-            verdict = holds(summary, **figures)
+            verdict = passed(summary, **metrics)
         return verdict.noting(*self._remarks(context, failures, suspicions))
 
     def _sort(self, context: CheckContext, accusations: Iterable[Seen]) -> _Accusations:
@@ -138,15 +140,15 @@ class Accuracy(Checker):
 
     def _too_many(self, failures: list[Seen], suspicions: list[Seen]) -> list[Seen]:
         """The false accusations that exceed a bound."""
-        has_total = self.per_view is None or "most" in self.given
-        if not (has_total and exceeds(len(failures), self.most)):
+        has_total = self.max_per_view is None or "max_false_failures" in self.given
+        if not (has_total and exceeds(len(failures), self.max_false_failures)):
             by_view = Counter((seen.observer, seen.subject) for seen in failures)
-            failures = [seen for seen in failures if exceeds(by_view[seen.observer, seen.subject], self.per_view)]
-        return failures + suspicions if exceeds(len(suspicions), self.suspicions) else failures
+            failures = [seen for seen in failures if exceeds(by_view[seen.observer, seen.subject], self.max_per_view)]
+        return failures + suspicions if exceeds(len(suspicions), self.max_false_suspicions) else failures
 
     def _remarks(self, context: CheckContext, failures: _Accusations, suspicions: _Accusations) -> Iterator[str]:
         yield from excused_by(failures.excused, "false failure")
-        if self.suspicions is not None and suspicions.excused:
+        if self.max_false_suspicions is not None and suspicions.excused:
             yield f"{count(suspicions.excused.total(), 'suspicion')} excused"
         if forged := _forged(context.world):
             yield f"{count(len(forged), 'member')} forged by a flood"
@@ -235,10 +237,10 @@ def _evidence(world: World, seen: Seen, refutations: Iterable[Refuted]) -> Evide
         if refuted.agent == seen.subject and refuted.at >= seen.at and refuted.incarnation > (seen.incarnation or 0)
     ]
     lasted = _lasted(world, seen)
-    coverage = world.coverage.get(seen.subject)
+    capabilities = world.capabilities.get(seen.subject)
     if refuted_at and refuted_at[0] - seen.at <= lasted:  # a later refutation is that of another accusation
         parts.append(f"refuted after {took(refuted_at[0] - seen.at)}")
-    elif lasted == inf and coverage is not None and Observable.INCARNATIONS in coverage.observables:
+    elif lasted == inf and capabilities is not None and Observable.INCARNATIONS in capabilities.observables:
         parts.append("never refuted")
     parts.append(f"alive again after {took(lasted)}" if lasted < inf else "never alive again")
     return replace(evidence, text=", ".join(parts))

@@ -20,7 +20,7 @@ from moot.lab.checks.properties import (
     WrongSpan,
     evaluate,
 )
-from moot.lab.checks.verdicts import Verdict, holds, nothing_to_judge, took
+from moot.lab.checks.verdicts import Verdict, nothing_to_judge, passed, took
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import Seen
 from moot.lab.history.symptoms import Claim, Truth
@@ -52,10 +52,10 @@ class Detection(Checker):
     def judge(self, context: CheckContext) -> Verdict:
         prop = LossIsNoticed(context)
         evaluation = evaluate(context, [prop], self.time_limit(partial(_probing_slowdown, context.world)))
-        figures = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
+        metrics = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
         for latencies in _latencies(prop, evaluation.reactions):
-            figures = {name: max(figures[name], value) for name, value in _statistics(latencies).items()}
-        success = holds(f"detected after {took(figures['first'])}, by all after {took(figures['last'])}", **figures)
+            metrics = {name: max(metrics[name], value) for name, value in _statistics(latencies).items()}
+        success = passed(f"detected after {took(metrics['first'])}, by all after {took(metrics['last'])}", **metrics)
         if not evaluation.reactions:  # a view that never listed the member is right, but proves nothing
             success = nothing_to_judge("there was no crash to judge")
         failure = (
@@ -107,17 +107,17 @@ class MarkedAsGone(ListedAsGone):
 
     def _find_failover(self, epoch: Epoch, member: str) -> Disturbance:
         """A new leader has seen no heartbeat yet, so it keeps all clients for a while."""
-        coverage = self.world.coverage.get(member)
-        if coverage is not None and coverage.failover:
+        capabilities = self.world.capabilities.get(member)
+        if capabilities is not None and capabilities.failover:
             for after, before in pairwise(reversed(self.context.epochs.during(Span(-inf, epoch.began)))):
                 old, new = before.electorate_of(member).quorum, after.electorate_of(member).quorum
                 if new and (old - new or not old):
-                    return Disturbance(after.began + coverage.failover, "the failover of a possible election")
+                    return Disturbance(after.began + capabilities.failover, "the failover of a possible election")
         return Disturbance(-inf, "")
 
 
 class LossIsNoticed(MarkedAsGone):
-    """A member that returns to a view must be noticed again. Whether it may return is up to `resurrection`."""
+    """A member that returns to a view must be noticed again. Whether it may return is up to `no-resurrection`."""
 
     def __init__(self, context: CheckContext) -> None:
         super().__init__(context)

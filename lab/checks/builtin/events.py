@@ -11,7 +11,7 @@ from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.news import News
 from moot.lab.checks.properties import CheckWindow, Exemption, Precondition, Property, TimeLimit, WrongSpan, evaluate
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, took
+from moot.lab.checks.verdicts import Evidence, Verdict, passed, took
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import (
     EventDelivered,
@@ -47,7 +47,7 @@ class Delivery(Checker):
             dues.setdefault(agent, []).extend(map(_Due, expected, self._matched(expected, deliveries)))
         evaluation = evaluate(context, [EventArrives(context, dues)], TimeLimit(self.within))
         evaluation.late += repeats
-        success = holds(f"every event was delivered within {took(self.within)}", judged=evaluation.met)
+        success = passed(f"every event was delivered within {took(self.within)}", judged=evaluation.met)
         failure = f"events were missing, late or repeated {count(len(evaluation.late), 'time')}"
         return evaluation.verdict(success, failure=failure, subject="event")
 

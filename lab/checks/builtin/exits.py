@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count
 from moot.lab.checks.context import CheckContext
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, nothing_to_judge, violated
+from moot.lab.checks.verdicts import Evidence, Verdict, failed, nothing_to_judge, passed
 from moot.lab.history.records import (
     Life,
     LifeEvent,
@@ -21,17 +21,17 @@ from moot.lab.world.processes import Span
 from moot.lab.world.world import World
 
 
-class Exits(Checker):
-    """At most `most` processes exit although no operation asked them to.
+class NoUnexpectedExits(Checker):
+    """At most `max_exits` processes exit although no operation asked them to.
 
     A process that crashes while it leaves, or while `restart` or `move` stops it, counts too. After a signal, it may
     die of that signal, or exit with 0, 1, 130, the signal's number, or 128 plus that, but not with a panic or an
-    uncaught exception. `call` does not count as asking. With `clones`, a clone may exit. A member of a program with a
-    recipe may also exit within 30 s (times the program's pace) of learning that it was removed.
+    uncaught exception. `call` does not count as asking. With `allow_clones`, a clone may exit. A member of a program
+    with a recipe may also exit within 30 s (times the program's pace) of learning that it was removed.
     """
 
-    most: Count = 0
-    clones: bool = False
+    max_exits: Count = 0
+    allow_clones: bool = False
 
     def judge(self, context: CheckContext) -> Verdict:
         world = context.world
@@ -47,19 +47,19 @@ class Exits(Checker):
                 symptom = Symptom("", life.agent, Truth.RUNNING, Claim.EXITED)
                 evidence.append(Evidence(life.at, _describe_exit(life), life, symptom))
         summary = count(len(exits), "unexpected exit")
-        if len(evidence) > self.most:
-            return violated(summary, evidence, exits=len(exits))
+        if len(evidence) > self.max_exits:
+            return failed(summary, evidence, exits=len(exits))
         if not exits:
-            return replace(holds(summary, exits=0), is_vacuous=True)
+            return replace(passed(summary, exits=0), is_vacuous=True)
         allowed += [piece.symptom.subject for piece in evidence if piece.symptom]
-        return holds(summary, exits=len(exits)).noting(f"allowed: {', '.join(allowed)}" if allowed else "")
+        return passed(summary, exits=len(exits)).noting(f"allowed: {', '.join(allowed)}" if allowed else "")
 
     def _reason_to_exit(self, context: CheckContext, ended: Life) -> str:
         """The reason why a process may exit by itself, or an empty string."""
         world = context.world
         aftermath = Span(ended.at - world.aftermath, ended.at)
         if ended.agent != original_of(ended.agent):
-            has_conflict = self.clones or context.is_lenient
+            has_conflict = self.allow_clones or context.is_lenient
         else:
             clones = [process for process in world.by_member.get(ended.agent, ()) if process.agent != ended.agent]
             has_conflict = context.is_lenient and any(
@@ -94,7 +94,7 @@ def _how_it_ended(life: Life) -> str:
 def _follows_removal(context: CheckContext, ended: Life) -> bool:
     """Whether a process exited soon after it could learn of a force-leave or prune of its member."""
     world, agent = context.world, ended.agent
-    if agent not in world.coverage or world.coverage[agent].is_exact:  # such a member refutes its removal
+    if agent not in world.capabilities or world.capabilities[agent].is_exact:  # such a member refutes its removal
         return False
     removals = [removal for removal in world.removals if removal.member == agent and removal.at <= ended.at]
     if not removals:

@@ -5,7 +5,7 @@ from math import inf
 from moot.common.text import count
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, unknown, violated
+from moot.lab.checks.verdicts import Evidence, Verdict, failed, inconclusive, passed, took
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import (
     HttpProbe,
@@ -15,7 +15,7 @@ from moot.lab.language.amounts import Seconds
 from moot.lab.world.processes import Span
 
 
-class Answered(Checker):
+class HttpResponds(Checker):
     """Every agent that is not paused answers each HTTP request in at most `within` seconds.
 
     An agent's API can hang even though its gossip still works.
@@ -30,7 +30,7 @@ class Answered(Checker):
         sent = [probe for probe in context.history.of(HttpProbe) if probe.agent in context.observers]
         probes = [probe for probe in sent if not self._was_held_up(context, probe)]
         if not probes:
-            return unknown("no HTTP response times were measured")
+            return inconclusive("no HTTP response times were measured")
         late = []
         for probe in probes:
             if probe.seconds is None:
@@ -40,11 +40,11 @@ class Answered(Checker):
                 symptom = Symptom("", probe.agent, Truth.RUNNING, Claim.LATE)
                 late.append(Evidence(probe.at, f"{probe.agent} answered after {took(probe.seconds)}", probe, symptom))
         slowest = max((probe.seconds for probe in probes if probe.seconds is not None), default=0.0)
-        figures = {"slowest": slowest, "asked": len(probes)}
+        metrics = {"slowest": slowest, "asked": len(probes)}
         if late:
-            verdict = violated(f"{count(len(late), 'answer')} late or missing", late, **figures)
+            verdict = failed(f"{count(len(late), 'answer')} late or missing", late, **metrics)
         else:
-            verdict = holds(f"{count(len(probes), 'answer')} within {took(slowest)}", **figures)
+            verdict = passed(f"{count(len(probes), 'answer')} within {took(slowest)}", **metrics)
         ignored = len(sent) - len(probes)
         return verdict.noting(f"{ignored} not judged, because the agent was paused or down" if ignored else "")
 

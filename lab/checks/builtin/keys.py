@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from moot.common.text import count
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, unknown, violated
+from moot.lab.checks.verdicts import Evidence, Verdict, failed, inconclusive, passed
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import (
     KeyState,
@@ -14,7 +14,7 @@ from moot.lab.history.records import (
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 
 
-class KeyCoverage(Checker):
+class SameKeys(Checker):
     """At the end of the run the members of each pool have the same keys and the same primary key.
 
     A member cannot read messages that are encrypted with a key that it lacks.
@@ -27,7 +27,7 @@ class KeyCoverage(Checker):
         last = {state.agent: state for state in context.history.of(KeyState)}
         states = [last[agent] for agent in context.observers if agent in last and agent in context.epochs.last.up]
         if not states:
-            return unknown("no member reported its keys")
+            return inconclusive("no member reported its keys")
         by_agent = {state.agent: state for state in states}
         others = []
         keyrings = []
@@ -38,10 +38,10 @@ class KeyCoverage(Checker):
                 text = f"{state.agent} has {_listed(state.keys)}; most members have {_listed(common)}"
                 symptom = Symptom(state.agent, "keys", Truth.CONNECTED, Claim.DIFFERENT)
                 others.append(Evidence(state.at, text, state, symptom))
-        figures = {"same": len(states) - len(others), "agents": len(states)}
+        metrics = {"same": len(states) - len(others), "agents": len(states)}
         if others:
-            return violated(f"{count(len(others), 'member')} with different keys", others, **figures)
-        return holds("; ".join(keyrings), **figures)
+            return failed(f"{count(len(others), 'member')} with different keys", others, **metrics)
+        return passed("; ".join(keyrings), **metrics)
 
 
 def _keyring(state: KeyState) -> tuple[str, ...]:

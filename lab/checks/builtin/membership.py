@@ -8,7 +8,7 @@ from moot.common.text import count
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.returns import Returns, absences
-from moot.lab.checks.verdicts import Evidence, Verdict, excused_by, holds, nothing_to_judge, violated, wrong_view
+from moot.lab.checks.verdicts import Evidence, Verdict, excused_by, failed, nothing_to_judge, passed, wrong_view
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import Life, LifeEvent, Refuted, Sample, Seen
 from moot.lab.history.symptoms import Claim, Symptom, Truth
@@ -17,7 +17,7 @@ from moot.lab.language.views import GONE, RUNNING, Status
 from moot.lab.world.processes import Span
 
 
-class Resurrection(Checker):
+class NoResurrection(Checker):
     """Once a view shows a lost member as gone, it never shows it as running until the member is back.
 
     A member is lost while it is down, paused, or cut off from all others. A violation means that a stale message
@@ -40,15 +40,15 @@ class Resurrection(Checker):
                 evidence.append(wrong_view(back.at, back, truth, f"again although it {truth.predicate}"))
         if evidence:
             summary = f"{count(len(evidence), 'view')} showed a lost member as running"
-            verdict = violated(summary, evidence, views=len(evidence))
+            verdict = failed(summary, evidence, views=len(evidence))
         elif returns.judged:
-            verdict = holds(f"{count(returns.judged, 'view')} kept a lost member gone", views=returns.judged)
+            verdict = passed(f"{count(returns.judged, 'view')} kept a lost member gone", views=returns.judged)
         else:
             verdict = nothing_to_judge("no view showed a lost member as gone")
         return verdict.noting(*excused_by(returns.excused, "revival"))
 
 
-class NeverFalls(Checker):
+class MonotonicIncarnations(Checker):
     """A running member's incarnation and Lamport time never decrease in any view, nor does an agent's Lamport clock.
 
     Members distinguish new messages from old ones by incarnations and Lamport times. So a member that a view lists as
@@ -77,12 +77,12 @@ class NeverFalls(Checker):
                 symptom = Symptom(sample.agent, sample.agent, Truth.RUNNING, Claim.OLDER)
                 evidence.append(Evidence(sample.at, text, sample, symptom))
         if evidence:
-            return violated(
+            return failed(
                 f"old news overrode newer news {count(len(evidence), 'time')}", evidence, steps=len(evidence)
             )
         if not judged:
             return nothing_to_judge("no incarnations or Lamport times to compare")
-        return holds(f"no counter decreased in {count(judged, 'comparison')}", judged=judged)
+        return passed(f"no counter decreased in {count(judged, 'comparison')}", judged=judged)
 
     def _still_counts(self, context: CheckContext, old: Seen, at: float) -> bool:
         """Whether a view must still know an old incarnation. SWIM forgets a member some time after it is gone."""

@@ -16,7 +16,7 @@ from moot.lab.checks.context import CheckContext
 from moot.lab.checks.news import News, shown_after
 from moot.lab.checks.properties import CheckWindow, Exemption, Precondition, ViewProperty, evaluate
 from moot.lab.checks.returns import Absence, Returns
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, took, wrong_view
+from moot.lab.checks.verdicts import Evidence, Verdict, passed, took, wrong_view
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import RESOLUTION, Seen
 from moot.lab.history.symptoms import Claim, Truth
@@ -28,7 +28,7 @@ from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import Removal, World
 
 
-class Zombie(Checker):
+class PruneRemovesDead(Checker):
     """A pruned dead member disappears from all views in at most `within` seconds, and stays out until it restarts.
 
     If even one view keeps the member, the stale entry can spread to all the others again.
@@ -47,16 +47,16 @@ class Zombie(Checker):
         returns = list(prop.returns())
         returned = {piece.record for piece in returns}
         evaluation.late = [*returns, *(piece for piece in evaluation.late if piece.record not in returned)]
-        success = holds("all views removed a pruned member for good", judged=evaluation.met)
+        success = passed("all views removed a pruned member for good", judged=evaluation.met)
         verdict = evaluation.verdict(
             success, failure=f"{count(len(evaluation.late), 'view')} listed a pruned member", subject=subject
         )
-        if any(context.world.coverage[observer].missing is not Status.NONE for observer in context.observers):
+        if any(context.world.capabilities[observer].missing is not Status.NONE for observer in context.observers):
             return verdict.noting("the recipe's `missing` hides whether a list still has a member that is gone")
         return verdict
 
 
-class StaysOut(Zombie):
+class PruneIsFinal(PruneRemovesDead):
     """A pruned member disappears from all other views in at most `within` seconds, even if it keeps running.
 
     The member must stay out until it is started again, or a `join` names it. This is for programs in which a
@@ -91,10 +91,10 @@ class LeftStaysLeft(Checker):
         world = context.world
         properties = [LeftIsGone(context), LeaveIsShown(context), ForcedLeaveIsShown(context)]
         evaluation = evaluate(context, properties, self.time_limit(partial(reconnect_slowdown, context)))
-        success = holds("all views showed that a member left", judged=evaluation.met)
+        success = passed("all views showed that a member left", judged=evaluation.met)
         failure = f"{count(len(evaluation.late), 'view')} did not show that a member left"
-        coverages = [world.as_shown(world.coverage[observer]) for observer in context.observers]
-        without_left = sorted({coverage.program for coverage in coverages if not coverage.has_left})
+        by_agent = [world.as_shown(world.capabilities[observer]) for observer in context.observers]
+        without_left = sorted({capabilities.program for capabilities in by_agent if not capabilities.has_left})
         remarks = [f"`failed` counts as `left`, which {program} never showed" for program in without_left]
         return evaluation.verdict(success, failure=failure, subject="leave").noting(*remarks)
 
@@ -160,8 +160,8 @@ class _RemovalIsShown(ViewProperty):
         sender = self.world.process_at(removal.sender, removal.at)
         if sender is None:
             return []
-        coverage = self.world.as_shown(sender.start.coverage)
-        needs_entry = coverage.has_list and coverage.has_left
+        capabilities = self.world.as_shown(sender.start.capabilities)
+        needs_entry = capabilities.has_list and capabilities.has_left
         entry = self.world.view(sender.agent, removal.member, removal.at - 2 * RESOLUTION)
         return [] if needs_entry and entry.status is Status.NONE else [sender]
 
@@ -188,7 +188,7 @@ class PrunedIsUnlisted(_RemovalIsShown):
     """A dead member that is pruned is unlisted until it restarts."""
 
     def shows(self, observer: Process) -> Set[Status]:
-        return observer.start.coverage.unlisted
+        return observer.start.capabilities.unlisted
 
     def truth(self, window: CheckWindow, member: str) -> Truth:
         return Truth.PRUNED
@@ -237,8 +237,8 @@ def _next_prune(world: World, member: str, since: float) -> float:
 
 
 def _as_left(world: World, observer: Process) -> Set[Status]:
-    coverage = world.as_shown(observer.start.coverage)
-    return coverage.unlisted | {Status.LEFT} if coverage.has_left else GONE
+    capabilities = world.as_shown(observer.start.capabilities)
+    return capabilities.unlisted | {Status.LEFT} if capabilities.has_left else GONE
 
 
 class ForcedLeaveIsShown(_RemovalIsShown):
@@ -266,7 +266,9 @@ class LeftIsGone(MarkedAsGone):
     @cached_property
     def _ever_left(self) -> list[str]:
         """Clients that send heartbeats only stop sending them."""
-        left = (each for each in self.world.processes if each.has_left and not each.start.coverage.sends_heartbeats)
+        left = (
+            each for each in self.world.processes if each.has_left and not each.start.capabilities.sends_heartbeats
+        )
         return list(dict.fromkeys(process.member for process in left))
 
     def loss(self, epoch: Epoch, member: str) -> Disturbance | None:

@@ -11,11 +11,11 @@ from moot.lab.checks.verdicts import (
     Evidence,
     NotApplicable,
     Verdict,
-    holds,
+    failed,
     not_yet_due,
     nothing_to_judge,
+    passed,
     took,
-    violated,
 )
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import PollFailure
@@ -41,7 +41,7 @@ class Responsiveness(Checker):
         if not context.processes:
             return nothing_to_judge("no member was started")
         if not context.polling:
-            raise NotApplicable("no member list is polled; use `answered` for moot's own agents")
+            raise NotApplicable("no member list is polled; use `http-responds` for moot's own agents")
         # A poll is no quicker on a faster clock, so the default allows for two slow ones.
         limit = self.within if "within" in self.given else max(self.within, 2 * BRIEF_GAP * context.history.speed)
         found = [
@@ -53,12 +53,12 @@ class Responsiveness(Checker):
         longest = max((silence.span.seconds for _, silence in found), default=0.0)
         if late := [_evidence(context, process, each, limit) for process, each in found if each.span.seconds > limit]:
             summary = f"a running member stopped answering for more than {took(limit)}, {count(len(late), 'time')}"
-            return violated(summary, late, longest=longest)
+            return failed(summary, late, longest=longest)
         for process, silence in found:
             if silence.span.ended == context.world.end:
                 return not_yet_due(f"the run ended while {process.agent} did not answer", silence.span.began + limit)
         # Answers alone say nothing about membership, so they must not pass a run.
-        success = holds(f"no member was silent for more than {took(limit)} without an excuse", longest=longest)
+        success = passed(f"no member was silent for more than {took(limit)} without an excuse", longest=longest)
         return replace(success, is_vacuous=True)
 
 

@@ -6,7 +6,7 @@ from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count, exceeds
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import doubted, list_gaps, unreadable_list
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, too_early, took, unknown, violated
+from moot.lab.checks.verdicts import Evidence, Verdict, failed, inconclusive, passed, too_early, took
 from moot.lab.history.records import (
     Command,
     Value,
@@ -20,30 +20,32 @@ from moot.lab.language.syntax import format_operation
 from moot.lab.world.processes import Span
 
 
-class Commands(Checker):
-    """Commands succeed in time. `failed` limits the number of failures, and `within` is the time limit in seconds.
+class OperationsSucceed(Checker):
+    """Operations succeed, each in at most `within` seconds. `max_failures` of them may fail.
 
-    `strict-only` ignores the failures of lenient steps, and of requests whose member exited meanwhile, but not
-    their time. Refusals of lenient steps never count.
+    `ignore_allowed_failures` ignores the failures of lenient steps, and of requests whose member exited meanwhile,
+    but not their time. Refusals of lenient steps never count.
     """
 
-    failed: Count = 0
+    max_failures: Count = 0
     within: Seconds | None = None
-    strict_only: bool = False
+    ignore_allowed_failures: bool = False
 
     def judge(self, context: CheckContext) -> Verdict:
         commands = context.history.of(Command)
         if not commands:
-            return unknown("no command was run")
+            return inconclusive("no command was run")
         commands = [command for command in commands if not context.blames_lab(command.began, command.at)]
         failures = [
-            command for command in commands if command.error and not (self.strict_only and command.is_excused)
+            command
+            for command in commands
+            if command.error and not (self.ignore_allowed_failures and command.is_excused)
         ]
         excused = sum(bool(command.error) for command in commands) - len(failures)
         evidence = []
         for command in commands:
             text = format_operation(command.operation)
-            if len(failures) > self.failed and command in failures:
+            if len(failures) > self.max_failures and command in failures:
                 symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.FAILED)
                 evidence.append(Evidence(command.at, f"{text}: {command.error}", command, symptom))
             # a process starts no sooner on a faster clock, so its start counts in the machine's seconds
@@ -52,36 +54,36 @@ class Commands(Checker):
                 symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.LATE)
                 evidence.append(Evidence(command.at, f"{text} took {took(command.seconds)}", command, symptom))
         slowest = max((command.seconds for command in commands), default=0.0)
-        figures = {"failed": len(failures), "slowest": slowest}
+        metrics = {"failed": len(failures), "slowest": slowest}
         if evidence:
-            verdict = violated(f"{count(len(evidence), 'command')} failed or took too long", evidence, **figures)
+            verdict = failed(f"{count(len(evidence), 'command')} failed or took too long", evidence, **metrics)
         else:
-            verdict = holds(f"{count(len(commands), 'command')} within {took(slowest)}", **figures)
+            verdict = passed(f"{count(len(commands), 'command')} within {took(slowest)}", **metrics)
         return verdict.noting(
-            f"{len(failures)} failed, as allowed" if 0 < len(failures) <= self.failed else "",
+            f"{len(failures)} failed, as allowed" if 0 < len(failures) <= self.max_failures else "",
             f"{count(excused, 'failure')} excused by a lenient step or an exit" if excused else "",
         )
 
 
-class Reached(Checker):
+class GoalsReached(Checker):
     """Every step that waits for a goal reaches it in time."""
 
     def judge(self, context: CheckContext) -> Verdict:
         waits = context.history.of(Waited)
         if not waits:
-            return unknown("no step waited for a goal")
+            return inconclusive("no step waited for a goal")
         missed = [wait for wait in waits if not wait.reached]
         evidence = [piece for wait in missed for piece in _reasons(context, wait)]
         longest = max(wait.seconds for wait in waits)
         summary = f"{count(len(missed), 'goal')} not reached in time"
         if evidence:
-            verdict = violated(summary, evidence, waits=len(waits))
+            verdict = failed(summary, evidence, waits=len(waits))
         elif missed:
             next_poll = missed[-1].at + context.polling
             verdict = too_early(f"{summary}, but the views may have been out of date", next_poll)
         else:
             summary = f"{count(len(waits), 'goal')} reached within {took(longest)}"
-            verdict = holds(summary, waits=len(waits), longest=longest)
+            verdict = passed(summary, waits=len(waits), longest=longest)
         return doubted(verdict, unreadable_list(context))
 
 

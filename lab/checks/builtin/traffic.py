@@ -13,12 +13,12 @@ from moot.lab.checks.verdicts import (
     Evidence,
     Outcome,
     Verdict,
-    holds,
+    failed,
     not_yet_due,
     nothing_to_judge,
+    passed,
     too_early,
     took,
-    violated,
 )
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import RESOLUTION, Sample
@@ -32,7 +32,7 @@ IDLE_MIN: Final = 1.0
 """A lower idle rate counts as this one, so that a single message is not a storm."""
 
 
-class Quiet(Checker):
+class TrafficSettles(Checker):
     """At most `within` seconds after a disturbance, traffic is back below `factor` times the idle rate.
 
     A rate is the number of messages that an average member sends per second, measured over `window` seconds. The idle
@@ -64,7 +64,9 @@ class Quiet(Checker):
         return nothing_to_judge(f"the idle rate is unknown; begin the first step after more than {took(self.window)}")
 
     def _after_first_lull(self, context: CheckContext, disturbances: list[float]) -> list[float]:
-        lull = Quiet.within * context.world.pace + self.window  # a stricter `within` must not select a busier time
+        lull = (
+            TrafficSettles.within * context.world.time_factor + self.window
+        )  # a stricter `within` must not select a busier time
         for index, (at, following) in enumerate(pairwise(disturbances), 1):
             if following - at >= lull and context.epochs.at(at + RESOLUTION).is_calm:
                 return disturbances[index:]
@@ -76,8 +78,8 @@ class Quiet(Checker):
         verdicts = [self._judge_traffic(context, _Traffic(context, samples, "messages"), disturbances)]
         if any(sample.datagrams for sample in samples):
             verdicts.append(self._judge_traffic(context, _Traffic(context, samples, "datagrams"), disturbances))
-        violations = [verdict for verdict in verdicts if verdict.outcome is Outcome.VIOLATED]
-        undecided = [verdict for verdict in verdicts if verdict.outcome is Outcome.UNKNOWN]
+        violations = [verdict for verdict in verdicts if verdict.outcome is Outcome.FAILED]
+        undecided = [verdict for verdict in verdicts if verdict.outcome is Outcome.INCONCLUSIVE]
         return [*violations, *undecided, *verdicts][0]
 
     def _judge_traffic(self, context: CheckContext, traffic: "_Traffic", disturbances: list[float]) -> Verdict:
@@ -115,7 +117,7 @@ class Quiet(Checker):
         highest = max(rates, default=0.0)
         if loud:
             summary = f"traffic stayed at {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
-            return violated(summary, loud, idle=idle, rate=highest)
+            return failed(summary, loud, idle=idle, rate=highest)
         if decided_at is not None:
             return not_yet_due("the run ended too early after the last disturbance; increase `settle`", decided_at)
         if unmeasured is not None and (not rates or unmeasured.decided_at is not None):
@@ -123,7 +125,7 @@ class Quiet(Checker):
         if not rates:
             return nothing_to_judge("faults and disturbances left no time to calm down")
         summary = f"traffic returned to {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
-        return holds(summary, idle=idle, rate=highest)
+        return passed(summary, idle=idle, rate=highest)
 
 
 def _disturbances(context: CheckContext) -> list[float]:

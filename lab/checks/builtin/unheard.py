@@ -52,7 +52,7 @@ class UnheardIsGone(ListedAsGone):
 
     def limit_for(self, observer: Process, limit: TimeLimit) -> TimeLimit:
         def slowdown(epoch: Epoch) -> float:
-            probing = DETECTION_TIME * self.world.pace * _members_to_probe(epoch, observer.agent)
+            probing = DETECTION_TIME * self.world.time_factor * _members_to_probe(epoch, observer.agent)
             seconds = max(limit.within, probing) + _delay(epoch)
             return _on_slowest_clock(epoch, seconds) / limit.within
 

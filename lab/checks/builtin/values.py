@@ -15,7 +15,7 @@ from moot.lab.checks.checker import Checker, Count
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import doubted, only_default, reporters, unreadable_value, value_gaps, while_running
 from moot.lab.checks.properties import CheckWindow, Exemption, Precondition, Property, TimeLimit, WrongSpan, evaluate
-from moot.lab.checks.verdicts import Evidence, Verdict, holds, not_yet_due, took, unknown, violated
+from moot.lab.checks.verdicts import Evidence, Verdict, failed, inconclusive, not_yet_due, passed, took
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import Value
 from moot.lab.history.symptoms import Claim, Symptom, Truth
@@ -36,7 +36,7 @@ class SameValue(Checker):
 
     Servers are compared if they run the same program in the same pool, region and datacenter. While any port is
     blocked between some of them, one majority whose members all reach each other must agree. Without a majority,
-    nothing is promised. With `calm-only`, nothing is promised while a server is down, or a fault or a pause lasts.
+    nothing is promised. With `calm_only`, nothing is promised while a server is down, or a fault or a pause lasts.
     """
 
     within: Seconds = 60.0
@@ -53,11 +53,11 @@ class SameValue(Checker):
         values = [record.text for record in context.history.of(Value) if record.name == self.name and record.text]
         if not values:
             known = ", ".join(context.value_names) or "none"
-            return unknown(f"no member reported a value for `{self.name}`; the values are: {known}")
+            return inconclusive(f"no member reported a value for `{self.name}`; the values are: {known}")
         evaluation = evaluate(context, [MajorityAgrees(context, self)], TimeLimit(self.within))
         subject = f"values of {self.name}"
         remark = "" if self.equals or named_by(values[-1], context.world.processes) else ", which names no member"
-        success = holds(
+        success = passed(
             f"{subject} agreed at most {took(evaluation.slowest)} after a disturbance", slowest=evaluation.slowest
         )
         verdict = evaluation.agreement(
@@ -199,7 +199,7 @@ class _Vote:
 
 
 class AtMost(Checker):
-    """At most `most` members have the value `equals` at the same time, except for `grace` seconds in a row.
+    """At most `max_members` members have the value `equals` at the same time, except for `grace` seconds in a row.
 
     `name` is a key of the recipe's `[values]`. Paused members do not count, but faults excuse nothing: two leaders on
     both sides of a partition are a violation. Members are counted together if they run the same program in the same
@@ -208,7 +208,7 @@ class AtMost(Checker):
 
     name: str = "role"
     equals: str = "leader"
-    most: Count = 1
+    max_members: Count = 1
     grace: Seconds = 1.0
 
     def needs(self) -> list[Observable]:
@@ -218,8 +218,8 @@ class AtMost(Checker):
         if (doubt := only_default(context, self.name)) is not None:
             return doubt
         held = [(process, span) for process in reporters(context, self.name) for span in self._held(context, process)]
-        if not held and (self.most or self.name not in context.value_names):
-            return unknown(f"no member ever had the {self.name} {self.equals!r}")
+        if not held and (self.max_members or self.name not in context.value_names):
+            return inconclusive(f"no member ever had the {self.name} {self.equals!r}")
         excesses = self._excesses(context, held)
         excesses = [(span, processes) for span, processes in excesses if _has_unique_names(context.world, span)]
         evidence = [
@@ -228,12 +228,12 @@ class AtMost(Checker):
             if span.seconds > self.grace and not self._is_due_to_lab(context, span)
         ]
         longest = max((span.seconds for span, _ in excesses), default=0.0)
-        limit = f"{count(self.most, 'member')} had the {self.name} {self.equals!r}"
+        limit = f"{count(self.max_members, 'member')} had the {self.name} {self.equals!r}"
         if evidence:
-            return violated(f"more than {limit}", evidence, longest=longest)
+            return failed(f"more than {limit}", evidence, longest=longest)
         if ongoing := [span.began for span, _ in excesses if span.ended == context.world.end]:
             return not_yet_due(f"the run ended while more than {limit}", max(ongoing) + self.grace + context.polling)
-        verdict = holds(f"at most {limit}", longest=longest)
+        verdict = passed(f"at most {limit}", longest=longest)
         verdict = verdict.noting(f"more did for up to {took(longest)}, as allowed" if excesses else "")
         return doubted(verdict, unreadable_value(context, self.name, self.grace))
 
@@ -262,7 +262,7 @@ class AtMost(Checker):
             holders: dict[LeaderScope, list[Process]] = {}
             for process in (process for process, span in held if span.covers(began)):
                 holders.setdefault(leader_scope_of(process.agent), []).append(process)
-            crowded = {scope: processes for scope, processes in holders.items() if len(processes) > self.most}
+            crowded = {scope: processes for scope, processes in holders.items() if len(processes) > self.max_members}
             for index, (span, first) in enumerate(found):
                 if span.ended == began and (scope := leader_scope_of(first[0].agent)) in crowded:
                     del crowded[scope]

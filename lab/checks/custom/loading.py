@@ -60,11 +60,11 @@ class OwnChecker(Generic[P]):
         _, *named = inspect.signature(self.function).bind(None, *args, **kwargs).arguments.items()
         return self.arguments(dict(named))
 
-    def arguments(self, bounds: Mapping[str, object]) -> dict[str, object]:
+    def arguments(self, parameters: Mapping[str, object]) -> dict[str, object]:
         """Convert the keys of an `[[expect]]` table to the function's keyword arguments. Raises ConfigError."""
-        _, *parameters = inspect.signature(self.function).parameters.values()
-        named = [each for each in parameters if each.kind in (each.KEYWORD_ONLY, each.POSITIONAL_OR_KEYWORD)]
-        by_key = {parameter.name.replace("_", "-"): parameter for parameter in named}
+        _, *declared = inspect.signature(self.function).parameters.values()
+        named = [each for each in declared if each.kind in (each.KEYWORD_ONLY, each.POSITIONAL_OR_KEYWORD)]
+        by_key = {parameter.name: parameter for parameter in named}
         if reserved := [key for key in by_key if key in EXPECT_KEYS]:
             raise ConfigError(f"rename the checker's parameter `{reserved[0]}`; scenarios use this key themselves")
         try:
@@ -72,8 +72,8 @@ class OwnChecker(Generic[P]):
         except (NameError, TypeError, AttributeError) as error:
             raise ConfigError(f"the checker's annotations cannot be read: {error}") from None
         arguments = {}
-        for key, value in bounds.items():
-            parameter = by_key.get(key.replace("_", "-"))
+        for key, value in parameters.items():
+            parameter = by_key.get(key)
             if parameter is None:
                 raise InvalidField(key, f"unknown; the checker's parameters are: {', '.join(by_key) or 'none'}")
             try:
@@ -130,10 +130,10 @@ def _converted(value: object, kind: object) -> object:
 def _check_verdict(verdict: object) -> None:
     """Raises TypeError if a function's result would break the report."""
     if not isinstance(verdict, Verdict):
-        raise TypeError(f"a checker must return holds(...), violated(...) or unknown(...), not {verdict!r:.60}")
+        raise TypeError(f"a checker must return passed(...), failed(...) or inconclusive(...), not {verdict!r:.60}")
     if not isinstance(verdict.summary, str):
         raise TypeError("a verdict's summary must be a string")
-    if not all(isinstance(figure, int | float) for figure in verdict.figures.values()):
+    if not all(isinstance(metric, int | float) for metric in verdict.metrics.values()):
         raise TypeError("a verdict's figures must be numbers")
     for piece in verdict.evidence:
         if not (isinstance(piece, Evidence) and isinstance(piece.at, int | float) and isinstance(piece.text, str)):
@@ -173,11 +173,11 @@ def _imported(path: str, source: bytes) -> ModuleType:
     return module
 
 
-def run_checker(reference: str, bounds: Mapping[str, object], history: History, loaded: Loaded) -> Verdict:
+def run_checker(reference: str, parameters: Mapping[str, object], history: History, loaded: Loaded) -> Verdict:
     """Import a checker and apply it. Any exception becomes a verdict with the outcome ERROR."""
     try:
         own = loaded.get(reference) or load_checker(reference)
-        arguments = own.arguments(bounds)
+        arguments = own.arguments(parameters)
     except ConfigError as error:
         return Verdict(Outcome.ERROR, str(error))
     try:

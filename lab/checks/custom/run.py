@@ -20,7 +20,7 @@ from moot.lab.checks.gaps import (
     unreadable_list,
     unreadable_value,
 )
-from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, holds, too_early, took, unknown, violated
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, failed, inconclusive, passed, too_early, took
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import FaultBegan, FaultEnded, Introduced, Life, Listing, Seen, Value
@@ -150,7 +150,7 @@ class Run:
 
     def _has_view(self, process: Process, at: float) -> bool:
         """`process` has only the records up to that time."""
-        if process.start.coverage.interval and at < process.first_answer_at:
+        if process.start.capabilities.interval and at < process.first_answer_at:
             return False
         if process.is_readable:
             return True
@@ -189,7 +189,7 @@ class Run:
         """
         longer_than = Seconds(longer_than)
         if not self.members:
-            return unknown("no member was started")
+            return inconclusive("no member was started")
         spans = self.spans(problem)
         longest = max((span.seconds for span in spans), default=0.0)
         evidence = [
@@ -198,7 +198,7 @@ class Run:
             if span.seconds - self.polling > longer_than
         ]
         if evidence:
-            verdict = violated(evidence[0].text, evidence, longest=longest)
+            verdict = failed(evidence[0].text, evidence, longest=longest)
             if all(span.seconds - self.polling - self._stalled_for(span) <= longer_than for span in spans):
                 return explained(verdict, describe_overloads(self._context.overloads))
             return self.qualify(verdict)
@@ -206,28 +206,28 @@ class Run:
             if (doubt := unreadable_value(self._context, name, longer_than)) is not None:
                 return doubt
         if not spans:
-            return self.qualify(holds("the problem never occurred", longest=longest))
+            return self.qualify(passed("the problem never occurred", longest=longest))
         if spans[-1].ended == self.end and problem(self.at(self.end)):
             decided_at = spans[-1].began + longer_than + self.polling
             return too_early(f"the run ended while {problem(spans[-1].state)}", decided_at, longest=longest)
         if longest + self.polling > longer_than:
             summary = f"the problem lasted {took(longest)}, give or take the polling interval of {took(self.polling)}"
-            return unknown(summary, longest=longest)
+            return inconclusive(summary, longest=longest)
         summary = f"the problem occurred {count(len(spans), 'time')}, for at most {took(longest)}"
-        return self.qualify(holds(f"{summary}; {took(longer_than)} is allowed", longest=longest))
+        return self.qualify(passed(f"{summary}; {took(longer_than)} is allowed", longest=longest))
 
     def _stalled_for(self, span: StateSpan) -> float:
         overlaps = (min(span.ended, each.at) - max(span.began, each.began) for each in self._context.overloads)
         return sum(seconds for seconds in overlaps if seconds > 0)
 
     def qualify(self, verdict: Verdict) -> Verdict:
-        """Turn a verdict into `unknown` if the lab's own limits make it doubtful.
+        """Turn a verdict into `inconclusive` if the lab's own limits make it doubtful.
 
         It does not hold if the checker has read outdated views, or a value that was never found. It is not violated
         if all its evidence follows a stall of the lab, or packets that the lab has lost. `never` and the decorator
         `checker` call this.
         """
-        if verdict.outcome is Outcome.VIOLATED:
+        if verdict.outcome is Outcome.FAILED:
             times = [(piece.at, piece.at) for piece in verdict.evidence] or [(0.0, self.end)]
             causes = [self._context.overloads_behind(since, until) for since, until in times]
             return explained(verdict, describe_overloads(causes[0])) if all(causes) else verdict

@@ -51,7 +51,7 @@ class Page {
       cell: null,
       byGroup: false,
       enlarged: null, // "pool" or "views"
-      showsFigures: false,
+      showsMetrics: false,
       undo: [],
       error: "",
       details: {},
@@ -128,7 +128,7 @@ class Page {
     this.textAt = time;
     this.isChanged = false;
     renderPanels(this);
-    this.scrollStory();
+    this.scrollActivity();
     const log = part("log");
     if (log && log.textContent.length !== this.logLength) log.scrollTop = log.scrollHeight;
     this.logLength = log?.textContent.length;
@@ -141,11 +141,11 @@ class Page {
   }
 
   // Scroll to the last section before the displayed time.
-  scrollStory() {
+  scrollActivity() {
     const list = document.querySelector(".sections");
     const last = list.querySelector(".earlier");
-    if (last === this.lastStory || (this.player.isAtEnd && !list.scrollTop)) return;
-    this.lastStory = last;
+    if (last === this.lastActivity || (this.player.isAtEnd && !list.scrollTop)) return;
+    this.lastActivity = last;
     list.scrollTop = last ? last.offsetTop - list.offsetTop : 0;
   }
 
@@ -191,8 +191,8 @@ class Page {
     this.change();
   }
 
-  toggleFigures() {
-    this.showsFigures = !this.showsFigures;
+  toggleMetrics() {
+    this.showsMetrics = !this.showsMetrics;
     this.relayout();
   }
 

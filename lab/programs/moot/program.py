@@ -49,7 +49,7 @@ class _Connection:
 class MootProgram:
     """Implements `Program` for members and clients. With `measure_http`, it also records their response times."""
 
-    coverage = MOOT
+    capabilities = MOOT
     ports: Mapping[str, int] = {"http": 4646, "rpc": 4647, "gossip": 4648}
     host_needs = HostNeeds()
     applies_faults = True

@@ -40,8 +40,8 @@ PORT: Final = re.compile(r":\d+")
 
 def poll_interval(recipe: Recipe, size: int) -> float:
     """Seconds between the polls of each agent in a cluster with `size` members."""
-    if recipe.interval is not None:
-        return recipe.interval
+    if recipe.poll_interval is not None:
+        return recipe.poll_interval
     polled = [action for action in recipe.actions().values() if isinstance(action, MemberList | ValueSource)]
     if commands := sum(bool(action.run) for action in polled):
         load = size * max(1.0, commands / USUAL_COMMANDS)

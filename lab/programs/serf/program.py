@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from moot.common.errors import ConfigError, MootError
 from moot.gossip.net.disk.files import replace_file
 from moot.lab.cluster.status import ClusterAgent, HostNeeds
-from moot.lab.history.capabilities import Coverage, Observable
+from moot.lab.history.capabilities import Capabilities, Observable
 from moot.lab.history.records import Record
 from moot.lab.interpreter.backend import Scheduler, Startup
 from moot.lab.language import operations as op
@@ -38,7 +38,7 @@ READY_POLL_INTERVAL: Final = 0.02
 class SerfProgram:
     """Implements `Program`."""
 
-    coverage = Coverage("serf", (Observable.MEMBERS, Observable.EVENTS, Observable.KEYS), POLL_INTERVAL)
+    capabilities = Capabilities("serf", (Observable.MEMBERS, Observable.EVENTS, Observable.KEYS), POLL_INTERVAL)
     ports: Mapping[str, int] = {"rpc": 7373, "gossip": 7946}
     applies_faults = False
     joins_peers = True

@@ -445,12 +445,12 @@ def test_a_check_warns_and_fails_for_mistakes(tmp_path: Path, capsys: pytest.Cap
     save_keys(tmp_path / "keyring", [bytes(16)])
     file = tmp_path / "a.hcl"
     file.write_text(f'name = "a"\nserver {{ encrypt = "{KEY}" }}\nmoot {{ keyring_file = "{tmp_path}/keyring" }}')
-    assert run(["config", "check", str(file)]) == 0
+    assert run(["config", "validate", str(file)]) == 0
     output = capsys.readouterr().out
     assert f"is not used, because {tmp_path}/keyring has" in output
     assert output.endswith("a would start as a server\n")
     file.write_text("tls { http = true }")
-    assert run(["config", "check", str(file)]) == 1
+    assert run(["config", "validate", str(file)]) == 1
     assert "tls.http needs tls.cert_file and tls.key_file" in capsys.readouterr().err
 
 

@@ -126,7 +126,7 @@ def test_manual_operations_are_saved_as_scenario_and_history(mixed: Cluster, tmp
     for file in (scenario, history):
         assert moot("cluster", "save", str(file)).returncode == 0
     assert "event deploy v8 by moot-2" in scenario.read_text()
-    assert moot("lab", "check", str(scenario)).returncode == 0
+    assert moot("lab", "validate", str(scenario)).returncode == 0
     verdicts = moot("lab", "judge", str(history), "--scenario", str(scenario), "--verbose").stdout
     assert "convergence:" in verdicts
     assert "reached:" not in verdicts

@@ -78,7 +78,7 @@ def test_the_matrix_shows_each_view_and_the_groups_that_agree() -> None:
         "group 1: a-1: 1 alive",
         "group 2: a-3: 2 alive",
     ]
-    assert status_json(found)["groups"] == [["a-1"], ["a-3"]]
+    assert status_json(found)["same_view"] == [["a-1"], ["a-3"]]
     late = {"a-1": {"a-1": "alive", "a-2": "failed", "a-3": "alive"}, "a-3": {"a-1": "alive", "a-3": "alive"}}
     assert matrix(replace(cluster(late, *found.agents), is_agreed=True))[-1] == "all 2 running members agree"
     stale = dict.fromkeys(late, dict.fromkeys(["a-1", "a-2", "a-3"], "alive"))
@@ -300,7 +300,7 @@ def test_a_saved_cluster_has_its_added_members_and_keys_but_no_clients() -> None
     scenario = scenario_of(cluster.status(), cluster.commands())
     assert (scenario.cluster.size, scenario.cluster.clients) == (2, 0)
     assert [key.partition("-")[0] for key in scenario.cluster.keys] == ["key"]
-    assert scenario.story == "Recorded from a cluster. Omitted: restart force-client-1."
+    assert scenario.description == "Recorded from a cluster. Omitted: restart force-client-1."
     operations = [format_operation(step.do[0]) for step in scenario.steps if isinstance(step, Step)]
     assert operations == ["add 1", "restart force-3", "kill force-2", "force-leave force-2 by force-1"]
     assert '"agent":"force-client-1"' not in "".join(cluster.history().dump())

@@ -17,9 +17,9 @@ from msgspec.structs import replace
 from moot.common.errors import ConfigError
 from moot.gossip.serf.membership import Membership
 from moot.gossip.swim.core import Swim
-from moot.lab.checks.builtin.steps import Reached
+from moot.lab.checks.builtin.steps import GoalsReached
 from moot.lab.checks.results import Result, Trial
-from moot.lab.checks.verdicts import Evidence, violated
+from moot.lab.checks.verdicts import Evidence, failed
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.discovery import running_clusters
 from moot.lab.history.records import FaultBegan, Seen
@@ -43,9 +43,9 @@ size = 3
 [[step]]
 until = "agreed"
 [[expect]]
-check = "reached"
+check = "goals-reached"
 """
-VIOLATED = SOUND + 'verdict = "violated"\n'
+FAILED = SOUND + "must_fail = true\n"
 IDLE = 'name = "idle"\n[[expect]]\ncheck = "detection"'
 HASTY = """
 name = "hasty"
@@ -68,7 +68,7 @@ within = "100ms"
 def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A directory with scenarios, in which the commands run."""
     monkeypatch.chdir(tmp_path)
-    for name, text in {"sound": SOUND, "violated": VIOLATED, "hasty": HASTY, "idle": IDLE}.items():
+    for name, text in {"sound": SOUND, "failed": FAILED, "hasty": HASTY, "idle": IDLE}.items():
         Path(f"{name}.toml").write_text(text)
     Path("unknown.toml").write_text(SOUND + '[[expect]]\ncheck = "detection"\n')
     Path("bad.toml").write_text(SOUND.replace('"agreed"', '"happy"'))
@@ -93,7 +93,7 @@ def test_the_library_is_listed_and_printed() -> None:
 
 
 def test_a_check_reports_mistakes_with_line_and_key() -> None:
-    done = moot("lab", "check", "--sim", "sound.toml", "bad.toml", "missing.toml")
+    done = moot("lab", "validate", "--sim", "sound.toml", "bad.toml", "missing.toml")
     assert done.returncode == 1
     assert done.stdout == "sound.toml: sound, 3 members, 1 step, 0 operations, 1 expectation\n"
     assert "bad.toml:6: step.1.until: " in done.stderr
@@ -111,13 +111,13 @@ def test_expected_results_exit_with_0() -> None:
     ):
         assert expected in printed
     answer = json.loads(lab_prints(0, "run", "sound.toml", "--sim", "--json"))
-    assert (answer["as_expected"], answer["runs"][0]["properties"][0]["outcome"]) == (True, "holds")
+    assert (answer["as_expected"], answer["runs"][0]["checks"][0]["outcome"]) == (True, "passed")
 
 
 @pytest.mark.parametrize(
     ("name", "code", "expected"),
     [
-        ("violated", 1, "failed\n  reached holds, but the scenario expects a violation\n"),
+        ("failed", 1, "failed\n  goals-reached holds, but the scenario expects a violation\n"),
         ("unknown", 2, "inconclusive\n  there was no crash to judge (detection)\n"),
         ("idle", 2, "inconclusive\n  there was no crash to judge (detection)\n"),
     ],
@@ -134,10 +134,10 @@ def test_a_passed_run_says_so_if_its_end_was_not_judged() -> None:
 
 def test_json_has_the_symptom_of_each_piece_of_evidence(monkeypatch: pytest.MonkeyPatch) -> None:
     evidence = Evidence(1.0, "a sees b as leaving", symptom=Symptom("a", "b", Truth.RUNNING, Claim.LEAVING))
-    monkeypatch.setattr(Reached, "judge", lambda *_: violated("wrong", [evidence]))
+    monkeypatch.setattr(GoalsReached, "judge", lambda *_: failed("wrong", [evidence]))
     (result,) = json.loads(lab_prints(1, "run", "sound", "--sim", "--json"))["runs"]
-    assert (result["result"], result["reason"]) == ("failed", "a sees b as leaving (reached)")
-    assert result["properties"][0]["evidence"][0]["symptom"] == {
+    assert (result["outcome"], result["reason"]) == ("failed", "a sees b as leaving (goals-reached)")
+    assert result["checks"][0]["evidence"][0]["symptom"] == {
         "observer": "a",
         "subject": "b",
         "truth": "running",
@@ -156,8 +156,8 @@ def test_an_exception_in_the_engine_is_a_violation(monkeypatch: pytest.MonkeyPat
 
 
 def test_an_exception_in_a_checker_is_an_error_and_no_finding(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Reached, "judge", lambda *_: {"": 0}["planted"])
-    assert re.search(r"has a bug: .* KeyError: 'planted' \(reached\)", lab_prints(2, "run", "sound", "--sim"))
+    monkeypatch.setattr(GoalsReached, "judge", lambda *_: {"": 0}["planted"])
+    assert re.search(r"has a bug: .* KeyError: 'planted' \(goals-reached\)", lab_prints(2, "run", "sound", "--sim"))
     assert "(1 invalid), 0 findings" in lab_prints(2, "explore", "sound", "--seeds=1", "--jobs=1")
 
 
@@ -180,7 +180,7 @@ def test_an_exception_in_a_checker_is_an_error_and_no_finding(monkeypatch: pytes
 def test_check_and_run_refuse_the_same_files(text: str, options: list[str], reason: str) -> None:
     Path("idle.toml").write_text('command = "sleep 600"')
     Path("mine.toml").write_text(f'name = "mine"\n{text}')
-    checked, ran = (moot("lab", command, "mine.toml", *options) for command in ("check", "run"))
+    checked, ran = (moot("lab", command, "mine.toml", *options) for command in ("validate", "run"))
     assert (checked.returncode, ran.returncode) == (1, 2)
     assert reason in checked.stderr
     assert reason in ran.stdout + ran.stderr
@@ -192,7 +192,7 @@ def test_a_run_that_could_not_start_is_in_its_report(tmp_path: Path, monkeypatch
 
     monkeypatch.setattr(Cluster, "start", fails)
     printed = lab_prints(2, "run", "tcp-cut", "--report", str(tmp_path))
-    assert "tcp-cut (seed 1), processes: inconclusive\n  no free addresses" in printed
+    assert "tcp-cut (seed 1), real: inconclusive\n  no free addresses" in printed
     for file, expected in (
         ("junit.xml", 'errors="1"'),
         ("junit.xml", "no free"),
@@ -203,7 +203,7 @@ def test_a_run_that_could_not_start_is_in_its_report(tmp_path: Path, monkeypatch
 
 def test_a_new_scenario_runs_and_overwrites_nothing() -> None:
     assert "wrote mine.toml" in lab_prints(0, "new", "mine")
-    lab_prints(0, "check", "mine.toml", "--sim")
+    lab_prints(0, "validate", "mine.toml", "--sim")
     lab_prints(0, "run", "mine", "--sim")
     examples = re.sub(r"^# (\[|\w+ = )", r"\1", Path("mine.toml").read_text(), flags=re.MULTILINE)
     assert load(examples).cluster.settings
@@ -250,7 +250,7 @@ def test_a_saved_history_is_judged_again() -> None:
     history = Path("sound.jsonl")
     history.write_text("".join(f"{line}\n" for line in run(load(SOUND), 1).history.dump()))
     assert "sound (seed 1), simulator: passed" in lab_prints(0, "judge", str(history))
-    failed = moot("lab", "judge", str(history), "--scenario", "violated.toml", "--report", "out")
+    failed = moot("lab", "judge", str(history), "--scenario", "failed.toml", "--report", "out")
     assert failed.returncode == 1
     assert Path(failed.stderr.partition("before you publish it): ")[2].strip()).is_file()
     Path("sound.toml").unlink()
@@ -314,8 +314,8 @@ def test_the_quick_form_takes_the_same_steps_in_less_time() -> None:
 
 
 def test_each_run_has_a_name_of_its_own() -> None:
-    runs = [("a b", "processes", 1), ("a b", "processes", 2), ("a b", "processes", 1)]
-    assert run_names(runs) == ["a-b-processes-1", "a-b-processes-2", "a-b-processes-1-again-1"]
+    runs = [("a b", "real", 1), ("a b", "real", 2), ("a b", "real", 1)]
+    assert run_names(runs) == ["a-b-real-1", "a-b-real-2", "a-b-real-1-again-1"]
 
 
 # searches
@@ -375,7 +375,7 @@ def test_a_search_that_stops_early_cancels_its_remaining_runs() -> None:
 def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
     printed = lab_prints(0, "explore", "dead-seed", "--seeds", "4", "--jobs", "1")
     assert printed == "moot, simulated: 4 runs (4 passed), 0 findings\n"
-    Path("expected.toml").write_text(HASTY + 'verdict = "violated"')
+    Path("expected.toml").write_text(HASTY + "must_fail = true")
     lab_prints(0, "explore", "expected.toml", "--seeds", "2", "--jobs", "1")
 
 
@@ -402,7 +402,7 @@ def test_a_broken_request_is_not_a_fix(command: str, monkeypatch: pytest.MonkeyP
     def broken(*_: object, **__: object) -> NoReturn:
         raise ClusterError("out of order")
 
-    Path("finding.toml").write_text('name = "finding"\nstep = [{ do = "force-leave 3 by 1", lenient = true }]')
+    Path("finding.toml").write_text('name = "finding"\nstep = [{ do = "force-leave 3 by 1", allow_failure = true }]')
     arguments = [*command.split(), "finding.toml", "--jobs=1"]
     lab_prints(0, *arguments)
     monkeypatch.setattr("moot.lab.session.simulator.SimulatedBackend.call", broken)
@@ -531,8 +531,8 @@ def test_dask_workers_repeat_simulated_and_real_runs(scheduler: str) -> None:
 
     assert run_sound("--sim", "--dask", scheduler) == run_sound("--sim", "--jobs", "1")
     runs = run_sound("--dask", scheduler, "--report", "out")
-    assert [(run["seed"], run["driver"]) for run in runs] == [(seed, "processes") for seed in (1, 2, 3)]
-    assert "member joined" in Path("out/logs/sound-processes-3/moot-2.log").read_text()
+    assert [(run["seed"], run["backend"]) for run in runs] == [(seed, "real") for seed in (1, 2, 3)]
+    assert "member joined" in Path("out/logs/sound-real-3/moot-2.log").read_text()
 
 
 @pytest.mark.live

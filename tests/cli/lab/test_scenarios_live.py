@@ -35,7 +35,7 @@ dead_node_reclaim_time = "200ms"
 do = ["event deploy one by 1", "event deploy two by 2", "key install second by 1", "partition 1,2 3,4"]
 for = "500ms"
 background = true
-lenient = true  # the partition can overtake the key, and 4 is killed before it can confirm
+allow_failure = true  # the partition can overtake the key, and 4 is killed before it can confirm
 [[step]]
 after = "600ms"
 do = ["pause 3", "kill 4"]
@@ -56,7 +56,7 @@ do = "leave 2"
 until = "2 left"
 [[step]]
 do = ["flood 1", "join 3 1"]
-lenient = true  # on a busy machine, the restart can overtake the join
+allow_failure = true  # on a busy machine, the restart can overtake the join
 for = "500ms"
 background = true
 [[step]]
@@ -65,16 +65,16 @@ do = "restart 1"
 [[step]]
 until = "agreed"
 [[expect]]
-check = "reached"
+check = "goals-reached"
 [[expect]]
 check = "left-stays-left"
 within = "4s"
 [[expect]]
-check = "never-falls"
+check = "monotonic-incarnations"
 [[expect]]
-check = "answered"
+check = "http-responds"
 within = "10s"
-on = "processes"
+backend = "real"
 """
 MIXED = """
 name = "mixed"
@@ -140,9 +140,9 @@ def test_two_scenarios_run_side_by_side_with_the_results_of_the_simulator(tmp_pa
         "lab", "run", "one-name-twice", "two-pools-merge", "--quick", "--jobs", "2", "--report", str(report), "--json"
     )
     assert (done.returncode, len(json.loads(done.stdout)["runs"])) == (0, 2), done
-    assert (report / "logs" / "two-pools-merge-processes-1" / "moot-6.log").read_text()
+    assert (report / "logs" / "two-pools-merge-real-1" / "moot-6.log").read_text()
     # the page needs the run's start time to place log lines
-    assert history_of(report / "two-pools-merge-processes-1.jsonl").began > began
+    assert history_of(report / "two-pools-merge-real-1.jsonl").began > began
     assert running_clusters() == []
 
 
@@ -166,8 +166,8 @@ def test_a_run_whose_cluster_dies_fails_and_keeps_its_evidence(tmp_path: Path) -
         until(lambda: "killed" in (find("lab").folder / "history.jsonl").read_text(), "the regular save")
         os.kill(find("lab").status().pid, signal.SIGKILL)
         assert child.finish()[0] != 0
-    assert history_of(tmp_path / "long-processes-1.jsonl").of(Life)[-1].what == "killed"
-    assert (tmp_path / "logs/long-processes-1/moot-2.log").read_text()
+    assert history_of(tmp_path / "long-real-1.jsonl").of(Life)[-1].what == "killed"
+    assert (tmp_path / "logs/long-real-1/moot-2.log").read_text()
     assert "which died because its supervisor was killed" in moot("cluster", "logs").stderr
     assert moot("cluster", "status").returncode == 0
 
@@ -184,13 +184,13 @@ def test_no_agent_outlives_a_run_and_ctrl_c_leaves_a_report(number: signal.Signa
     until(lambda: not any(map(is_running, pids)), "the end of all agents")
     until(lambda: not running_clusters(), "the end of the supervisor")
     if number == signal.SIGINT:
-        assert "the run was interrupted" in (tmp_path / "long-processes-1.html").read_text()
+        assert "the run was interrupted" in (tmp_path / "long-real-1.html").read_text()
         assert 'errors="1"' in (tmp_path / "junit.xml").read_text()
-        history = tmp_path / "long-processes-1.jsonl"
+        history = tmp_path / "long-real-1.jsonl"
         assert history_of(history).of(Seen)
         judged = moot("lab", "judge", str(history))
         assert judged.returncode == 2
-        assert "long (seed 1), processes: inconclusive\n  the run was interrupted" in judged.stdout
+        assert "long (seed 1), real: inconclusive\n  the run was interrupted" in judged.stdout
 
 
 def test_an_unsupported_step_is_found_before_any_agent_starts() -> None:

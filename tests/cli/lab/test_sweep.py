@@ -18,7 +18,7 @@ name = "crash"
 cluster = {size = 4}
 [[step]]
 do = ["loss 1%", "delay 1ms", "heal", "clear"]
-lenient = true
+allow_failure = true
 [[step]]
 after = "8s"
 do = ["cut 3", "kill 3"]
@@ -48,7 +48,7 @@ def points(*axes: str) -> list[dict[str, Any]]:
 
 @pytest.mark.slow
 def test_each_combination_is_a_row_even_if_it_is_invalid() -> None:
-    done = moot(*sweep("size=2,5", "probe_interval=100ms,1s", "query_buffer=8,9"), "--figures", "detection.last")
+    done = moot(*sweep("size=2,5", "probe_interval=100ms,1s", "query_buffer=8,9"), "--metrics", "detection.last")
     lines = done.stdout.splitlines()
     assert done.returncode == 0
     assert lines[0].startswith("row 1 (size=2, probe_interval=100ms, query_buffer=8): invalid: cannot resize to 2")
@@ -66,7 +66,7 @@ def test_a_row_without_time_for_indirect_probes_gets_a_warning() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("axis", "figure"),
+    ("axis", "metric"),
     [
         ("suspicion_mult=2,6", "detection.last"),
         ("profile=lan,wan", "detection.last"),
@@ -75,23 +75,23 @@ def test_a_row_without_time_for_indirect_probes_gets_a_warning() -> None:
         ("loss=0%,50%", "traffic.messages"),
     ],
 )
-def test_a_setting_takes_effect_whatever_the_steps_do(axis: str, figure: str) -> None:
-    low, high = (point["figures"][figure]["median"] for point in points(axis))
+def test_a_setting_takes_effect_whatever_the_steps_do(axis: str, metric: str) -> None:
+    low, high = (point["metrics"][metric]["median"] for point in points(axis))
     assert low < high
 
 
 def test_an_idle_member_sends_a_ping_and_an_ack_per_probe_interval() -> None:
     Path("crash.toml").write_text('name = "idle"\nsettle = "100s"\ncluster = {size = 3, profile = "lan"}')
     (point,) = points("probe_interval=500ms")
-    assert point["figures"]["traffic.messages"]["median"] == pytest.approx(4, abs=0.4)
+    assert point["metrics"]["traffic.messages"]["median"] == pytest.approx(4, abs=0.4)
     assert (point["runs"]["passed"], point["problems"]) == (2, {})
 
 
 def test_a_crash_that_was_not_judged_has_no_detection_time() -> None:
     Path("crash.toml").write_text(CRASH.replace('until = "3 failed"', 'after = "1s"\ndo = ["heal", "start 3"]'))
     (point,) = points("profile=wan")
-    assert "detection.last" not in point["figures"]
-    assert point["problems"] == {"detection unknown (there was no crash to judge)": 2}
+    assert "detection.last" not in point["metrics"]
+    assert point["problems"] == {"detection inconclusive (there was no crash to judge)": 2}
 
 
 @pytest.mark.parametrize(

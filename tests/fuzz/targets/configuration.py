@@ -1,4 +1,4 @@
-"""Configuration for `moot config check` and `moot config show`: HCL, JSON, TOML or environment variables.
+"""Configuration for `moot config validate` and `moot config show`: HCL, JSON, TOML or environment variables.
 
 The first part of the input is the configuration. The second is the file `extra`, to which it may refer for a secret,
 a keyring or a certificate.
@@ -58,7 +58,7 @@ def check(data: bytes) -> None:
         (folder / "extra").write_bytes(extra)
         (folder / f"agent.{kind}").write_bytes(content)
         paths, variables = ([], _variables(content)) if kind == "environment" else ([f"agent.{kind}"], {})
-        checked = run_command("config", "check", *paths, **variables)
+        checked = run_command("config", "validate", *paths, **variables)
         if checked.returncode == 0:
             shown = run_command("config", "show", *paths, **variables)
             assert shown.returncode == 0, "a valid configuration cannot be shown"

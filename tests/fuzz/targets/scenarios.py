@@ -18,7 +18,7 @@ from tests.fuzz.sandbox import sandbox
 from tests.test_docs import CLUSTER, blocks, spans
 
 FILE = "fuzzed.toml"
-LONG_STORY = re.compile('""".*?"""', re.DOTALL)
+LONG_DESCRIPTION = re.compile('""".*?"""', re.DOTALL)
 """Seeds omit it, because mutations of prose find nothing."""
 OPERATIONS = [
     [span.replace("'", "") for span in spans(cell)]
@@ -34,7 +34,7 @@ def check(data: bytes) -> None:
     _, (content, *_) = inputs.split(data, [FILE])
     with sandbox(Path(str(SCENARIOS))) as folder:
         (folder / FILE).write_bytes(content)
-        checked = run_command("lab", "check", FILE, "--sim")
+        checked = run_command("lab", "validate", FILE, "--sim")
         if checked.returncode != 0:
             assert FILE in checked.stderr, f"the error does not name the file: {checked.stderr}"
         try:
@@ -74,7 +74,7 @@ def _shortened_step(step: AnyStep) -> AnyStep:
 def seeds() -> list[bytes]:
     texts = [library.text(name) for name in library.names()] + [text for _, _, text in blocks("toml")]
     texts += [f'name = "operations"\n[cluster]\nkeys = ["first"]\n{_steps(row)}' for row in OPERATIONS]
-    return [inputs.join(0, LONG_STORY.sub('"A story."', text).encode()) for text in texts]
+    return [inputs.join(0, LONG_DESCRIPTION.sub('"A story."', text).encode()) for text in texts]
 
 
 def prepend_steps(data: bytes, other: bytes, rng: Random) -> bytes:

@@ -51,7 +51,7 @@ def from_server(sequence: int, flags: int, data: bytes = b"") -> bytes:
 
 def write_run(folder: Path, packets: Sequence[bytes]) -> Path:
     """Write a history, and a capture with one packet per second from 1 s on. Returns the history's path."""
-    history = History(["n-1", "n-2"], "test", source="processes", began=BEGAN)
+    history = History(["n-1", "n-2"], "test", backend="real", began=BEGAN)
     for number in (1, 2):
         history.add(Life(0.0, f"n-{number}", LifeEvent.STARTED, address=f"10.0.0.{number}:{GOSSIP}"))
     history.add(Value(0.5, "n-1", "leader", "n-2"))

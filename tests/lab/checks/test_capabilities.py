@@ -6,14 +6,14 @@ from msgspec.structs import replace
 from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.verdicts import Outcome, Verdict
-from moot.lab.history.capabilities import Coverage, Observable
+from moot.lab.history.capabilities import Capabilities, Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import Life, LifeEvent, Overload, Record, Sample
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.runs.recipes import checks_of_recipes
 from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, life, outcome, prune, saw, verdict
 
-HIDDEN = Coverage("hidden", ())
+HIDDEN = Capabilities("hidden", ())
 LIVE_ONLY = replace(POLLED, has_left=False)
 
 
@@ -21,18 +21,22 @@ def detected(after: float, end: float = 100.0) -> History:
     return history(crash(10, "c"), saw(11, "a", "c", "failed"), saw(10 + after, "b", "c", "failed"), end=end)
 
 
-@pytest.mark.parametrize("checker", sorted(CHECKERS.keys() - {"commands", "exits", "reached"}))
+@pytest.mark.parametrize(
+    "checker", sorted(CHECKERS.keys() - {"operations-succeed", "no-unexpected-exits", "goals-reached"})
+)
 def test_a_checker_is_not_applicable_to_a_program_that_reveals_nothing(checker: str) -> None:
-    assert outcome(covered(detected(1), HIDDEN), checker) is Outcome.NOT_APPLICABLE
+    assert outcome(covered(detected(1), HIDDEN), checker) is Outcome.SKIPPED
 
 
 def test_a_limit_on_suspicions_needs_a_program_that_reveals_them() -> None:
     run = covered(history(), POLLED)
-    assert "false_suspicions" not in verdict(run, "accuracy").figures
-    assert verdict(run, "accuracy", suspicions=0).in_full == "the lab cannot observe suspicions of polled"
+    assert "false_suspicions" not in verdict(run, "accuracy").metrics
+    assert verdict(run, "accuracy", max_false_suspicions=0).in_full == "the lab cannot observe suspicions of polled"
 
 
-@pytest.mark.parametrize(("checks", "exit_code"), [(["never-falls"], 2), (["never-falls", "accuracy"], 0)])
+@pytest.mark.parametrize(
+    ("checks", "exit_code"), [(["monotonic-incarnations"], 2), (["monotonic-incarnations", "accuracy"], 0)]
+)
 def test_a_run_needs_one_checker_that_is_applicable(checks: list[str], exit_code: int) -> None:
     scenario = Scenario(name="polled", expects=tuple(Expect(check=check) for check in checks))
     run = covered(history(), POLLED)
@@ -43,12 +47,12 @@ def test_a_run_needs_one_checker_that_is_applicable(checks: list[str], exit_code
 def test_members_without_a_view_and_clients_are_not_observers(checker: str) -> None:
     client = Life(0.0, "client", LifeEvent.STARTED, is_client=True)
     run = history(client, crash(10, "c"), saw(11, "a", "c", "failed"))
-    assert outcome(run, checker) is Outcome.VIOLATED
-    assert outcome(covered(run, HIDDEN, ["b"]), checker) is Outcome.HOLDS
+    assert outcome(run, checker) is Outcome.FAILED
+    assert outcome(covered(run, HIDDEN, ["b"]), checker) is Outcome.PASSED
 
 
 @pytest.mark.parametrize(("checker", "bound"), [("detection", "within"), ("convergence", "within")])
-@pytest.mark.parametrize(("after", "expected"), [(4.9, "holds"), (5.3, "unknown"), (5.6, "violated")])
+@pytest.mark.parametrize(("after", "expected"), [(4.9, "passed"), (5.3, "inconclusive"), (5.6, "failed")])
 def test_a_bound_within_the_polling_interval_is_undecided(
     checker: str, bound: str, after: float, expected: str
 ) -> None:
@@ -66,34 +70,34 @@ def test_a_run_that_ends_too_early_learns_how_long_to_continue(checker: str) -> 
 
 def test_a_program_that_lists_only_live_peers_declares_a_failure_by_dropping_one() -> None:
     dropped = [saw(50, "a", "c", "none"), saw(55, "a", "c", "alive")]
-    assert outcome(covered(history(dropped), LIVE_ONLY), "accuracy") is Outcome.VIOLATED
-    assert outcome(covered(history(crash(45, "c"), dropped), LIVE_ONLY), "resurrection") is Outcome.VIOLATED
-    assert outcome(covered(history(prune(49, "c"), dropped), LIVE_ONLY), "accuracy") is Outcome.HOLDS
-    assert outcome(covered(history(fault(45, 54, "cut c"), dropped), LIVE_ONLY), "accuracy") is Outcome.HOLDS
+    assert outcome(covered(history(dropped), LIVE_ONLY), "accuracy") is Outcome.FAILED
+    assert outcome(covered(history(crash(45, "c"), dropped), LIVE_ONLY), "no-resurrection") is Outcome.FAILED
+    assert outcome(covered(history(prune(49, "c"), dropped), LIVE_ONLY), "accuracy") is Outcome.PASSED
+    assert outcome(covered(history(fault(45, 54, "cut c"), dropped), LIVE_ONLY), "accuracy") is Outcome.PASSED
 
 
 def test_failed_counts_as_left_unless_the_program_has_that_status() -> None:
-    def judged(coverage: Coverage, status: str) -> Verdict:
+    def judged(capabilities: Capabilities, status: str) -> Verdict:
         leave = [life(9, "c", "leaving"), life(10, "c", "left")]
         run = history(leave, saw(11, "a", "c", "failed"), saw(11, "b", "c", status))
-        return verdict(covered(run, coverage), "left-stays-left")
+        return verdict(covered(run, capabilities), "left-stays-left")
 
     assert judged(LIVE_ONLY, "failed").in_full.endswith("`failed` counts as `left`, which polled never showed")
-    assert judged(LIVE_ONLY, "failed").outcome is Outcome.HOLDS
-    assert judged(LIVE_ONLY, "alive").outcome is Outcome.VIOLATED
-    assert judged(LIVE_ONLY, "left").outcome is Outcome.VIOLATED
-    assert judged(POLLED, "failed").outcome is Outcome.VIOLATED
+    assert judged(LIVE_ONLY, "failed").outcome is Outcome.PASSED
+    assert judged(LIVE_ONLY, "alive").outcome is Outcome.FAILED
+    assert judged(LIVE_ONLY, "left").outcome is Outcome.FAILED
+    assert judged(POLLED, "failed").outcome is Outcome.FAILED
 
 
 def test_a_program_may_forget_a_dead_member_at_any_time() -> None:
     run = history(crash(10, "c"), saw(11, "a", "c", "failed"), saw(11, "b", "c", "none"), saw(80, "a", "c", "none"))
-    assert outcome(run, "convergence", listed=True) is Outcome.VIOLATED
-    assert outcome(covered(run, POLLED), "convergence", listed=True) is Outcome.HOLDS
+    assert outcome(run, "convergence", same_status=True) is Outcome.FAILED
+    assert outcome(covered(run, POLLED), "convergence", same_status=True) is Outcome.PASSED
 
 
 @pytest.mark.parametrize(
     ("loud_until", "end", "expected"),
-    [(30, 100, "holds"), (70, 100, "violated"), (100, 100, "violated"), (30, 30, "unknown")],
+    [(30, 100, "passed"), (70, 100, "failed"), (100, 100, "failed"), (30, 30, "inconclusive")],
 )
 def test_traffic_must_return_to_the_idle_rate(loud_until: int, end: int, expected: str) -> None:
     samples: list[Record] = []
@@ -102,35 +106,39 @@ def test_traffic_must_return_to_the_idle_rate(loud_until: int, end: int, expecte
         sent += 17 if 10 < second <= loud_until else 2
         samples += [Sample(second, name, messages=sent) for name in NAMES]
     run = history(samples, prune(10, "c"), end=end)
-    assert outcome(covered(run, replace(POLLED, observables=(Observable.TRAFFIC,))), "quiet") == expected
+    assert outcome(covered(run, replace(POLLED, observables=(Observable.TRAFFIC,))), "traffic-settles") == expected
 
 
-@pytest.mark.parametrize(("added", "expected"), [("", "violated"), ("de", "holds")])
+@pytest.mark.parametrize(("added", "expected"), [("", "failed"), ("de", "passed")])
 def test_traffic_may_grow_with_the_pool(added: str, expected: str) -> None:
     samples = [Sample(at, "a", messages=4 * at + 10 * max(0, at - 20)) for at in range(1, 100)]
     assert (
-        outcome(history(samples, prune(20, "c"), [life(21, name, "started") for name in added]), "quiet") == expected
+        outcome(history(samples, prune(20, "c"), [life(21, name, "started") for name in added]), "traffic-settles")
+        == expected
     )
 
 
 def test_busy_tcp_does_not_hide_a_storm_of_gossip() -> None:
     samples = [Sample(at, "a", messages=100 * at, datagrams=2 * at + 15 * max(0, at - 10)) for at in range(1, 100)]
-    assert "17.0 datagrams/s" in verdict(history(samples, prune(10, "c")), "quiet").in_full
+    assert "17.0 datagrams/s" in verdict(history(samples, prune(10, "c")), "traffic-settles").in_full
 
 
-@pytest.mark.parametrize(("loud_until", "expected"), [(90, "unknown"), (200, "violated")])
+@pytest.mark.parametrize(("loud_until", "expected"), [(90, "inconclusive"), (200, "failed")])
 def test_traffic_during_an_overload_is_no_storm(loud_until: int, expected: str) -> None:
     samples = [Sample(at, "a", messages=2 * at + 15 * max(0, min(at, loud_until) - 35)) for at in range(1, 200)]
-    assert outcome(history(samples, prune(15, "c"), Overload(90, 45.0, "machine"), end=200), "quiet") == expected
+    assert (
+        outcome(history(samples, prune(15, "c"), Overload(90, 45.0, "machine"), end=200), "traffic-settles")
+        == expected
+    )
 
 
 def test_traffic_that_the_lab_could_not_measure_leaves_the_run_inconclusive() -> None:
     samples = [Sample(at, "a", messages=2 * at) for at in range(1, 20)]
-    found = verdict(history(samples, prune(15, "c"), end=60), "quiet")
-    assert (found.outcome, found.is_vacuous, found.decided_at) == ("unknown", False, 70)
+    found = verdict(history(samples, prune(15, "c"), end=60), "traffic-settles")
+    assert (found.outcome, found.is_vacuous, found.decided_at) == ("inconclusive", False, 70)
 
 
 def test_members_without_a_count_of_datagrams_leave_no_run_undecided() -> None:
     samples = [Sample(at, "a", messages=2 * at) for at in range(1, 100)]
     samples += [Sample(at, "c", messages=2 * at, datagrams=at) for at in range(1, 15)]
-    assert verdict(history(samples, crash(15, "c")), "quiet").decided_at is None
+    assert verdict(history(samples, crash(15, "c")), "traffic-settles").decided_at is None

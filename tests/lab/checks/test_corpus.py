@@ -21,21 +21,22 @@ from moot.lab.world.world import World
 
 CORPUS = Path(__file__).parents[2] / "fixtures" / "lab" / "corpus"
 VERDICTS = CORPUS / "verdicts.json"
-WITHIN = {"convergence": 30.0, "detection": 30.0, "left-stays-left": 20.0, "zombie": 60.0}
+WITHIN = {"convergence": 30.0, "detection": 30.0, "left-stays-left": 20.0, "prune-removes-dead": 60.0}
 """The runs ended soon after the bounds of their scenarios, which are tighter than the defaults."""
 
 
 def verdicts_of(file: Path) -> dict[str, str]:
     history = history_of(file)
-    pace = World.of(history).pace
+    time_factor = World.of(history).time_factor
     expects = [
-        Expect(check=name, bounds={"within": WITHIN[name] * pace} if name in WITHIN else {}) for name in CHECKERS
+        Expect(check=name, parameters={"within": WITHIN[name] * time_factor} if name in WITHIN else {})
+        for name in CHECKERS
     ]
     # any recipe without promises of its own will do, because the history has the pace
     scenario = Scenario(name=file.stem, cluster=build_spec(program="etcd"))
-    found: dict[str, str] = {"standing promises": judge(scenario, history, checks_of_recipes).conclusion}
+    found: dict[str, str] = {"default checks": judge(scenario, history, checks_of_recipes).outcome}
     for expect, verdict in judge(replace(scenario, expects=tuple(expects)), history, checks_of_recipes).verdicts:
-        if verdict.outcome in (Outcome.HOLDS, Outcome.VIOLATED):
+        if verdict.outcome in (Outcome.PASSED, Outcome.FAILED):
             symptoms = sorted({piece.symptom.name for piece in verdict.evidence if piece.symptom})
             found[expect.check] = " ".join([verdict.outcome, *symptoms])
     return found

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from moot.lab import Run, Verdict, checker, holds
+from moot.lab import Run, Verdict, checker, passed
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Trial
 from moot.lab.cluster.status import ClusterAgent, ClusterStatus
@@ -36,7 +36,7 @@ def no_leader(run: Run) -> Verdict:
 
 @checker
 def has_views(run: Run) -> Verdict:
-    return holds(f"{len(run.at(run.end).views)} views")
+    return passed(f"{len(run.at(run.end).views)} views")
 
 
 def back(at: float) -> Value:
@@ -46,16 +46,16 @@ def back(at: float) -> Value:
 @pytest.mark.parametrize(
     ("records", "expected"),
     [
-        ([LOST], "unknown"),
-        ([LOST, back(11.6)], "unknown"),
-        ([LOST, back(11.4)], "holds"),
-        ([LOST, crash(10.5, "a")], "holds"),
-        ([life(9, "a", "leaving"), LOST, life(20, "a", "left")], "holds"),
-        ([life(9, "a", "paused"), LOST, life(20, "a", "resumed"), back(21)], "holds"),
-        ([life(9, "a", "paused"), LOST, life(20, "a", "resumed")], "unknown"),
-        ([*RESTART, back(20)], "holds"),
-        (RESTART, "unknown"),
-        ([LOST, Value(20, "b", "role", "leader")], "violated"),
+        ([LOST], "inconclusive"),
+        ([LOST, back(11.6)], "inconclusive"),
+        ([LOST, back(11.4)], "passed"),
+        ([LOST, crash(10.5, "a")], "passed"),
+        ([life(9, "a", "leaving"), LOST, life(20, "a", "left")], "passed"),
+        ([life(9, "a", "paused"), LOST, life(20, "a", "resumed"), back(21)], "passed"),
+        ([life(9, "a", "paused"), LOST, life(20, "a", "resumed")], "inconclusive"),
+        ([*RESTART, back(20)], "passed"),
+        (RESTART, "inconclusive"),
+        ([LOST, Value(20, "b", "role", "leader")], "failed"),
     ],
 )
 def test_a_problem_could_hide_while_a_value_is_unreadable(records: list[Record], expected: str) -> None:
@@ -64,13 +64,13 @@ def test_a_problem_could_hide_while_a_value_is_unreadable(records: list[Record],
 
 @pytest.mark.parametrize(
     ("records", "expected"),
-    [([], "unknown"), ([Listing(12, "a", is_readable=True)], "holds"), ([life(9, "a", "leaving")], "holds")],
+    [([], "inconclusive"), ([Listing(12, "a", is_readable=True)], "passed"), ([life(9, "a", "leaving")], "passed")],
 )
 def test_an_outdated_view_is_no_evidence(records: list[Record], expected: str) -> None:
     gap = Listing(10, "a", is_readable=False)
     run = covered(history(gap, records, Waited(50, Agreed(), 0, reached=True)), POLLED)
-    assert [outcome(run, "accuracy"), outcome(run, "reached"), has_views(run).outcome] == [expected] * 3
-    assert outcome(covered(history(gap, records, saw(50, "b", "c", "failed")), POLLED), "accuracy") == "violated"
+    assert [outcome(run, "accuracy"), outcome(run, "goals-reached"), has_views(run).outcome] == [expected] * 3
+    assert outcome(covered(history(gap, records, saw(50, "b", "c", "failed")), POLLED), "accuracy") == "failed"
 
 
 def test_a_value_that_was_never_found_is_no_evidence() -> None:
@@ -83,12 +83,13 @@ def test_a_value_that_was_never_found_is_no_evidence() -> None:
 
 def test_empty_values_do_not_agree() -> None:
     run = covered(history(ROLES, [Value(4, name, "role", "") for name in NAMES], fault(5, 6, "cut a")), POLLED)
-    assert outcome(run, "same-value", name="role") == "violated"
+    assert outcome(run, "same-value", name="role") == "failed"
 
 
 @pytest.mark.parametrize("end", [life(10, "a", "ended"), Life(10, "a", LifeEvent.KILLED, is_unasked=True)])
 @pytest.mark.parametrize(
-    ("expect", "exit_code"), [(Expect(check="accuracy"), 1), (Expect(check="exits", bounds={"most": 1}), 0)]
+    ("expect", "exit_code"),
+    [(Expect(check="accuracy"), 1), (Expect(check="no-unexpected-exits", parameters={"max_exits": 1}), 0)],
 )
 def test_an_unasked_exit_fails_a_run_unless_it_is_expected(end: Life, expect: Expect, exit_code: int) -> None:
     scenario = Scenario(name="exit", expects=(expect,))
@@ -101,7 +102,7 @@ def test_an_unasked_exit_fails_a_run_unless_it_is_expected(end: Life, expect: Ex
     [
         ([do("start 2")], True),
         ([do("kill 2", "join 1 2")], True),
-        ([replace(do("start 2", "kill 2", "join 1 2"), lenient=True)], False),
+        ([replace(do("start 2", "kill 2", "join 1 2"), allow_failure=True)], False),
         ([do("leave 2"), do("kill 2", after=0.0)], False),
         ([do("kill 2", lasts=3.0), do("start 2")], False),
     ],
@@ -109,7 +110,7 @@ def test_an_unasked_exit_fails_a_run_unless_it_is_expected(end: Life, expect: Ex
 def test_a_failed_strict_step_fails_a_run(steps: list[Step], fails: bool) -> None:
     result = simulate(scenario_of(*steps, size=3), 1)
     assert [(expect.check, found.outcome) for expect, found in result.verdicts if not found] == (
-        [("commands", "violated")] if fails else []
+        [("operations-succeed", "failed")] if fails else []
     )
 
 
@@ -128,12 +129,12 @@ def test_a_run_that_cannot_be_simulated_is_a_finding() -> None:
     ("command", "message"),
     [
         (["sweep", "--vary", "size=3"], "the simulator, which cannot run consul"),
-        (["check"], "no recipe defines the value `laeder`"),
+        (["validate"], "no recipe defines the value `laeder`"),
     ],
 )
 def test_scenarios_that_cannot_be_judged_are_refused(tmp_path: Path, command: list[str], message: str) -> None:
     file = tmp_path / "real.toml"
-    name = "laeder" if command == ["check"] else "leader"
+    name = "laeder" if command == ["validate"] else "leader"
     file.write_text(f'name = "real"\ncluster.program = "consul"\n[[expect]]\ncheck = "same-value"\nname = "{name}"')
     done = moot("lab", *command, str(file))
     assert done.returncode != 0
@@ -157,9 +158,9 @@ def test_a_saved_scenario_expects_only_what_its_run_can_show() -> None:
         pools=[("a", "b")],
     )
     saved = replay.scenario_of(status, [Command(1, Custom("write", "x", by=()))])
-    assert (saved.expects, saved.cluster.settings) == ((Expect(check="commands"),), {})
+    assert (saved.expects, saved.cluster.settings) == ((Expect(check="operations-succeed"),), {})
 
 
 def test_a_trace_finds_the_history_in_a_folder(tmp_path: Path) -> None:
-    (tmp_path / "run.jsonl").write_text("\n".join(replace(history(), source="processes").dump()))
+    (tmp_path / "run.jsonl").write_text("\n".join(replace(history(), backend="real").dump()))
     assert f"there is no capture {tmp_path}/run.pcap" in moot("lab", "trace", str(tmp_path)).stderr

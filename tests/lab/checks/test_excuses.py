@@ -40,10 +40,10 @@ def revivals(*times: float) -> list[Record]:
 @pytest.mark.parametrize("loss", [crash(10, "c"), life(10, "c", "paused"), fault(10, FOR_GOOD, "cut c>all")[0]])
 def test_a_lost_member_returns_only_with_late_news_and_only_once(loss: Record) -> None:
     lost = [loss, *others_saw(15, "failed")]
-    assert failures(history(lost, revivals(20))) == ["resurrection"]
+    assert failures(history(lost, revivals(20))) == ["no-resurrection"]
     for reason in (fault(5, 8, "cut c"), fault(16, 30, "reorder 50% 2s")):
         assert failures(history(reason, lost, revivals(20))) == []
-        assert failures(history(reason, lost, revivals(20, 25))) == ["resurrection"]
+        assert failures(history(reason, lost, revivals(20, 25))) == ["no-resurrection"]
         assert failures(history(reason, lost, saw(20, "a", "c", "alive"))) == ["detection"]
 
 
@@ -86,7 +86,7 @@ def test_only_a_removal_that_still_stands_excuses_a_split(removals: list[Record]
 def test_a_deadline_gets_extra_time_only_while_an_outage_lasts(began: float, ended: float, is_late: bool) -> None:
     run = history(pause(began, ended, "b"), crash(20, "c"), saw(61, "b", "c", "failed"), saw(75, "a", "c", "failed"))
     assert failures(run) == (["detection"] if is_late else [])
-    assert failures(run, Expect(check="detection", bounds={"within": 45.0})) == ["detection"]
+    assert failures(run, Expect(check="detection", parameters={"within": 45.0})) == ["detection"]
 
 
 @pytest.mark.parametrize("blip", [partial(fault, text="cut c"), partial(pause, name="c")])
@@ -134,12 +134,12 @@ def test_a_member_that_is_still_starting_may_miss_a_leave(ready_at: float, expec
     assert failures(history(start, leave, views, end=300), Expect(check="left-stays-left")) == expected
 
 
-@pytest.mark.parametrize(("isolated", "expected"), [("a", []), ("c", ["zombie"])])
+@pytest.mark.parametrize(("isolated", "expected"), [("a", []), ("c", ["prune-removes-dead"])])
 def test_a_restart_outdates_a_prune_only_if_a_peer_can_know_of_it(isolated: str, expected: list[str]) -> None:
     restart = [crash(5, "c"), *others_saw(8, "failed"), started(12, "c"), crash(13, "c")]
     pruned = [prune(20, "c"), saw(20.1, "a", "c", "none")]
     run = history(fault(10, 25, f"cut {isolated}"), restart, pruned, end=300)
-    assert failures(run, Expect(check="zombie", lenient=True)) == expected
+    assert failures(run, Expect(check="prune-removes-dead", lenient=True)) == expected
 
 
 def slow_start(joined_at: float, **result: object) -> History:
@@ -178,10 +178,10 @@ def test_two_pools_may_have_a_leader_each_until_they_join(resigned_at: float, ex
 @pytest.mark.parametrize("polled", ["a", "abc"])
 def test_an_expectation_that_cannot_judge_a_member_replaces_no_promise(polled: str) -> None:
     run = covered(history(saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive")), POLLED, polled)
-    assert judged(run, Expect(check="accuracy", bounds={"suspicions": 0})).conclusion == "failed"
+    assert judged(run, Expect(check="accuracy", parameters={"max_false_suspicions": 0})).outcome == "failed"
 
 
-@pytest.mark.parametrize(("storm", "expected"), [(0, []), (30, ["quiet"])])
+@pytest.mark.parametrize(("storm", "expected"), [(0, []), (30, ["traffic-settles"])])
 def test_an_early_operation_hides_no_later_storm(storm: int, expected: list[str]) -> None:
     samples = [Sample(at, "a", messages=2 * at + storm * max(0, at - 60)) for at in range(1, 150)]
     assert failures(history(samples, pause(2, 4, "b"), pause(60, 62, "b"), end=150)) == expected
@@ -235,7 +235,7 @@ def test_a_leader_needs_a_majority_of_all_servers_until_a_repair(down: str, call
 )
 def test_a_passed_run_names_a_view_that_is_wrong_in_the_end(records: list[Record], expected: str) -> None:
     headline = headline_of(judged(history(records)))
-    assert (headline.conclusion, headline.reason.partition(", but ")[2]) == ("passed", expected)
+    assert (headline.outcome, headline.reason.partition(", but ")[2]) == ("passed", expected)
 
 
 def test_in_a_lasting_partition_only_a_view_with_the_other_side_alive_is_wrong() -> None:

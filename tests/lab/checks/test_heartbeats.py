@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from moot.lab.history.capabilities import Coverage
+from moot.lab.history.capabilities import Capabilities
 from moot.lab.history.history import History
 from moot.lab.history.records import Record, Seen, Waited
 from moot.lab.language.goals import parse_goal
@@ -22,7 +22,7 @@ from tests.support.runs import (
     symptoms,
 )
 
-CLIENT = Coverage(POLLED.program, (), is_exact=False, sends_heartbeats=True, failover=300.0)
+CLIENT = Capabilities(POLLED.program, (), is_exact=False, sends_heartbeats=True, failover=300.0)
 
 
 def run_of(*records: Record, end: float = 200.0) -> History:
@@ -50,16 +50,16 @@ CUT_OFF = [lasting("partition c"), *(saw(15, pair[0], pair[1], "failed") for pai
 @pytest.mark.parametrize(
     ("records", "end", "expected"),
     [
-        (listed(40, "failed"), 200, "holds"),
-        (listed(40, "failed", "ab"), 200, "violated"),
+        (listed(40, "failed"), 200, "passed"),
+        (listed(40, "failed", "ab"), 200, "failed"),
         # a minority cannot update its list, but the majority must
-        ([*CUT_OFF, *listed(40, "failed", "ab")], 500, "holds"),
-        ([*CUT_OFF, *listed(40, "failed", "a")], 500, "violated"),
-        ([lasting("cut b<>c"), *listed(40, "failed", "a")], 500, "holds"),
+        ([*CUT_OFF, *listed(40, "failed", "ab")], 500, "passed"),
+        ([*CUT_OFF, *listed(40, "failed", "a")], 500, "failed"),
+        ([lasting("cut b<>c"), *listed(40, "failed", "a")], 500, "passed"),
         # a new leader waits for the failover
-        ([*dead("c", "ab"), *listed(315, "failed", "ab")], 500, "holds"),
-        (dead("c", "ab"), 200, "unknown"),
-        (dead("c", "ab"), 500, "violated"),
+        ([*dead("c", "ab"), *listed(315, "failed", "ab")], 500, "passed"),
+        (dead("c", "ab"), 200, "inconclusive"),
+        (dead("c", "ab"), 500, "failed"),
     ],
 )
 def test_a_majority_notices_a_crash(check: str, records: list[Record], end: float, expected: str) -> None:
@@ -86,12 +86,12 @@ def test_a_client_is_alive_while_it_reaches_its_servers(records: list[Record], e
 @pytest.mark.parametrize(
     ("records", "expected"),
     [
-        ([], "violated"),
-        ([lasting("cut x tcp")], "holds"),
-        ([lasting("cut c")], "holds"),  # the client may have been sending its heartbeats to c
-        (pause(20, 35, "c"), "holds"),
-        (dead("c", "ab"), "violated"),
-        ([crash(30, "a"), started(39, "a"), saw(39.5, "a", "x", "alive")], "holds"),  # a replays its log
+        ([], "failed"),
+        ([lasting("cut x tcp")], "passed"),
+        ([lasting("cut c")], "passed"),  # the client may have been sending its heartbeats to c
+        (pause(20, 35, "c"), "passed"),
+        (dead("c", "ab"), "failed"),
+        ([crash(30, "a"), started(39, "a"), saw(39.5, "a", "x", "alive")], "passed"),  # a replays its log
     ],
 )
 def test_only_lost_heartbeats_excuse_a_failure(records: list[Record], expected: str) -> None:
@@ -100,17 +100,17 @@ def test_only_lost_heartbeats_excuse_a_failure(records: list[Record], expected: 
 
 @pytest.mark.parametrize("records", [pause(10, 30, "x"), fault(10, 30, "cut x"), fault(10, 90, "cut a<>b,c")])
 def test_a_client_spreads_no_accusations(records: list[Record]) -> None:
-    assert outcome(run_of(*records, saw(40, "b", "c", "failed")), "accuracy") == "violated"
+    assert outcome(run_of(*records, saw(40, "b", "c", "failed")), "accuracy") == "failed"
 
 
 def test_a_server_that_starts_alone_need_not_list_the_clients() -> None:
     run = run_of(*pause(5, 8, "x"), started(10, "d"), saw(11, "d", "d", "alive"))
-    assert outcome(covered(run, POLLED, "d"), "convergence") == "holds"
+    assert outcome(covered(run, POLLED, "d"), "convergence") == "passed"
 
 
 def test_a_client_that_leaves_need_not_be_listed_as_left() -> None:
     run = run_of(life(10, "x", "leaving"), life(11, "x", "left"), *listed(40, "failed"), saw(5, "a", "z", "left"))
-    assert outcome(run, "left-stays-left") == "unknown"
+    assert outcome(run, "left-stays-left") == "inconclusive"
 
 
 @pytest.mark.parametrize(

@@ -44,7 +44,7 @@ def test_lenient_steps_and_networks_that_see_no_packets_are_exempt() -> None:
     step = do("cut 1 udp")
     assert idle_in(scenario_of(step), Carried(0.0))
     assert not idle_in(scenario_of(step))
-    assert not idle_in(scenario_of(replace(step, lenient=True)), *ONLY_TCP)
+    assert not idle_in(scenario_of(replace(step, allow_failure=True)), *ONLY_TCP)
 
 
 def test_built_in_scenarios_rely_only_on_protocols_that_they_ask_for() -> None:
@@ -66,10 +66,10 @@ def test_a_real_run_and_its_saved_history_name_only_the_idle_fault(tmp_path: Pat
         name = "idle"
         cluster = { size = 2, network = "namespaces" }
         step = [{ do = ["delay 1ms udp port gossip", "delay 1ms tcp", "cut 1 port http"], for = "500ms" }]
-        expect = [{ check = "commands" }]
+        expect = [{ check = "operations-succeed" }]
     """)
     ran = moot("lab", "run", str(file), "--report", str(tmp_path / "report"))
-    judged = moot("lab", "judge", str(tmp_path / "report" / "idle-processes-1.jsonl"))
+    judged = moot("lab", "judge", str(tmp_path / "report" / "idle-real-1.jsonl"))
     reason = "`cut moot-1 port http` had no effect, because no packet between members used the port http"
     for done in (ran, judged):
         assert done.returncode == 2, done

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from moot.lab.checks.ineffective_steps import ineffective_step
 from moot.lab.checks.judge import judge
-from moot.lab.checks.results import Conclusion, Result
+from moot.lab.checks.results import Result, RunOutcome
 from moot.lab.history.history import load
 from moot.lab.history.records import FaultEnded, Waited
 from moot.lab.runs import scenario_file
@@ -41,7 +41,7 @@ def complaint(result: Result) -> str:
 )
 def test_a_run_that_tested_nothing_is_inconclusive(steps: str, expected: str) -> None:
     result = play(steps)
-    assert result.conclusion is Conclusion.INCONCLUSIVE
+    assert result.outcome is RunOutcome.INCONCLUSIVE
     assert expected in complaint(result)
     assert complaint(judge(result.scenario, load(result.history.dump()), checks_of_recipes)) == complaint(result)
 
@@ -52,9 +52,9 @@ def test_a_run_that_tested_nothing_is_inconclusive(steps: str, expected: str) ->
         '{do = "delay 1ms", for = 5}, {until = "agreed"}',
         '{do = "delay 1ms"}, {until = "agreed", after = 5}',
         '{do = "delay 1ms"}, {until = "agreed", at = 5}',
-        '{do = "delay 1ms", lenient = true}, {until = "agreed"}',
+        '{do = "delay 1ms", allow_failure = true}, {until = "agreed"}',
         '{do = "kill 3"}, {until = "agreed"}',  # not met at the first look
-        '{do = "partition 3"}, {until = "groups 2"}, {do = "kill 3"}, {until = "agreed"}',  # not met before
+        '{do = "partition 3"}, {until = "pools 2"}, {do = "kill 3"}, {until = "agreed"}',  # not met before
         '{do = "delay 1ms"}, {do = "delay 0ms", after = 5}, {until = "agreed"}',
         '{do = ["pause 3", "kill 3"]}',
         '{do = "partition 3"}',  # the run goes on
@@ -62,12 +62,12 @@ def test_a_run_that_tested_nothing_is_inconclusive(steps: str, expected: str) ->
     ],
 )
 def test_a_run_that_gave_its_faults_time_passes(steps: str) -> None:
-    assert play(steps).conclusion is Conclusion.PASSED
+    assert play(steps).outcome is RunOutcome.PASSED
 
 
 def test_a_run_that_fails_gets_no_advice() -> None:
     result = play('{do = ["cut 1", "heal"]}, {until = "3 failed", within = 1}')
-    assert (result.conclusion, complaint(result)) == (Conclusion.FAILED, "")
+    assert (result.outcome, complaint(result)) == (RunOutcome.FAILED, "")
 
 
 @pytest.mark.parametrize(
@@ -83,7 +83,7 @@ def test_a_real_instant_takes_some_milliseconds(steps: str, is_empty: bool) -> N
     records = [
         replace(each, at=each.at + 0.02) if isinstance(each, FaultEnded) else each for each in result.history.records
     ]
-    history = replace(result.history, source="processes", records=records)
+    history = replace(result.history, backend="real", records=records)
     assert bool(ineffective_step(result.scenario, history, World.of(history))) == is_empty
 
 

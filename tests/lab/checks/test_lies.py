@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import checker_for
-from moot.lab.checks.results import Conclusion, Result
+from moot.lab.checks.results import Result, RunOutcome
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Ended, Record, Seen
@@ -58,11 +58,10 @@ def test_the_cases_allow_every_kind_of_lie() -> None:
 
 
 def test_a_lasting_lie_is_caught(case: Case) -> None:
-    conclusions = {
-        str(lie): judge(case.scenario, lie.planted_in(case.history), checks_of_recipes).conclusion
-        for lie in case.lies
+    outcomes = {
+        str(lie): judge(case.scenario, lie.planted_in(case.history), checks_of_recipes).outcome for lie in case.lies
     }
-    assert [lie for lie, conclusion in conclusions.items() if conclusion is not Conclusion.FAILED] == []
+    assert [lie for lie, outcome in outcomes.items() if outcome is not RunOutcome.FAILED] == []
 
 
 @pytest.mark.slow
@@ -120,14 +119,14 @@ def test_an_unrelated_operation_changes_no_verdict_about_another_time(case: Case
 
 
 def stricter(expect: Expect) -> Iterator[Expect]:
-    bounds: list[dict[str, object]] = [
+    parameters: list[dict[str, object]] = [
         {name: share * seconds} for name, seconds in checker_for(expect).durations().items() for share in (1, 0.1)
     ]
     if expect.check == "accuracy":
-        bounds += [{"suspicions": 0}, {"per-view": 0}, {"direct-only": True}]
+        parameters += [{"max_false_suspicions": 0}, {"max_per_view": 0}, {"direct_only": True}]
     if expect.check == "convergence":
-        bounds.append({"listed": True})
-    return (replace(expect, bounds=each, lenient=lenient) for each in bounds for lenient in (False, True))
+        parameters.append({"same_status": True})
+    return (replace(expect, parameters=each, lenient=lenient) for each in parameters for lenient in (False, True))
 
 
 def test_a_stricter_bound_never_passes_a_failed_run(case: Case) -> None:
@@ -140,4 +139,4 @@ def test_a_stricter_bound_never_passes_a_failed_run(case: Case) -> None:
 
 
 def violated_in(result: Result) -> list[Expect]:
-    return [expect for expect, verdict in result.verdicts if verdict.outcome is Outcome.VIOLATED]
+    return [expect for expect, verdict in result.verdicts if verdict.outcome is Outcome.FAILED]

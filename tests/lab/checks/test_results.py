@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result, exit_code
 from moot.lab.checks.selection import IMPLICIT_CHECKS
-from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, violated
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, failed
 from moot.lab.history.history import History
 from moot.lab.history.records import Ended, Life, LifeEvent
 from moot.lab.history.symptoms import Claim, Symptom, Truth
@@ -20,13 +20,13 @@ from moot.lab.runs import library
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.recipes import checks_of_recipes
 
-HOLDS = Expect(check="accuracy"), Verdict(Outcome.HOLDS, "fine")
-VIOLATED = Expect(check="zombie"), violated("1 view", [Evidence(1.0, "a still lists b")])
-UNKNOWN = Expect(check="detection"), Verdict(Outcome.UNKNOWN, "no crash")
-NOT_APPLICABLE = Expect(check="delivery"), Verdict(Outcome.NOT_APPLICABLE, "no events")
-EXPECTED = replace(VIOLATED[0], verdict="violated"), VIOLATED[1]
-MISSING = EXPECTED[0], HOLDS[1]
-SKIPPED = Result(Scenario(name="skipped"), History(), skip_reason="it needs UDP")
+PASSED = Expect(check="accuracy"), Verdict(Outcome.PASSED, "fine")
+FAILED = Expect(check="prune-removes-dead"), failed("1 view", [Evidence(1.0, "a still lists b")])
+INCONCLUSIVE = Expect(check="detection"), Verdict(Outcome.INCONCLUSIVE, "no crash")
+SKIPPED = Expect(check="delivery"), Verdict(Outcome.SKIPPED, "no events")
+EXPECTED = replace(FAILED[0], must_fail=True), FAILED[1]
+MISSING = EXPECTED[0], PASSED[1]
+SKIPPED_RUN = Result(Scenario(name="skipped"), History(), skip_reason="it needs UDP")
 
 
 def result(*verdicts: tuple[Expect, Verdict], error: str = "") -> Result:
@@ -36,21 +36,21 @@ def result(*verdicts: tuple[Expect, Verdict], error: str = "") -> Result:
 @pytest.mark.parametrize(
     ("run", "code", "headline"),
     [
-        (result(HOLDS), 0, "passed: the promise accuracy was kept"),
-        (result(HOLDS, NOT_APPLICABLE), 0, "passed: the promise accuracy was kept"),
-        (result(NOT_APPLICABLE), 2, "inconclusive: no checker is applicable"),
+        (result(PASSED), 0, "passed: the promise accuracy was kept"),
+        (result(PASSED, SKIPPED), 0, "passed: the promise accuracy was kept"),
+        (result(SKIPPED), 2, "inconclusive: no checker is applicable"),
         (
             result(),
             2,
             "inconclusive: no promise had anything to judge; add an [[expect]], or [members] to the recipe",
         ),
-        (result(HOLDS, UNKNOWN), 2, "inconclusive: no crash (detection)"),
-        (result(UNKNOWN, VIOLATED), 1, "failed: a still lists b (zombie)"),
-        (result(HOLDS, EXPECTED), 0, "violated as expected: a still lists b (zombie)"),
-        (result(MISSING), 1, "failed: zombie holds, but the scenario expects a violation"),
-        (result(HOLDS, MISSING, error="a hangs"), 2, "inconclusive: a hangs"),
-        (result(VIOLATED, error="a hangs"), 1, "failed: a still lists b (zombie)"),
-        (SKIPPED, 2, "skipped: it needs UDP"),
+        (result(PASSED, INCONCLUSIVE), 2, "inconclusive: no crash (detection)"),
+        (result(INCONCLUSIVE, FAILED), 1, "failed: a still lists b (prune-removes-dead)"),
+        (result(PASSED, EXPECTED), 0, "failed as expected: a still lists b (prune-removes-dead)"),
+        (result(MISSING), 1, "failed: prune-removes-dead holds, but the scenario expects a violation"),
+        (result(PASSED, MISSING, error="a hangs"), 2, "inconclusive: a hangs"),
+        (result(FAILED, error="a hangs"), 1, "failed: a still lists b (prune-removes-dead)"),
+        (SKIPPED_RUN, 2, "skipped: it needs UDP"),
     ],
 )
 def test_conclusions(run: Result, code: int, headline: str) -> None:
@@ -58,7 +58,7 @@ def test_conclusions(run: Result, code: int, headline: str) -> None:
 
 
 def test_skipped_runs_do_not_change_the_exit_code_of_others() -> None:
-    assert [exit_code([SKIPPED, result(pair)]) for pair in (HOLDS, VIOLATED, UNKNOWN)] == [0, 1, 2]
+    assert [exit_code([SKIPPED_RUN, result(pair)]) for pair in (PASSED, FAILED, INCONCLUSIVE)] == [0, 1, 2]
 
 
 @pytest.mark.parametrize(("unobservable", "code"), [(("a",), 1), ((), 2)])
@@ -86,7 +86,7 @@ def test_only_the_problem_that_a_report_describes_gets_its_link(
     name: str, program: str, claim: Claim, is_linked: bool
 ) -> None:
     scenario = library.for_program(library.scenario(name), program, built_in=True)
-    verdict = violated("no agreement", [Evidence(1.0, "", symptom=Symptom("a", "b", Truth.RUNNING, claim))])
+    verdict = failed("no agreement", [Evidence(1.0, "", symptom=Symptom("a", "b", Truth.RUNNING, claim))])
     run = Result(scenario, History(), ((Expect(check="convergence"), verdict),))
     assert headline_of(run).link.endswith("/consul/issues/13379") == is_linked
 

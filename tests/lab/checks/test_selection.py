@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from moot.common.errors import ConfigError
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result
-from moot.lab.history.capabilities import Coverage
+from moot.lab.history.capabilities import Capabilities
 from moot.lab.history.history import History
 from moot.lab.history.records import Life, Listing, PollFailure, Record, Timing, Value
 from moot.lab.language.scenario import Expect, Scenario
@@ -53,9 +53,9 @@ def recipe(folder: Path, text: str) -> str:
         ([*fault(5, 10, "cut c"), saw(8, "a", "c", "failed")], ["convergence"]),
         (
             [crash(5, "c"), *(saw(8, name, "c", "failed") for name in "ab"), saw(190, "a", "c", "leaving")],
-            ["convergence", "resurrection"],
+            ["convergence", "no-resurrection"],
         ),
-        ([life(199, "c", "ended")], ["exits"]),
+        ([life(199, "c", "ended")], ["no-unexpected-exits"]),
         (
             [
                 started(10, "c~2", member="c"),
@@ -75,14 +75,14 @@ def test_a_scenario_without_expectations_is_judged(records: list[Record], expect
 
 def test_a_promise_whose_premise_never_lasted_says_nothing() -> None:
     result = result_of(history(crash(99, "c")))
-    assert (outcomes(result), result.exit_code) == ({"accuracy": "holds"}, 0)
+    assert (outcomes(result), result.exit_code) == ({"accuracy": "passed"}, 0)
     assert result_of(history(crash(99, "c")), Expect(check="detection")).exit_code == 2
 
 
 def test_a_run_is_inconclusive_if_moot_could_not_see_or_nothing_was_judged() -> None:
     denied = Listing(10, "a", is_readable=False, failure=PollFailure.DENIED)
     assert result_of(covered(history(denied), POLLED)).exit_code == 2
-    assert result_of(covered(history(crash(10, "c")), Coverage("hidden", ()))).exit_code == 2
+    assert result_of(covered(history(crash(10, "c")), Capabilities("hidden", ()))).exit_code == 2
 
 
 @pytest.mark.parametrize("operation", ["loss 5%", "mtu 600", "cut c udp", "delay 1s"])
@@ -95,15 +95,15 @@ def test_only_a_scenario_can_ask_for_right_views_on_a_noisy_network(operation: s
 
 
 @pytest.mark.parametrize(
-    "expect", [Expect(check="detection", bounds={"within": 55.0}), Expect(check="detection", off=True)]
+    "expect", [Expect(check="detection", parameters={"within": 55.0}), Expect(check="detection", off=True)]
 )
 def test_an_expectation_changes_a_bound_or_switches_a_promise_off(expect: Expect) -> None:
     assert result_of(history(SLOW_DETECTION), expect).exit_code == 0
-    assert result_of(history(SLOW_DETECTION), replace(expect, on="processes")).exit_code == 1
+    assert result_of(history(SLOW_DETECTION), replace(expect, backend="real")).exit_code == 1
 
 
 def test_the_pace_and_the_profile_stretch_the_bounds() -> None:
-    assert failures(result_of(covered(history(SLOW_DETECTION), replace(POLLED, pace=2)))) == []
+    assert failures(result_of(covered(history(SLOW_DETECTION), replace(POLLED, time_factor=2)))) == []
     wan = Timing(probe_interval=5.0, suspicion_mult=6, gossip_to_the_dead_time=60.0)
     run = history(SLOW_DETECTION)
     run.records = [replace(each, timing=wan) if isinstance(each, Life) else each for each in run.records]
@@ -115,9 +115,14 @@ def test_the_pace_and_the_profile_stretch_the_bounds() -> None:
     [
         ('check = "at-most"', SPLIT_BRAIN, [], ["at-most"]),
         ('check = "at-most"', SPLIT_BRAIN, [Expect(check="at-most", off=True)], []),
-        ('check = "at-most"', SPLIT_BRAIN, [Expect(check="at-most", bounds={"most": 2})], []),
-        ('check = "at-most"', SPLIT_BRAIN, [Expect(check="at-most", bounds={"equals": ""})], ["at-most"]),
-        ('check = "at-most"\nequals = ""\nmost = 0', SPLIT_BRAIN, [Expect(check="at-most", off=True)], ["at-most"]),
+        ('check = "at-most"', SPLIT_BRAIN, [Expect(check="at-most", parameters={"max_members": 2})], []),
+        ('check = "at-most"', SPLIT_BRAIN, [Expect(check="at-most", parameters={"equals": ""})], ["at-most"]),
+        (
+            'check = "at-most"\nequals = ""\nmax_members = 0',
+            SPLIT_BRAIN,
+            [Expect(check="at-most", off=True)],
+            ["at-most"],
+        ),
         ('check = "detection"\nwithin = "55s"', SLOW_DETECTION, [], []),
         ('check = "detection"\nwithin = "55s"', SLOW_DETECTION, [Expect(check="detection")], []),
         ('check = "accuracy"', [*fault(5, 50, "loss 5%"), *FALSE_FAILURE], [], []),
@@ -134,7 +139,7 @@ def test_a_recipe_adds_promises_and_changes_bounds(
 
 def test_a_recipe_can_promise_what_its_own_checker_says(tmp_path: Path) -> None:
     (tmp_path / "checks.py").write_text(
-        "from moot.lab import checker, violated\n@checker\ndef never(run): return violated('no')"
+        "from moot.lab import checker, failed\n@checker\ndef never(run): return failed('no')"
     )
     result = result_of(history(), program=recipe(tmp_path, '[[expect]]\ncheck = "checks.py:never"'))
     assert failures(result) == ["never"]
@@ -145,15 +150,15 @@ def test_a_recipe_can_promise_what_its_own_checker_says(tmp_path: Path) -> None:
 
 
 def test_a_mistake_in_a_promise_names_the_recipe_and_keeps_a_history_from_passing(tmp_path: Path) -> None:
-    result = result_of(history(), program=recipe(tmp_path, '[[expect]]\ncheck = "at-most"\nmots = 1'))
+    result = result_of(history(), program=recipe(tmp_path, '[[expect]]\ncheck = "at-most"\nmax_membres = 1'))
     assert result.exit_code == 2
-    with pytest.raises(ConfigError, match=r"service.toml: expect.1.mots: .*did you mean most"):
+    with pytest.raises(ConfigError, match=r"service.toml: expect.1.max_membres: .*did you mean max_members"):
         checks_of_recipes(result.scenario)
 
 
 def test_a_run_goes_on_until_a_promise_is_decided(monkeypatch: pytest.MonkeyPatch) -> None:
     scenario = scenario_of(do("cut 3", "kill 3"))
-    assert outcomes(simulate(scenario, 1))["detection"] == "holds"
+    assert outcomes(simulate(scenario, 1))["detection"] == "passed"
     no_probes(monkeypatch)
     assert "detection" in failures(simulate(scenario, 1))
 
@@ -171,7 +176,7 @@ def test_a_member_that_is_down_and_listed_as_failed_delays_a_reconnect(status: s
     assert failures(result_of(history(split, leave, views, end=400))) == expected
 
 
-@pytest.mark.parametrize(("revived_at", "expected"), [(42, []), (80, ["resurrection"])])
+@pytest.mark.parametrize(("revived_at", "expected"), [(42, []), (80, ["no-resurrection"])])
 def test_noise_lasts_until_the_last_delayed_message_has_arrived(revived_at: float, expected: list[str]) -> None:
     delays = [*fault(5, 8, "reorder 50% 20s"), *fault(5, 8, "reorder 50% 16s udp")]
     views = [saw(9, name, "c", "failed") for name in "ab"]

@@ -42,10 +42,10 @@ def judged(run: History, *in_recipe: Expect) -> Result:
 
 
 @pytest.mark.parametrize(
-    ("until", "conclusion"), [(12, "passed"), (30, "inconclusive"), (45, "failed"), (END, "failed")]
+    ("until", "outcome"), [(12, "passed"), (30, "inconclusive"), (45, "failed"), (END, "failed")]
 )
-def test_silence_is_judged_by_its_length(until: float, conclusion: str) -> None:
-    assert judged(run_of(silent(10, until))).conclusion == conclusion
+def test_silence_is_judged_by_its_length(until: float, outcome: str) -> None:
+    assert judged(run_of(silent(10, until))).outcome == outcome
 
 
 EXCUSES: dict[str, list[Record]] = {
@@ -81,29 +81,29 @@ def test_the_message_names_the_key_that_could_be_the_cure() -> None:
 
 
 def test_a_recipe_can_change_the_deadline() -> None:
-    longer = Expect(check="responsiveness", bounds={"within": 90.0}, lenient=True)
-    assert judged(run_of(fault(10, 20, "loss 20%"), silent(12, 100)), longer).conclusion == "passed"
+    longer = Expect(check="responsiveness", parameters={"within": 90.0}, lenient=True)
+    assert judged(run_of(fault(10, 20, "loss 20%"), silent(12, 100)), longer).outcome == "passed"
 
 
-@pytest.mark.parametrize(("until", "conclusion"), [(60, "inconclusive"), (END, "failed")])
-def test_an_overload_explains_only_a_silence_that_ends(until: float, conclusion: str) -> None:
-    assert judged(run_of([Overload(40, 20, "machine")], silent(10, until))).conclusion == conclusion
+@pytest.mark.parametrize(("until", "outcome"), [(60, "inconclusive"), (END, "failed")])
+def test_an_overload_explains_only_a_silence_that_ends(until: float, outcome: str) -> None:
+    assert judged(run_of([Overload(40, 20, "machine")], silent(10, until))).outcome == outcome
 
 
 @pytest.mark.parametrize("failure", [PollFailure.DENIED, PollFailure.MISMATCH])
 def test_a_useless_answer_is_no_silence_and_has_no_excuse(failure: PollFailure) -> None:
-    assert judged(run_of(silent(10, END, failure))).conclusion == "inconclusive"
-    assert judged(run_of(fault(10, 70, "loss 20%"), silent(12, 60, failure))).conclusion == "inconclusive"
+    assert judged(run_of(silent(10, END, failure))).outcome == "inconclusive"
+    assert judged(run_of(fault(10, 70, "loss 20%"), silent(12, 60, failure))).outcome == "inconclusive"
 
 
 def test_failures_of_alternating_kinds_count_together() -> None:
     polls = [silent(at, END, PollFailure.DENIED if at % 4 else PollFailure.ERROR) for at in range(10, 50, 2)]
-    assert judged(run_of(*polls, silent(50, 51))).conclusion == "inconclusive"
+    assert judged(run_of(*polls, silent(50, 51))).outcome == "inconclusive"
 
 
 def test_noise_does_not_excuse_a_process_that_never_answers() -> None:
     noticed: list[Record] = [crash(300, "c"), *(saw(301, peer, "c", "failed") for peer in "ab")]
-    assert judged(run_of(fault(5, 310, "loss 1%"), RESTART, silent(12), noticed)).conclusion == "inconclusive"
+    assert judged(run_of(fault(5, 310, "loss 1%"), RESTART, silent(12), noticed)).outcome == "inconclusive"
 
 
 def test_a_run_does_not_end_while_a_member_is_silent() -> None:
@@ -116,15 +116,15 @@ def test_a_new_process_has_no_view_until_it_answers() -> None:
         "inconclusive: c has not answered since its start at 10.0s: the poll's error"
     )
     assert list(Run(never).at(11).views) == list(Run(never).at(END).views) == ["a", "b"]
-    assert judged(run_of(RESTART, first_answer(30), silent(12, 30))).conclusion == "passed"
-    assert judged(run_of(RESTART, first_answer(300), silent(12, 300))).conclusion == "inconclusive"
+    assert judged(run_of(RESTART, first_answer(30), silent(12, 30))).outcome == "passed"
+    assert judged(run_of(RESTART, first_answer(300), silent(12, 300))).outcome == "inconclusive"
 
 
-@pytest.mark.parametrize(("accused_at", "conclusion"), [(100, "passed"), (101, "failed")])
-def test_the_first_answer_may_show_an_accusation_from_the_silence(accused_at: float, conclusion: str) -> None:
-    longer = Expect(check="responsiveness", bounds={"within": 90.0}, lenient=True)
+@pytest.mark.parametrize(("accused_at", "outcome"), [(100, "passed"), (101, "failed")])
+def test_the_first_answer_may_show_an_accusation_from_the_silence(accused_at: float, outcome: str) -> None:
+    longer = Expect(check="responsiveness", parameters={"within": 90.0}, lenient=True)
     accusation: list[Record] = [saw(accused_at, "c", "a", "failed"), saw(102, "c", "a", "alive")]
-    assert judged(run_of(fault(10, 20, "loss 20%"), accusation, silent(12, 100)), longer).conclusion == conclusion
+    assert judged(run_of(fault(10, 20, "loss 20%"), accusation, silent(12, 100)), longer).outcome == outcome
 
 
 def test_failed_polls_are_recorded_when_the_error_changes() -> None:

@@ -23,15 +23,15 @@ def outcomes(*steps: Step) -> list[Outcome]:
 
 def test_sides_that_know_only_old_addresses_of_each_other_may_stay_apart() -> None:
     moves = [do(f"move {member} via {peer}", after=20.0) for member, peer in [(1, 2), (2, 1), (3, 4), (4, 3)]]
-    assert outcomes(do("partition 1,2"), *moves) == [Outcome.VIOLATED, Outcome.HOLDS]
+    assert outcomes(do("partition 1,2"), *moves) == [Outcome.FAILED, Outcome.PASSED]
 
 
 def test_sides_that_do_not_try_to_reconnect_are_not_excused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Membership, "choose_failed", lambda self: None)
-    assert outcomes(do("partition 1,2"), do("event x", after=60.0)) == [Outcome.VIOLATED, Outcome.VIOLATED]
+    assert outcomes(do("partition 1,2"), do("event x", after=60.0)) == [Outcome.FAILED, Outcome.FAILED]
 
 
-@pytest.mark.parametrize(("peers", "outcome"), [((), Outcome.HOLDS), (("a",), Outcome.VIOLATED)])
+@pytest.mark.parametrize(("peers", "outcome"), [((), Outcome.PASSED), (("a",), Outcome.FAILED)])
 def test_a_moved_member_is_expected_back_only_if_it_has_an_address_to_join(
     peers: tuple[str, ...], outcome: Outcome
 ) -> None:
@@ -43,9 +43,9 @@ def test_a_moved_member_is_expected_back_only_if_it_has_an_address_to_join(
 @pytest.mark.parametrize(
     ("needs_admission", "error", "outcome"),
     [
-        (True, "the pool did not take c", Outcome.HOLDS),
-        (True, "", Outcome.VIOLATED),
-        (False, "not ready", Outcome.VIOLATED),
+        (True, "the pool did not take c", Outcome.PASSED),
+        (True, "", Outcome.FAILED),
+        (False, "not ready", Outcome.FAILED),
     ],
 )
 def test_a_member_may_stay_alone_only_if_the_lab_has_failed_to_add_it(
@@ -57,7 +57,7 @@ def test_a_member_may_stay_alone_only_if_the_lab_has_failed_to_add_it(
     assert verdict(alone, "convergence", lenient=True).outcome is outcome
 
 
-@pytest.mark.parametrize(("peers", "outcome"), [(("b",), Outcome.HOLDS), (("a", "b"), Outcome.VIOLATED)])
+@pytest.mark.parametrize(("peers", "outcome"), [(("b",), Outcome.PASSED), (("a", "b"), Outcome.FAILED)])
 def test_a_new_process_cannot_join_while_all_of_its_peers_are_down(peers: tuple[str, ...], outcome: Outcome) -> None:
     start = started(11, "c", address="new:1", peers=peers), saw(11, "c", "c", "alive", address="new:1")
     noticed = saw(8, "a", "c", "failed"), saw(18, "a", "b", "failed")
@@ -82,10 +82,10 @@ def test_the_address_of_a_clone_that_has_exited_leads_nowhere() -> None:
     together = [saw(12, one, other, "alive", address=f"{other}:2") for one in "ab" for other in "ab"]
     lost = [saw(15, "c", each, "failed") for each in "ab"]
     run = history(clone, restart, at_clone, moved, together, lost)
-    assert verdict(run, "convergence", lenient=True).outcome is Outcome.HOLDS
+    assert verdict(run, "convergence", lenient=True).outcome is Outcome.PASSED
 
 
-@pytest.mark.parametrize(("resumed_at", "outcome"), [(200, Outcome.HOLDS), (20, Outcome.VIOLATED)])
+@pytest.mark.parametrize(("resumed_at", "outcome"), [(200, Outcome.PASSED), (20, Outcome.FAILED)])
 def test_a_member_that_stays_paused_connects_nobody(resumed_at: float, outcome: Outcome) -> None:
     removed = [force_leave(5, "b"), force_leave(5, "a"), saw(6, "a", "b", "left"), saw(6, "b", "a", "left")]
     paused = [record for record in pause(7, resumed_at, "c") if record.at < 100]

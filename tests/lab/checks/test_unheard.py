@@ -27,19 +27,19 @@ def partitioned(*more: list[Record], majority_at: float = 20, minority_at: float
 
 
 def test_a_minority_has_its_own_deadline_which_a_bound_can_only_extend() -> None:
-    assert outcome(partitioned(minority_at=155), "convergence", within=5) == "holds"
+    assert outcome(partitioned(minority_at=155), "convergence", within=5) == "passed"
     assert "a c unreachable-as-alive" in symptoms(partitioned(minority_at=165), "convergence", within=5)
-    assert outcome(partitioned(minority_at=165), "convergence", within=200) == "holds"
+    assert outcome(partitioned(minority_at=165), "convergence", within=200) == "passed"
 
 
 def test_noise_that_comes_and_goes_does_not_start_the_time_again() -> None:
     noise = [record for at in range(20, 400, 100) for record in fault(at, at + 50, "loss 1%")]
-    assert outcome(partitioned(noise, minority_at=300), "convergence", lenient=True) == "violated"
+    assert outcome(partitioned(noise, minority_at=300), "convergence", lenient=True) == "failed"
 
 
 def test_pauses_on_the_other_side_do_not_start_the_time_again() -> None:
     pauses = [*pause(100, 102, "e"), *pause(200, 202, "e")]
-    assert outcome(partitioned(pauses, minority_at=300), "convergence") == "violated"
+    assert outcome(partitioned(pauses, minority_at=300), "convergence") == "failed"
 
 
 def test_a_run_waits_for_the_deadline_only_until_its_timeout() -> None:
@@ -53,11 +53,11 @@ def test_a_run_waits_for_the_deadline_only_until_its_timeout() -> None:
 
 def test_a_list_that_needs_a_majority_may_stay_as_it_is() -> None:
     frozen = covered(partitioned(minority_at=499), replace(POLLED, needs_majority=True), FIVE)
-    assert outcome(frozen, "convergence") == "holds"
+    assert outcome(frozen, "convergence") == "passed"
 
 
 def test_a_member_is_heard_through_its_peers() -> None:
-    assert outcome(history(fault(10, 500, "cut a<>b"), end=600), "convergence") == "holds"
+    assert outcome(history(fault(10, 500, "cut a<>b"), end=600), "convergence") == "passed"
 
 
 @pytest.mark.parametrize(
@@ -74,13 +74,13 @@ def test_only_an_excused_return_starts_the_time_again() -> None:
     noise = fault(5, 500, "loss 1%")
     back: list[Record] = [saw(150, "a", "c", "alive"), saw(250, "a", "c", "failed")]
     again: list[Record] = [saw(290, "a", "c", "alive"), saw(310, "a", "c", "failed")]
-    assert outcome(partitioned(noise, back), "convergence", lenient=True) == "holds"
-    assert outcome(partitioned(back), "convergence", lenient=True) == "violated"
-    assert outcome(partitioned(noise, back, again), "convergence", lenient=True) == "violated"
+    assert outcome(partitioned(noise, back), "convergence", lenient=True) == "passed"
+    assert outcome(partitioned(back), "convergence", lenient=True) == "failed"
+    assert outcome(partitioned(noise, back, again), "convergence", lenient=True) == "failed"
 
 
 def test_an_explicit_detection_check_judges_only_the_larger_side() -> None:
-    assert verdict(partitioned(), "detection", within=15).figures["last"] == 10
+    assert verdict(partitioned(), "detection", within=15).metrics["last"] == 10
     late = partitioned(majority_at=30)
     assert {symptom.split()[0] for symptom in symptoms(late, "detection", within=15)} == set("cde")
     assert verdict(late, "detection", within=15, lenient=True).is_vacuous

@@ -40,7 +40,7 @@ def test_a_history_of_real_agents_is_written_as_it_was_read() -> None:
         (['{"t": "ended", "at": 1}'], 1),
         (['{"moot-history": 1}'], 1),
         *(
-            (['{"moot-history": 3}', line], 2)
+            (['{"moot-history": 4}', line], 2)
             for line in (
                 "",
                 "[" * 100_000,

@@ -35,7 +35,7 @@ def starts(kind: type[op.Start | op.Restart | op.Move | op.Clone]) -> st.SearchS
 
 
 def delay(first: float, second: float, links: Links) -> op.Delay:
-    return op.Delay(max(first, second), variation=min(first, second), links=links)
+    return op.Delay(max(first, second), jitter=min(first, second), links=links)
 
 
 FAULTS: dict[str, st.SearchStrategy[Operation]] = {

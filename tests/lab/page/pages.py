@@ -37,7 +37,7 @@ async def until(browser: Chromium, condition: str) -> None:
         const deadline = performance.now() + 50000;
         while (!({condition})) {{
             if (performance.now() > deadline) throw new Error(document.body.innerText);
-            await new Property((resolve) => setTimeout(resolve, 20));
+            await new Promise((resolve) => setTimeout(resolve, 20));
         }}
     """)
 

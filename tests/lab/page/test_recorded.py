@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, find_problems
 from moot.http.client.nomad import Member
 from moot.http.situations import DESCRIPTIONS, Situation
-from moot.lab.history.capabilities import Coverage, Observable
+from moot.lab.history.capabilities import Capabilities, Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, FaultBegan, Life, LifeEvent, Overload, Record, Refuted, Seen, Value
 from moot.lab.language.operations import Fault, Responded
@@ -22,7 +22,7 @@ from moot.lab.runs import library, simulated
 from moot.lab.world.world import World
 from tests.cli.responses import event
 from tests.lab.page.pages import ERROR_EVENTS, recorded, shows, text, until
-from tests.lab.report.test_report import ran, violated, with_logs
+from tests.lab.report.test_report import failed_run, ran, with_logs
 from tests.support.chromium import Chromium
 from tests.support.runs import POLLED, covered, crash, fault, history, life, saw
 
@@ -72,7 +72,7 @@ async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium
 
 async def test_the_verdict_is_the_headline_even_if_the_members_agree(browser: Chromium, tmp_path: Path) -> None:
     scenario = replace(
-        library.scenario("partition-heals"), expects=(Expect(check="convergence", bounds={"within": 0.001}),)
+        library.scenario("partition-heals"), expects=(Expect(check="convergence", parameters={"within": 0.001}),)
     )
     file = write_report([simulated.run(scenario, 1)], tmp_path)
     await browser.open(file.as_uri())
@@ -85,7 +85,7 @@ async def test_the_verdict_is_the_headline_even_if_the_members_agree(browser: Ch
 
 
 async def test_a_report_opens_where_the_entry_went_wrong(browser: Chromium, tmp_path: Path) -> None:
-    result = violated()
+    result = failed_run()
     records = [
         replace(record, role="client" if record.agent == "c" else "server") if isinstance(record, Life) else record
         for record in result.history.records
@@ -207,7 +207,7 @@ async def test_without_member_lists_the_page_has_values_and_failovers(browser: C
     records += [Value(1, "c", "term", "bb"), life(18, "a", "started"), Value(19, "a", "leader", "bb")]
     records += [crash(20, "b"), life(20.1, "b", "started")]  # a and c have not noticed
     run = History(list("abc"), records=sorted(records, key=lambda record: record.at))
-    async with recorded(browser, tmp_path, run=covered(run, Coverage("raft", (Observable.VALUES,)))):
+    async with recorded(browser, tmp_path, run=covered(run, Capabilities("raft", (Observable.VALUES,)))):
         await shows(browser, ".verdict", "No majority names a running leader")
         await browser.run("page.seek(15)")
         await shows(browser, ".verdict", "b leads")
@@ -218,7 +218,9 @@ async def test_without_member_lists_the_page_has_values_and_failovers(browser: C
 
 @pytest.mark.slow
 async def test_no_force_leave_is_advised_for_a_client_with_heartbeats(browser: Chromium, tmp_path: Path) -> None:
-    run = covered(history(crash(90, "c"), FAILED, names=NAMES), Coverage("nomad", (), sends_heartbeats=True), ["c"])
+    run = covered(
+        history(crash(90, "c"), FAILED, names=NAMES), Capabilities("nomad", (), sends_heartbeats=True), ["c"]
+    )
     async with recorded(browser, tmp_path, run=run):
         await browser.run("page.select(2)")
         await shows(browser, "#member", "a, b and d see it as failed")
@@ -231,7 +233,7 @@ async def test_log_lines_follow_the_cursor_and_the_filter_and_appear_in_the_stor
 ) -> None:
     log = "1970-01-01T00:00:21Z <img src=x> removing c\nno time\n1970-01-01T00:00:25Z compacting\n"
     await browser.size(1440, 900)
-    await browser.open(write_report([with_logs(violated(), tmp_path, a=log)], tmp_path).as_uri())
+    await browser.open(write_report([with_logs(failed_run(), tmp_path, a=log)], tmp_path).as_uri())
     await until(browser, "page.state")
     await browser.run("page.select(null)")
     await shows(browser, "#logs", "compacting")
@@ -262,7 +264,7 @@ async def test_a_report_lists_only_the_stalls_that_may_explain_a_change(browser:
     doubt: list[Record] = [Overload(5, 2, "machine"), saw(6, "a", "b", "suspect"), saw(7, "a", "b", "alive")]
     run = history(doubt, crash(50, "c"), Overload(60, 0.4, "machine"))
     await browser.open(
-        write_report([ran(run, Expect(check="detection", bounds={"within": 30.0}))], tmp_path).as_uri()
+        write_report([ran(run, Expect(check="detection", parameters={"within": 30.0}))], tmp_path).as_uri()
     )
     await shows(browser, "#news", "stood still for 2.0s")
     assert "400ms" not in await text(browser, "#news")
@@ -395,7 +397,7 @@ async def test_members_jump_to_their_places_with_reduced_motion(browser: Chromiu
 
 @pytest.mark.slow
 async def test_programs_values_and_members_without_a_view(browser: Chromium, tmp_path: Path) -> None:
-    hidden = Coverage("hidden", ())
+    hidden = Capabilities("hidden", ())
     values = [Value(2, "a", "leader", "<b>"), Value(2, "b", "leader", ""), Value(50, "b", "leader")]
     run = history(values)
     run.records = [record for record in run.records if not (isinstance(record, Seen) and record.observer == "c")]

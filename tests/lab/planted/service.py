@@ -267,7 +267,7 @@ class KeepsOldAddress(Member):
         return self._first_hosts.setdefault(name, super().host_of(name))
 
 
-class Exits(Triggered):
+class NoUnexpectedExits(Triggered):
     def beat(self, status: Status = "alive") -> set[str]:
         if self.name == ODD_ONE and is_in_glitch(self.failure_at):
             sys.exit(0)

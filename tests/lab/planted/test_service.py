@@ -11,7 +11,7 @@ from typing import NamedTuple
 import msgspec
 import pytest
 
-from moot.lab.checks.results import Conclusion
+from moot.lab.checks.results import RunOutcome
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.history.history import History
 from moot.lab.history.records import Listing, Overload
@@ -29,7 +29,7 @@ RECIPE = """
 command = ["$python", "-IS", "{service}", "{variant}", "$name", "$host", "$peer"]
 ports.gossip = 7000
 ports.http = 8000
-pace = 0.25
+time_factor = 0.25
 
 [operations]
 leave.signal = "SIGINT"
@@ -73,7 +73,7 @@ BUGS = [  # the longest runs come first
     Bug(service.DropsHealthyMember, "dark-host", "running-as-unlisted"),
     Bug(service.EmptiesItsList, "dark-host", "running-as-unlisted"),
     Bug(service.InventsMember, "dark-host", "nonexistent-as-alive"),
-    Bug(service.Exits, "dark-host", "running-as-exited"),
+    Bug(service.NoUnexpectedExits, "dark-host", "running-as-exited"),
 ]
 
 
@@ -89,7 +89,7 @@ class Evidence(msgspec.Struct):
     symptom: Symptom | None
 
 
-class Property(msgspec.Struct):
+class Check(msgspec.Struct):
     check: str
     outcome: Outcome
     summary: str
@@ -98,13 +98,13 @@ class Property(msgspec.Struct):
 
 class Run(msgspec.Struct):
     scenario: str
-    result: Conclusion
+    outcome: RunOutcome
     reason: str
-    properties: list[Property]
+    checks: list[Check]
 
     @property
     def symptoms(self) -> set[str]:
-        violated = [verdict for verdict in self.properties if verdict.outcome is Outcome.VIOLATED]
+        violated = [verdict for verdict in self.checks if verdict.outcome is Outcome.FAILED]
         return {found.symptom.name for verdict in violated for found in verdict.evidence if found.symptom}
 
 
@@ -117,14 +117,14 @@ class Report(NamedTuple):
     folder: Path
 
     def history(self) -> History:
-        return history_of(self.folder / f"{self.run.scenario}-processes-1.jsonl")
+        return history_of(self.folder / f"{self.run.scenario}-real-1.jsonl")
 
     def is_spoiled(self) -> bool:
         """Whether the run may be undecided, or a process slow to start, only because the machine was overloaded."""
         if self.run.symptoms == {"sent-as-late"}:
             return True
-        outcomes = {verdict.outcome for verdict in self.run.properties}
-        is_undecided = self.run.result is Conclusion.INCONCLUSIVE or Outcome.UNKNOWN in outcomes
+        outcomes = {verdict.outcome for verdict in self.run.checks}
+        is_undecided = self.run.outcome is RunOutcome.INCONCLUSIVE or Outcome.INCONCLUSIVE in outcomes
         return is_undecided and bool(self.history().of(Overload))
 
 
@@ -136,8 +136,8 @@ def run_once(parent: Path, variant: type[service.Member], statuses: str, scenari
     done = subprocess.run([*MOOT, "lab", "run", *scenarios, *options], capture_output=True, text=True, check=False)
     assert done.stdout, done.stderr
     runs = msgspec.json.decode(done.stdout, type=Output).runs
-    results = {run.result for run in runs}
-    assert done.returncode == (1 if Conclusion.FAILED in results else 2 if Conclusion.INCONCLUSIVE in results else 0)
+    results = {run.outcome for run in runs}
+    assert done.returncode == (1 if RunOutcome.FAILED in results else 2 if RunOutcome.INCONCLUSIVE in results else 0)
     return [Report(run, folder / "report") for run in runs]
 
 
@@ -156,7 +156,7 @@ def test_each_planted_bug_fails_its_scenario(tmp_path: Path) -> None:
     missed = [
         f"{bug.variant.__name__} lacks {bug.symptom}: {report}"
         for bug, report in zip(BUGS, reports, strict=True)
-        if report.run.result is not Conclusion.FAILED or bug.symptom not in report.run.symptoms
+        if report.run.outcome is not RunOutcome.FAILED or bug.symptom not in report.run.symptoms
     ]
     assert not missed, "\n".join(missed)
 
@@ -171,23 +171,25 @@ def test_correct_variants_pass_all_scenarios_that_apply(tmp_path: Path) -> None:
             ),
         ]
     reports = [report for variant in variants for report in variant.result()]
-    wrong = [str(report) for report in reports if report.run.result not in (Conclusion.PASSED, Conclusion.SKIPPED)]
+    wrong = [str(report) for report in reports if report.run.outcome not in (RunOutcome.PASSED, RunOutcome.SKIPPED)]
     assert not wrong, "\n".join(wrong)
-    skipped = {report.run.scenario for report in reports if report.run.result is Conclusion.SKIPPED}
+    skipped = {report.run.scenario for report in reports if report.run.outcome is RunOutcome.SKIPPED}
     assert skipped.isdisjoint(bug.scenario for bug in BUGS)
 
 
 def test_a_list_that_hangs_is_reported_with_its_member_and_the_history(tmp_path: Path) -> None:
     (report,) = run_once(tmp_path, service.Hangs, WITH_LEFT, ["partition-heals"])
-    assert report.run.result is Conclusion.FAILED
+    assert report.run.outcome is RunOutcome.FAILED
     assert service.ODD_ONE in report.run.reason
     assert [gap.is_readable for gap in report.history().of(Listing) if gap.agent == service.ODD_ONE][-1] is False
-    assert (report.folder / "partition-heals-processes-1.html").exists()
+    assert (report.folder / "partition-heals-real-1.html").exists()
 
 
 def test_a_search_finds_a_planted_bug_and_keeps_it_after_ctrl_c(tmp_path: Path) -> None:
     recipe = tmp_path / "service.toml"
-    recipe.write_text(RECIPE.format(service=service.__file__, variant=service.Exits.__name__, statuses=WITH_LEFT))
+    recipe.write_text(
+        RECIPE.format(service=service.__file__, variant=service.NoUnexpectedExits.__name__, statuses=WITH_LEFT)
+    )
     with Piped(*MOOT, "lab", "explore", f"--program={recipe}", f"--out={tmp_path}", "--jobs=4") as search:
         assert within(240.0, lambda: any(tmp_path.glob("running-as-exited*.toml")))
         os.kill(search.pid, signal.SIGINT)

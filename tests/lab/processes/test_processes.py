@@ -151,7 +151,7 @@ def test_the_switch_counts_traffic_and_slows_down_a_program_without_capabilities
         # Without the delay, the second member's kernel would have answered that the port is closed.
         until(lambda: last_samples() == {"moot-1": (1, 100), "moot-2": (0, 0)}, "the samples")
         for life in cluster.history().of(Life):
-            assert Observable.TRAFFIC in life.coverage.observables
+            assert Observable.TRAFFIC in life.capabilities.observables
 
 
 def test_members_that_wait_for_their_turn_do_not_count_as_started(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from urllib.request import Request, urlopen
 
 import pytest
 
-from moot.lab.checks.builtin.exits import Exits
+from moot.lab.checks.builtin.exits import NoUnexpectedExits
 from moot.lab.checks.context import CheckContext
 from moot.lab.cluster.client import find
 from moot.lab.history.records import Life, LifeEvent, Listing, Sockets, Value
@@ -47,7 +47,7 @@ copy = { run = ["sh", "-c", "cp stored $$SHARED/$argument"] }
 WITH_CLIENTS = f"""
 address_variable = "MY_ADDR"
 web = {{ http = "GET /ui/" }}
-same = ["datacenter"]
+require_same = ["datacenter"]
 files.location = "$datacenter"
 {SERVICE}
 prune = {{ run = "true" }}
@@ -122,12 +122,14 @@ def test_a_service_is_observed_and_takes_operations(tmp_path: Path) -> None:
 @pytest.mark.filterwarnings("ignore:.* (exited unexpectedly|died of)")
 def test_the_history_says_how_a_leave_has_ended(tmp_path: Path, handler: str, leave: str, events: str) -> None:
     script = f"trap '{handler}' TERM; while :; do sleep 0.1; done"
-    with cluster_of(tmp_path, f'command = ["sh", "-c", "{script}"]\npace = 0.1\noperations.leave.{leave}') as cluster:
+    with cluster_of(
+        tmp_path, f'command = ["sh", "-c", "{script}"]\ntime_factor = 0.1\noperations.leave.{leave}'
+    ) as cluster:
         with suppress(ClusterError):
             cluster.do("leave 1")
         history = cluster.history()
         assert [life.what for life in history.of(Life)[1:]] == events.split()
-        assert bool(Exits().verdict(CheckContext(history))) == events.endswith(("left", "stayed"))
+        assert bool(NoUnexpectedExits().verdict(CheckContext(history))) == events.endswith(("left", "stayed"))
 
 
 @pytest.mark.slow
@@ -140,7 +142,7 @@ def test_only_an_exception_after_the_signal_is_a_crash_in_a_restart(
 ) -> None:
     script = f"{earlier}; trap '{handler}; exit 1' TERM; while :; do sleep 0.1 & wait; done"
     trace = r'files.trace = "TypeError: closed\n    at stop (service.js:3:5)\n"'
-    with cluster_of(tmp_path, f'command = ["sh", "-c", "{script}"]\npace = 0.1\n{trace}') as cluster:
+    with cluster_of(tmp_path, f'command = ["sh", "-c", "{script}"]\ntime_factor = 0.1\n{trace}') as cluster:
         cluster.do("restart 1")
         assert cluster.history().of(Life)[1].is_crash is is_crash
 
@@ -149,7 +151,8 @@ def test_only_an_exception_after_the_signal_is_a_crash_in_a_restart(
 @pytest.mark.parametrize("status", [403, 200])
 def test_a_member_that_denies_access_has_no_view_until_it_relents(tmp_path: Path, status: int) -> None:
     recipe = (
-        "pace = 0.1" + SERVICE.replace('status = "up"', 'status = "up"\nnever_empty = true').partition("[values]")[0]
+        "time_factor = 0.1"
+        + SERVICE.replace('status = "up"', 'status = "up"\nnever_empty = true').partition("[values]")[0]
     )
     with cluster_of(tmp_path, recipe) as cluster:
         (tmp_path / "denial").write_text(str(status))
@@ -331,7 +334,7 @@ def test_nomad_and_consul_elect_a_leader_and_take_writes(program: str) -> None:
         cluster.do("leave 4")
         cluster.until("4 left")
         cluster.do("prune 4")
-        cluster.until("4 gone")
+        cluster.until("4 unlisted")
         cluster.do("restart 1")
         cluster.until("agreed")
         until_one_leader(cluster)
@@ -424,17 +427,19 @@ def test_the_list_shows_what_applies_to_a_service_without_udp(tmp_path: Path) ->
 @pytest.mark.slow
 @pytest.mark.usefixtures("user_namespaces")
 def test_scenarios_that_do_not_apply_are_skipped_and_optional_steps_are_omitted(tmp_path: Path) -> None:
-    head = 'cluster = { size = 2 }\nexpect = [{ check = "reached" }]\n'
-    (tmp_path / "a.toml").write_text(f'name = "a"\n{head}step = [{{ do = "event deploy", optional = true }}]')
+    head = 'cluster = { size = 2 }\nexpect = [{ check = "goals-reached" }]\n'
+    (tmp_path / "a.toml").write_text(
+        f'name = "a"\n{head}step = [{{ do = "event deploy", skip_if_unsupported = true }}]'
+    )
     (tmp_path / "b.toml").write_text(f'name = "b"\n{head}needs = ["udp"]')
     files = [str(tmp_path / name) for name in ("a.toml", "b.toml")]
     options = ["--jobs", "1", "--report", str(tmp_path), "--program", write_service(tmp_path)]
     done = moot("lab", "run", *files, "key-rotation", "--verbose", *options)
     assert done.returncode == 0, done
     assert "omitted  event deploy" in done.stdout
-    assert "b (seed 1), processes: skipped\n  the scenario needs UDP" in done.stdout
+    assert "b (seed 1), real: skipped\n  the scenario needs UDP" in done.stdout
     assert done.stdout.endswith("1 passed, 0 failed, 2 skipped\n")
-    sockets = history_of(tmp_path / "a-processes-1.jsonl").of(Sockets)
+    sockets = history_of(tmp_path / "a-real-1.jsonl").of(Sockets)
     assert [record.transports for record in sockets] == [("stream",), ("stream",)]
 
 
@@ -447,7 +452,7 @@ def test_a_missing_executable_is_an_error_even_if_the_scenario_does_not_apply(tm
 
 STORE = """
 command = "sleep 600"
-interval = "50ms"
+poll_interval = "50ms"
 initial_files = { role = "plain" }
 setup = { run = ["sh", "-c", "echo setup >> $here/calls; echo boss > role"] }
 
@@ -563,7 +568,7 @@ def test_valkey_replaces_a_primary() -> None:
         cluster.until(lambda _: "slave" in values(cluster, "role").values())
         (old,) = cluster.do("kill role=slave").agents
         cluster.do(f"prune {old}")
-        cluster.until(f"{old} gone")
+        cluster.until(f"{old} unlisted")
         cluster.until("state=ok")
 
 

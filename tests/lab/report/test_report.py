@@ -26,26 +26,29 @@ HOSTILE = "</script><img src=x onerror=alert(1)>\x1b[31m"
 
 def ran(run: History, *expects: Expect, name: str = "by hand") -> Result:
     scenario = Scenario(
-        name=name, story="Two lines,\nand <b>no</b> `more`, ``not` one.", cluster=build_spec(size=3), expects=expects
+        name=name,
+        description="Two lines,\nand <b>no</b> `more`, ``not` one.",
+        cluster=build_spec(size=3),
+        expects=expects,
     )
-    run.scenario, run.seed, run.source = name, 1, "processes"
+    run.scenario, run.seed, run.backend = name, 1, "real"
     return judge(scenario, run, checks_of_recipes)
 
 
-def violated() -> Result:
+def failed_run() -> Result:
     """`c` crashes at 10, `a` sees it at 15, and `b` never."""
     run = history(crash(10, "c"), saw(15, "a", "c", "failed"), prune(20, "c"), EventSent(41, "a", "deploy"))
     return ran(
         run,
-        Expect(check="zombie", bounds={"within": 60.0}, verdict="violated"),
-        Expect(check="detection", bounds={"within": 30.0}),
-        Expect(check="delivery", bounds={"within": 1000.0}),
+        Expect(check="prune-removes-dead", parameters={"within": 60.0}, must_fail=True),
+        Expect(check="detection", parameters={"within": 30.0}),
+        Expect(check="delivery", parameters={"within": 1000.0}),
     )
 
 
 def with_logs(result: Result, folder: Path, **logs: str) -> Result:
     """The logs are where a report in this folder has them."""
-    paths = {agent: folder / "logs" / "by-hand-processes-1" / f"{agent}.log" for agent in logs}
+    paths = {agent: folder / "logs" / "by-hand-real-1" / f"{agent}.log" for agent in logs}
     for agent, path in paths.items():
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(logs[agent])
@@ -53,7 +56,7 @@ def with_logs(result: Result, folder: Path, **logs: str) -> Result:
 
 
 def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_path: Path) -> None:
-    result = violated()
+    result = failed_run()
     records = [
         replace(record, role="server", command=f"ring -n {record.agent}") if isinstance(record, Life) else record
         for record in result.history.records
@@ -81,7 +84,7 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     assert "--seed 1 --speed 3\n" in text
     assert "    b: ring -n b\n" in text
     (tmp_path / "summary.md").unlink()
-    CliRunner().invoke(cli, ["lab", "judge", str(tmp_path / "by-hand-processes-1.jsonl"), "--report", str(tmp_path)])
+    CliRunner().invoke(cli, ["lab", "judge", str(tmp_path / "by-hand-real-1.jsonl"), "--report", str(tmp_path)])
     assert (tmp_path / "summary.md").read_text() == text
 
 
@@ -92,7 +95,7 @@ def test_a_list_that_is_wrong_about_another_member_is_not_shown_as_right(tmp_pat
 
 
 def test_repeats_of_a_symptom_are_one_report(tmp_path: Path) -> None:
-    detection = Expect(check="detection", bounds={"within": 30.0})
+    detection = Expect(check="detection", parameters={"within": 30.0})
     runs = [
         ran(history(crash(10, "c"), *(saw(15, observer, "c", "failed") for observer in observers)), detection)
         for observers in ("a", "ab", "b")
@@ -104,14 +107,14 @@ def test_repeats_of_a_symptom_are_one_report(tmp_path: Path) -> None:
 
 
 def test_the_summary_shows_no_markup_from_a_run(tmp_path: Path) -> None:
-    write_report([replace(violated(), verdicts=(), error="<b>no</b> `more`, ``not` _one_ x86_64")], tmp_path)
+    write_report([replace(failed_run(), verdicts=(), error="<b>no</b> `more`, ``not` _one_ x86_64")], tmp_path)
     assert r"\<b\>no\</b\> `more`, \`\`not\` \_one\_ x86_64" in (tmp_path / "summary.md").read_text()
 
 
 def test_the_summary_says_when_the_wrong_view_began(tmp_path: Path) -> None:
     later = saw(16, "a", "c", "leaving"), saw(17, "b", "c", "alive")
     run = history(*fault(5, 15, "cut c"), saw(12, "a", "c", "failed"), saw(13, "b", "c", "failed"), *later)
-    write_report([ran(run, Expect(check="convergence", bounds={"within": 30.0}))], tmp_path)
+    write_report([ran(run, Expect(check="convergence", parameters={"within": 30.0}))], tmp_path)
     lines = re.findall(r"1[2-9]\.0 s  (a .*)", (tmp_path / "summary.md").read_text())
     assert lines == ["a sees c as failed", "a sees c as leaving"]
 
@@ -121,7 +124,7 @@ def test_the_summary_says_when_the_wrong_view_began(tmp_path: Path) -> None:
 )
 def test_network_faults_need_a_host_for_each_member(tmp_path: Path, operation: str, needs_hosts: bool) -> None:
     run = history(fault(2, 4, operation), crash(10, "c"))
-    write_report([ran(run, Expect(check="detection", bounds={"within": 30.0}))], tmp_path)
+    write_report([ran(run, Expect(check="detection", parameters={"within": 30.0}))], tmp_path)
     assert ("network namespace of its own" in (tmp_path / "summary.md").read_text()) == needs_hosts
 
 
@@ -131,13 +134,17 @@ def test_network_faults_need_a_host_for_each_member(tmp_path: Path, operation: s
         ([*fault(5, 15, "cut c"), saw(12, "a", "c", "failed")], "convergence", 15),
         ([saw(12, "a", "c", "leaving"), *fault(20, 25, "delay 1ms b")], "convergence", 12),
         ([saw(12, "a", "c", "leaving"), *fault(20, 25, "cut c")], "convergence", 12),
-        ([crash(10, "c"), saw(12, "a", "c", "failed"), saw(12, "b", "c", "failed"), prune(20, "c")], "zombie", 20),
+        (
+            [crash(10, "c"), saw(12, "a", "c", "failed"), saw(12, "b", "c", "failed"), prune(20, "c")],
+            "prune-removes-dead",
+            20,
+        ),
     ],
 )
 def test_an_entry_goes_wrong_when_it_or_the_truth_changes(
     tmp_path: Path, records: list[Record], check: str, since: int
 ) -> None:
-    write_report([ran(history(records), Expect(check=check, bounds={"within": 30.0}))], tmp_path)
+    write_report([ran(history(records), Expect(check=check, parameters={"within": 30.0}))], tmp_path)
     assert f"The entry went wrong at {since}.0 s." in (tmp_path / "summary.md").read_text()
 
 
@@ -149,7 +156,7 @@ def test_the_summary_quotes_the_observer_s_log_from_when_its_entry_went_wrong(tm
         40: "at the deadline",
     }
     log = "".join(f"1970-01-01T00:00:{at:02}Z {line}\n" for at, line in lines.items())
-    write_report([with_logs(violated(), tmp_path, a="1970-01-01T00:00:10Z a bystander", b=log)], tmp_path)
+    write_report([with_logs(failed_run(), tmp_path, a="1970-01-01T00:00:10Z a bystander", b=log)], tmp_path)
     quote = "b logged:\n\n       9.0 s  login with pwd=***\n      11.0 s  in a.go\n\n"
     assert quote in (tmp_path / "summary.md").read_text()
 
@@ -157,7 +164,7 @@ def test_the_summary_quotes_the_observer_s_log_from_when_its_entry_went_wrong(tm
 def test_a_log_line_is_not_given_to_another_member_or_time(tmp_path: Path) -> None:
     a = "1970-01-01T00:00:21Z c is slow\n1970-01-01 00:00:22,500Z c has term 1\nc has no time\n"
     b = "1970-01-01 00:00:22,600Z c has term 2\n1970-01-01T00:00:28Z c is slow\n"
-    write_report([with_logs(violated(), tmp_path, a=a, b=b)], tmp_path)
+    write_report([with_logs(failed_run(), tmp_path, a=a, b=b)], tmp_path)
     lines = re.findall(r"\S+ s {4}.*", (tmp_path / "summary.md").read_text())
     assert lines == ["21.0 s    a: c is slow", "22.5 s    a: c has term 1"]
 
@@ -166,20 +173,20 @@ def test_a_huge_log_does_not_make_a_huge_report(tmp_path: Path) -> None:
     noise = Random(1).randbytes(1_000_000).hex()
     lines = [f"1970-01-01T00:00:21Z c {noise[start : start + 20]}" for start in range(0, 2000, 20)]
     log = "\n".join([*lines, f"1970-13-45T00:00:21Z c {noise}"])
-    page = write_report([with_logs(violated(), tmp_path, a=log)], tmp_path)
+    page = write_report([with_logs(failed_run(), tmp_path, a=log)], tmp_path)
     assert page.stat().st_size < 500_000
     assert (tmp_path / "summary.md").stat().st_size < 3000
 
 
 def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> None:
-    text = write_report([violated()], tmp_path).read_text()
+    text = write_report([failed_run()], tmp_path).read_text()
     verdicts = text.partition('<section id="verdicts"')[2].partition("</section>")[0]
-    assert re.findall(r"(\w+): ([\w ]+)</b>", verdicts) == [
+    assert re.findall(r"([\w-]+): ([\w ]+)</b>", verdicts) == [
         ("detection", "failed"),
-        ("zombie", "violated as expected"),
+        ("prune-removes-dead", "failed as expected"),
         ("delivery", "inconclusive"),
         ("accuracy", "passed"),
-        ("resurrection", "passed"),
+        ("no-resurrection", "passed"),
     ]
     assert '<a href="#t=40.000000">0:40.0</a> b sees c as alive although it is dead, 30s after the crash' in verdicts
     assert "<small>within 30s</small>" in verdicts
@@ -188,7 +195,7 @@ def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> No
 
 def test_names_are_escaped(tmp_path: Path) -> None:
     run = history(crash(10, HOSTILE), saw(11, "a", HOSTILE, "failed"), names=("a", "b", HOSTILE))
-    text = write_report([ran(run, Expect(check="detection", bounds={}), name=HOSTILE)], tmp_path).read_text()
+    text = write_report([ran(run, Expect(check="detection", parameters={}), name=HOSTILE)], tmp_path).read_text()
     assert "<img" not in text
     assert "\\x1b[31m" in text
     Xml.parse(tmp_path / "junit.xml")
@@ -198,7 +205,7 @@ def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Pa
     failed = library.scenario("tcp-cut"), History(seed=7)
     page = write_report(
         [
-            violated(),
+            failed_run(),
             Result(*failed, error="not ready\n  <moot-2>"),
             Result(*failed, error="!", crash=Crash("KeyError in on_packet", "!")),
         ],
@@ -212,31 +219,29 @@ def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Pa
     }
     cases = {case.get("name"): [child.tag for child in case] for case in root[0]}
     assert cases == {
-        "zombie within=60.0": ["skipped"],
+        "prune-removes-dead within=60.0": ["skipped"],
         "detection within=30.0": ["failure"],
         "delivery within=1000.0": ["error"],
         "accuracy": ["system-out"],
-        "resurrection": ["system-out"],
+        "no-resurrection": ["system-out"],
     }
     failure = next(root.iter("failure")).text or ""
     assert "40s: b sees c as alive although it is dead, 30s after the crash" in failure
-    assert f"replay: moot lab run {tmp_path}/by-hand-processes-1.toml --seed 1" in failure
+    assert f"replay: moot lab run {tmp_path}/by-hand-real-1.toml --seed 1" in failure
     assert page.name == "index.html"
     assert "0 passed, 2 failed, 1 inconclusive, 0 skipped" in page.read_text()
     assert "not ready &lt;moot-2&gt;" in page.read_text()
 
 
 def test_the_history_in_a_report_is_judged_the_same(tmp_path: Path) -> None:
-    write_report([violated()], tmp_path)
-    done = CliRunner().invoke(
-        cli, ["lab", "judge", str(tmp_path / "by-hand-processes-1.jsonl")], standalone_mode=False
-    )
+    write_report([failed_run()], tmp_path)
+    done = CliRunner().invoke(cli, ["lab", "judge", str(tmp_path / "by-hand-real-1.jsonl")], standalone_mode=False)
     assert done.return_value == 1
     assert "(detection)" in done.output
 
 
 def test_an_aborted_run_has_a_page_that_says_so(tmp_path: Path) -> None:
-    whole = violated()
+    whole = failed_run()
     reason = "the run was interrupted"
     records = [record for record in whole.history.records if not isinstance(record, Ended)]
     history = replace(whole.history, records=[*records, Ended(records[-1].at, reason)])
@@ -248,13 +253,13 @@ def test_an_aborted_run_has_a_page_that_says_so(tmp_path: Path) -> None:
 
 
 def test_an_expected_violation_is_not_green_and_a_skipped_run_has_its_reason(tmp_path: Path) -> None:
-    whole = violated()
+    whole = failed_run()
     expected = ran(whole.history, whole.scenario.expects[0], Expect(check="detection", off=True))
     skipped = Result(library.scenario("udp-cut"), History(), skip_reason="it needs UDP")
     index = write_report([expected, skipped], tmp_path).read_text()
-    assert '<td class="bad">violated as expected<td>' in index
+    assert '<td class="bad">failed as expected<td>' in index
     assert "skipped<td>it needs UDP" in index
-    assert '"mark": "bad"' in (tmp_path / "by-hand-processes-1.jsonl").read_text()
+    assert '"mark": "bad"' in (tmp_path / "by-hand-real-1.jsonl").read_text()
     root = Xml.parse(tmp_path / "junit.xml").getroot()
     assert [root.get(key) for key in ("tests", "skipped")] == ["4", "2"]
 
@@ -270,12 +275,14 @@ def test_the_summary_hides_the_secrets_of_a_recipe_wherever_they_appear(tmp_path
     recipe = tmp_path / "ring.toml"
     recipe.write_text(SECRET_RECIPE)
     secrets = "from_a_word from_a_constant from_a_template-2 from_a_file pUqJrVyVRj5jsiYEkM/tFQ=="
-    result = violated()
+    result = failed_run()
     records = [
         replace(record, command=f"ring {secrets}") if isinstance(record, Life) else record
         for record in result.history.records
     ]
-    scenario = replace(result.scenario, story=secrets, cluster=build_spec(in_scenario=True, program=str(recipe)))
+    scenario = replace(
+        result.scenario, description=secrets, cluster=build_spec(in_scenario=True, program=str(recipe))
+    )
     result = replace(result, scenario=scenario, history=replace(result.history, records=records))
     log = f"1970-01-01T00:00:23Z info c {secrets}\n1970-01-01T00:00:24Z c {'x ' * 184}from_a_constant\n"
     result = with_logs(result, tmp_path, a=log)

@@ -6,7 +6,7 @@ from functools import cache
 import pytest
 
 from moot.common.errors import ConfigError
-from moot.lab.checks.results import Conclusion, Result
+from moot.lab.checks.results import Result, RunOutcome
 from moot.lab.runs import library
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulated import run
@@ -28,7 +28,7 @@ def test_a_scenario_passes_and_has_its_digest(name: str, seed: int) -> None:
     """The digest is the same in every process and Python, and whether messages travel as objects or as bytes."""
     result = simulated(name, seed)
     assert {expect.check: verdict for expect, verdict in result.verdicts if not verdict} == {}
-    assert result.conclusion is Conclusion.PASSED
+    assert result.outcome is RunOutcome.PASSED
     recorded = json.loads(digests.FILE.read_text())
     assert result.digest == recorded.get(f"{name} {seed}"), digests.__doc__
 
@@ -42,7 +42,7 @@ def test_every_scenario_has_its_name_a_story_and_a_source_and_can_be_written() -
     assert len(library.names()) >= 20
     for name in library.names():
         scenario = library.scenario(name)
-        assert (scenario.name, bool(scenario.story), bool(scenario.source)) == (name, True, True)
+        assert (scenario.name, bool(scenario.description), bool(scenario.references)) == (name, True, True)
         assert load(dump(scenario)) == scenario
     with pytest.raises(ConfigError, match="partition-heals"):
         library.text("../secrets")
@@ -53,7 +53,7 @@ def test_a_recipes_pace_stretches_only_a_built_in_scenario() -> None:
     slow = library.for_program(original, "nomad", built_in=True)
     assert (*slow.cluster.programs, slow.settle, slow.start_within, slow.timeout) == ("nomad", 50.0, 600.0, 3000.0)
     assert [step.delay for step in slow.steps] == [65.0, 0.0]
-    assert [expect.bounds for expect in slow.expects[:2]] == [{"within": 75.0}, {"within": 150.0}]
+    assert [expect.parameters for expect in slow.expects[:2]] == [{"within": 75.0}, {"within": 150.0}]
     assert load(dump(slow)) == slow
     assert library.for_program(original, "nomad", built_in=False).steps == original.steps
 

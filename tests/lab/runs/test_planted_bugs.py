@@ -23,7 +23,7 @@ def test_checkers_notice_a_planted_bug(bug: str, monkeypatch: pytest.MonkeyPatch
     for seed in SEEDS:
         result = run(library.scenario(scenario), seed)
         check_same_run(result)
-        violated = {expect.check for expect, verdict in result.verdicts if verdict.outcome is Outcome.VIOLATED}
+        violated = {expect.check for expect, verdict in result.verdicts if verdict.outcome is Outcome.FAILED}
         if violated.issuperset(checkers):
             return
     pytest.fail(f"{scenario} violated {', '.join(checkers)} with none of the seeds")
@@ -32,7 +32,7 @@ def test_checkers_notice_a_planted_bug(bug: str, monkeypatch: pytest.MonkeyPatch
 @pytest.mark.parametrize(
     ("name", "setting", "checker"),
     [
-        ("firewall-reload", {"crash_evidence_intervals": 0}, "reached"),
+        ("firewall-reload", {"crash_evidence_intervals": 0}, "goals-reached"),
         ("mtu-black-hole", {"packet_size_max": 1400}, "delivery"),
     ],
 )
@@ -42,7 +42,7 @@ def test_a_scenario_notices_an_unsafe_setting(
     monkeypatch.setitem(SETTING_TYPES, "crash_evidence_intervals", int)  # users cannot set it
     scenario = library.scenario(name)
     verdicts = run(replace(scenario, cluster=replace(scenario.cluster, settings=setting)), 1).verdicts
-    assert checker in {expect.check for expect, verdict in verdicts if verdict.outcome is Outcome.VIOLATED}
+    assert checker in {expect.check for expect, verdict in verdicts if verdict.outcome is Outcome.FAILED}
 
 
 def test_convergence_notices_a_push_pull_that_ignores_the_dead(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -58,6 +58,6 @@ def test_convergence_notices_a_push_pull_that_ignores_the_dead(monkeypatch: pyte
         settle=30.0,
         expects=library.scenario("restart-without-udp").expects,
     )
-    assert run(scenario, 1).verdicts[0][1].outcome is Outcome.HOLDS
+    assert run(scenario, 1).verdicts[0][1].outcome is Outcome.PASSED
     push_pull_ignores_the_dead(monkeypatch)
-    assert run(scenario, 1).verdicts[0][1].outcome is Outcome.VIOLATED
+    assert run(scenario, 1).verdicts[0][1].outcome is Outcome.FAILED

@@ -32,11 +32,12 @@ MOMENT = 0.1
 SETTLE = 30.0
 RECHECK_AFTER = 15.0
 CONVERGE_WITHIN = 150.0
-# not `resurrection`: an agent that continues after a stop may announce a dead member that the others have forgotten
+# not `no-resurrection`: an agent that continues after a stop may announce a dead member that the others have
+# forgotten
 INVARIANTS: tuple[Expect, ...] = (
-    Expect(check="convergence", bounds={"within": CONVERGE_WITHIN}),
-    Expect(check="never-falls", bounds={}),
-    Expect(check="reached", bounds={}),
+    Expect(check="convergence", parameters={"within": CONVERGE_WITHIN}),
+    Expect(check="monotonic-incarnations", parameters={}),
+    Expect(check="goals-reached", parameters={}),
 )
 
 members = st.integers(1, SIZE_MAX)
@@ -136,12 +137,13 @@ class PoolMachine(RuleBasedStateMachine):
         self.pause += MOMENT
         self.lab.sleep_until(self.lab.now + self.pause)
         try:
-            self.lab.begin(parse_operation(operation), lenient=True)  # a request to a paused member may time out
+            # a request to a paused member may time out
+            self.lab.begin(parse_operation(operation), allow_failure=True)
         except Refused:
             self.skipped += self.pause
         else:
             self.steps.append(
-                Step(do=(parse_operation(operation),), after=round(self.pause + self.skipped, 3), lenient=True)
+                Step(do=(parse_operation(operation),), after=round(self.pause + self.skipped, 3), allow_failure=True)
             )
             self.skipped = 0.0
         self.pause = 0.0
@@ -167,7 +169,7 @@ class PoolMachine(RuleBasedStateMachine):
         self.steps.append(Wait(until=Agreed(), within=self.scenario.start_within))
         note(dump(replace(self.scenario, steps=tuple(self.steps), settle=SETTLE)))
         note(f"save this as found.toml, then: moot lab run found.toml --sim --seed {self.seed}")
-        assert not {expect.check: verdict for expect, verdict in verdicts if verdict.outcome is Outcome.VIOLATED}
+        assert not {expect.check: verdict for expect, verdict in verdicts if verdict.outcome is Outcome.FAILED}
 
 
 TestPool = PoolMachine.TestCase

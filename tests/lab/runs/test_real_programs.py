@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab.checks.results import Conclusion, Trial
+from moot.lab.checks.results import RunOutcome, Trial
 from moot.lab.runs import library
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.real import run_on_agents
@@ -41,4 +41,4 @@ def test_the_findings_are_the_expected_ones(program: str) -> None:
 def test_a_bug_in_a_real_program_fails_the_run() -> None:
     scenario = library.for_program(library.scenario("replaced-pod"), "serf", built_in=True)
     (result,) = run_on_agents([Trial(library.quick(scenario), 1)], 1, print)
-    assert result.conclusion is Conclusion.FAILED, headline_of(result)
+    assert result.outcome is RunOutcome.FAILED, headline_of(result)

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from moot.lab.history.records import Command, Record
 from moot.lab.language.operations import Custom, Join
 from moot.lab.runs import library
-from moot.lab.runs.requests import is_all_lenient, never_succeeded, sent_requests
+from moot.lab.runs.requests import allows_all_failures, never_succeeded, sent_requests
 from tests.support.runs import crash, fault, history, pause
 
 JOIN = Command(20, Join(("a",), ("b",)), seconds=5, error="broken", is_excused=True)
@@ -44,4 +44,4 @@ def test_the_cause_of_an_error_is_shown_even_if_it_is_on_a_later_line() -> None:
 
 
 def test_a_program_may_refuse_the_lenient_requests_of_built_in_scenarios() -> None:
-    assert not [name for name in library.names() if is_all_lenient(library.scenario(name))]
+    assert not [name for name in library.names() if allows_all_failures(library.scenario(name))]

@@ -153,7 +153,7 @@ def test_a_pool_that_was_never_ready_is_a_violation(monkeypatch: pytest.MonkeyPa
         GoalCheck, "_obstacles", lambda *_: iter([Obstacle("stuck", Symptom("", "", Truth.DEAD, Claim.MISSING))])
     )
     result = run(scenario_of(expects=(Expect(check="accuracy"),)), 1)
-    assert [expect.check for expect, verdict in result.verdicts if not verdict] == ["reached"]
+    assert [expect.check for expect, verdict in result.verdicts if not verdict] == ["goals-reached"]
     assert not result.as_expected
 
 
@@ -171,13 +171,13 @@ def test_only_the_effects_of_an_operation_are_undone(steps: list[Step], expected
 
 
 def test_expectations_of_the_other_driver_are_not_checked() -> None:
-    expects = (Expect(check="answered", on="processes"), Expect(check="accuracy"))
+    expects = (Expect(check="http-responds", backend="real"), Expect(check="accuracy"))
     result = run(scenario_of(expects=expects), 1)
     assert [expect.check for expect, _ in result.verdicts] == ["accuracy", "convergence"]
-    assert result.outcome is Outcome.HOLDS
-    result.history.source = "processes"
+    assert result.worst_check_outcome is Outcome.PASSED
+    result.history.backend = "real"
     verdicts = judge(result.scenario, result.history, checks_of_recipes).verdicts
-    assert [verdict.outcome for _, verdict in verdicts[:2]] == [Outcome.UNKNOWN, Outcome.HOLDS]
+    assert [verdict.outcome for _, verdict in verdicts[:2]] == [Outcome.INCONCLUSIVE, Outcome.PASSED]
 
 
 @pytest.mark.slow
@@ -188,7 +188,7 @@ def test_random_faults_end_with_their_time_and_leave_other_faults_alone() -> Non
     active -= Counter(format_operation(record.operation) for record in result.history.of(FaultEnded))
     assert list(active) == ["delay 1ms"]
     assert {lives(result.history, name)[-1] for name in result.history.names} <= {"started", "resumed"}
-    assert result.outcome is Outcome.HOLDS
+    assert result.worst_check_outcome is Outcome.PASSED
 
 
 def test_settle_begins_after_the_last_undo() -> None:
@@ -247,22 +247,24 @@ def outcomes(*steps: Step | Wait, checks: list[str], **cluster: object) -> list[
 
 
 def test_a_dark_host_that_is_pruned_before_it_is_suspected_stays_gone() -> None:
-    steps = do("cut 3", "kill 3", "prune 3 by 1"), wait("3 gone")
-    assert set(outcomes(*steps, checks=["zombie", "convergence"], size=5, profile="wan")) == {Outcome.HOLDS}
+    steps = do("cut 3", "kill 3", "prune 3 by 1"), wait("3 unlisted")
+    assert set(outcomes(*steps, checks=["prune-removes-dead", "convergence"], size=5, profile="wan")) == {
+        Outcome.PASSED
+    }
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("lasting", ["delay 40ms±5ms 1-4<>5-8", "delay 1ms", "loss 1%", "slow 2 50ms", "cut 2 udp"])
 def test_convergence_is_judged_during_a_lasting_fault(lasting: str) -> None:
-    assert outcomes(do(lasting), do("kill 3", after=5.0), checks=["convergence"], size=8) == [Outcome.HOLDS]
+    assert outcomes(do(lasting), do("kill 3", after=5.0), checks=["convergence"], size=8) == [Outcome.PASSED]
 
 
 @pytest.mark.slow
 def test_adding_a_member_is_a_disturbance() -> None:
-    assert outcomes(do("add 1"), checks=["convergence"]) == [Outcome.HOLDS]
+    assert outcomes(do("add 1"), checks=["convergence"]) == [Outcome.PASSED]
 
 
 def test_a_peer_that_slept_through_a_leave_does_not_revive_the_member() -> None:
     steps = do("pause 3"), do("leave 2", after=53.0), do("clear", after=55.0)
-    expects = (Expect(check="resurrection"), Expect(check="left-stays-left", bounds={"within": 150.0}))
-    assert run(scenario_of(*steps, size=3, settle=35.0, expects=expects), 1).outcome is Outcome.HOLDS
+    expects = (Expect(check="no-resurrection"), Expect(check="left-stays-left", parameters={"within": 150.0}))
+    assert run(scenario_of(*steps, size=3, settle=35.0, expects=expects), 1).worst_check_outcome is Outcome.PASSED

@@ -18,10 +18,10 @@ from moot.lab.runs.scenario_file import dump, load
 
 WHOLE = """
 name = "whole"
-story = '''
+description = '''
 two
 lines'''
-source = "a report 🐛"
+references = "a report 🐛"
 settle = "1m"
 
 [cluster]
@@ -53,10 +53,10 @@ members = "2-4"
 
 [[expect]]
 check = "accuracy"
-most = 2
+max_false_failures = 2
 grace = "10s"
-on = "processes"
-verdict = "violated"
+backend = "real"
+must_fail = true
 """
 
 
@@ -64,8 +64,8 @@ def test_a_scenario_is_read_and_written() -> None:
     scenario = load(WHOLE)
     assert scenario == Scenario(
         name="whole",
-        story="two\nlines",
-        source=("a report 🐛",),
+        description="two\nlines",
+        references=("a report 🐛",),
         settle=60.0,
         cluster=build_spec(
             size=6,
@@ -80,7 +80,11 @@ def test_a_scenario_is_read_and_written() -> None:
             Wait(until=HasStatus(("3",), Status.FAILED), within=30.0, after=1.0),
             RandomFaults(faults=("kill", "cut"), lasts=60.0, every=7.0, members=("2-4",)),
         ),
-        expects=(Expect(check="accuracy", bounds={"most": 2, "grace": 10.0}, on="processes", verdict="violated"),),
+        expects=(
+            Expect(
+                check="accuracy", parameters={"max_false_failures": 2, "grace": 10.0}, backend="real", must_fail=True
+            ),
+        ),
     )
     assert load(dump(scenario)) == scenario
     assert dump(scenario).count("[[step]]") == 3
@@ -139,9 +143,17 @@ def test_valid_steps_are_accepted(step: str) -> None:
         ("for = 20", "background = true", "23: step.1.background: needs `for`"),
         ('for = "1m"', "", "30: step.3: needs the key `for`"),
         ('["kill", "cut"]', "[]", "31: step.3.random: name at least one kind"),
-        ("most = 2", 'most = "5m"', "38: expect.1.most: Expected `int`, got `str`"),
-        ("most = 2", "most = 1.5", "38: expect.1.most: Expected `int`, got `float`"),
-        ("most = 2", "most = -1", "38: expect.1.most: Expected `int` >= 0"),
+        (
+            "max_false_failures = 2",
+            'max_false_failures = "5m"',
+            "38: expect.1.max_false_failures: Expected `int`, got `str`",
+        ),
+        (
+            "max_false_failures = 2",
+            "max_false_failures = 1.5",
+            "38: expect.1.max_false_failures: Expected `int`, got `float`",
+        ),
+        ("max_false_failures = 2", "max_false_failures = -1", "38: expect.1.max_false_failures: Expected `int` >= 0"),
         ('at = "2s"', 'at = "2s"\nafter = 1', "22: step.1.after: cannot be combined with at"),
         ('until = "3 failed"', "", "25: step.2: needs one of the keys `do`, `until` or `random`"),
         ('until = "3 failed"', 'until = "3 tired"', "27: step.2.until: '3 tired' is not a goal"),
@@ -150,12 +162,16 @@ def test_valid_steps_are_accepted(step: str) -> None:
         ('members = "2-4"', 'members = "2-7"', "34: step.3.members: there is no member 2-7"),
         ('check = "accuracy"', 'check = "beauty"', "37: expect.1.check: there is no checker 'beauty'"),
         (
-            "most = 2",
+            "max_false_failures = 2",
             "least = 2",
-            "38: expect.1.least: unknown; choose most, per-view, suspicions,",
+            "38: expect.1.least: unknown; choose max_false_failures, max_per_view,",
         ),
-        ("most = 2", "healthy-only = 1", "38: expect.1.healthy-only: Expected `bool`"),
-        ('on = "processes"', 'on = "mars"', "40: expect.1.on: invalid value 'mars'; choose simulator or processes"),
+        ("max_false_failures = 2", "healthy_only = 1", "38: expect.1.healthy_only: Expected `bool`"),
+        (
+            'backend = "real"',
+            'backend = "mars"',
+            "40: expect.1.backend: invalid value 'mars'; choose simulator or real",
+        ),
     ],
 )
 def test_errors_name_the_line_and_the_key(old: str, new: str, error: str) -> None:

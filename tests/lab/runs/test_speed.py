@@ -12,9 +12,9 @@ import pytest
 from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
-from moot.lab.checks.builtin.steps import Commands
+from moot.lab.checks.builtin.steps import OperationsSucceed
 from moot.lab.checks.context import CheckContext
-from moot.lab.checks.results import Conclusion, Trial
+from moot.lab.checks.results import RunOutcome, Trial
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.cluster.clock import ClusterClock
 from moot.lab.history.records import Command, Life, Overload, Waited
@@ -45,11 +45,11 @@ def test_a_stall_is_longer_on_a_faster_clock() -> None:
 
 
 @pytest.mark.parametrize(
-    ("operation", "outcome"), [(Restart(("a",)), Outcome.HOLDS), (Leave(("a",)), Outcome.VIOLATED)]
+    ("operation", "outcome"), [(Restart(("a",)), Outcome.PASSED), (Leave(("a",)), Outcome.FAILED)]
 )
 def test_only_a_start_counts_in_the_machines_seconds(operation: Operation, outcome: Outcome) -> None:
     run = replace(history(Command(40.0, operation, seconds=20.0)), speed=10)
-    assert Commands(within=5).verdict(CheckContext(run)).outcome is outcome
+    assert OperationsSucceed(within=5).verdict(CheckContext(run)).outcome is outcome
 
 
 def test_only_a_faster_clock_needs_a_certain_machine(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -173,14 +173,14 @@ def test_serf_detects_a_crash_on_its_own_clock(tmp_path: Path) -> None:
         printed_at[line.partition("s  ")[2]] = time.monotonic()
 
     (result,) = run_on_agents([Trial(scenario_of("serf", CRASH), 1)], 1, progress, RunOptions(speed=10))
-    assert result.conclusion is Conclusion.PASSED, headline_of(result)
+    assert result.outcome is RunOutcome.PASSED, headline_of(result)
     detection = result.history.of(Waited)[-1].seconds
     assert 25 < detection < 200  # with the profile `wan`, a suspicion lasts 30 s
     assert max(printed_at.values()) - printed_at["kill 3"] < detection / 2
     (join,) = [command for command in result.history.of(Command) if isinstance(command.operation, Join)]
     assert 4 <= join.seconds < 40  # two round trips
-    assert result.history.of(Life)[0].coverage.interval == 2.0
+    assert result.history.of(Life)[0].capabilities.interval == 2.0
 
     write_report([result], tmp_path)
     assert "speed 10" in (tmp_path / "junit.xml").read_text()
-    assert str(library.judge_file(tmp_path / "fast-processes-1.jsonl")) == "fast (seed 1, speed 10)"
+    assert str(library.judge_file(tmp_path / "fast-real-1.jsonl")) == "fast (seed 1, speed 10)"

@@ -63,7 +63,7 @@ VALKEY = "7:M # === ASSERTION FAILED ===\n7:M # ==> cluster.c:95 'n != NULL' is 
 
 
 def result_of(run: History) -> Result:
-    scenario = Scenario(name="by hand", expects=(Expect(check="zombie", lenient=True),))
+    scenario = Scenario(name="by hand", expects=(Expect(check="prune-removes-dead", lenient=True),))
     return judge(scenario, run, checks_of_recipes)
 
 
@@ -80,7 +80,7 @@ def returns(at: float, address: str = "c:1") -> list[Record]:
 
 
 @pytest.mark.parametrize(
-    ("before", "fate"),
+    ("before", "prior_event"),
     [
         (pause(10, 20, "c"), "pause"),
         (fault(10, 20, "cut a>c"), "cut"),
@@ -105,7 +105,7 @@ def test_an_old_address_is_temporary_only_if_it_is_corrected(corrected_at: list[
     views = [saw(12, "c", name, "alive") for name in "ab"]
     views += [saw(12, name, "c", "alive", address="c:2") for name in "bc"]
     views += [saw(at, "a", "c", "alive", address="c:2") for at in corrected_at]
-    scenario = Scenario(name="moved", expects=(Expect(check="convergence", bounds={"within": 20}),))
+    scenario = Scenario(name="moved", expects=(Expect(check="convergence", parameters={"within": 20}),))
     (failure,) = failures_of(judge(scenario, history(move, views, end=400), checks_of_recipes))
     assert failure.name == f"running-as-old-address-after-move{ending}"
 
@@ -115,7 +115,7 @@ def test_a_symptom_that_also_hits_an_untouched_member_is_one_failure() -> None:
 
 
 @pytest.mark.parametrize(
-    ("faults", "fate"),
+    ("faults", "prior_event"),
     [
         ([], "prune"),
         (fault(25, 40, "partition b"), "missed-prune"),
@@ -129,14 +129,15 @@ def test_a_prune_during_a_fault_differs_from_one_on_a_healthy_network(faults: li
 
 
 @pytest.mark.parametrize(
-    ("views", "fate"), [([], "ignored-prune"), ([*seen_by_both(31, "none"), *seen_by_both(130, "failed")], "prune")]
+    ("views", "prior_event"),
+    [([], "ignored-prune"), ([*seen_by_both(31, "none"), *seen_by_both(130, "failed")], "prune")],
 )
 def test_a_fault_does_not_explain_a_prune_that_was_heard(views: list[Record], prior_event: str) -> None:
     found = names(crash(10, "c"), seen_by_both(15, "failed"), fault(25, 45, "loss 1%"), prune(30, "c"), views)
     assert f"pruned-as-failed-after-{prior_event}" in found
 
 
-@pytest.mark.parametrize(("back", "fate"), [("ab", "rejoin"), ("b", "live-prune")])
+@pytest.mark.parametrize(("back", "prior_event"), [("ab", "rejoin"), ("b", "live-prune")])
 def test_a_prune_of_a_running_member_explains_nothing_once_all_list_it_again(back: str, prior_event: str) -> None:
     views = [*seen_by_both(11, "none"), *(saw(20, observer, "c", "alive") for observer in back)]
     assert f"running-as-leaving-after-{prior_event}" in names(prune(10, "c"), views, saw(200, "b", "c", "leaving"))
@@ -168,16 +169,16 @@ def test_a_crash_is_named_after_its_message(log: str, name: str) -> None:
 @pytest.mark.parametrize(
     ("log", "expected"),
     [
-        (PYTHON, "violated"),
-        (RUST, "violated"),
-        (PYTHON + "FATAL: unhandled exception\n", "violated"),
-        ("FATAL: removed\n", "holds"),
-        (PYTHON + "going on\n" * 9, "holds"),
+        (PYTHON, "failed"),
+        (RUST, "failed"),
+        (PYTHON + "FATAL: unhandled exception\n", "failed"),
+        ("FATAL: removed\n", "passed"),
+        (PYTHON + "going on\n" * 9, "passed"),
     ],
 )
 def test_a_member_that_was_removed_may_exit_but_not_crash(log: str, expected: str) -> None:
     end = Life(12, "c", LifeEvent.ENDED, exit_code=1, output=last_output(log))
-    assert outcome(covered(history(prune(10, "c"), end), POLLED), "exits") == expected
+    assert outcome(covered(history(prune(10, "c"), end), POLLED), "no-unexpected-exits") == expected
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result, Trial
-from moot.lab.checks.verdicts import Evidence, holds, unknown, violated
+from moot.lab.checks.verdicts import Evidence, failed, inconclusive, passed
 from moot.lab.history.history import History
 from moot.lab.history.records import Life, LifeEvent, Overload, Record
 from moot.lab.history.symptoms import Claim, Symptom, Truth
@@ -32,10 +32,10 @@ def verbs(scenario: Scenario) -> list[str]:
 
 
 def result_of(trial: Trial, *, fails: bool) -> Result:
-    verdict = violated("wrong", [Evidence(500.0, "wrong", symptom=SYMPTOM)]) if fails else holds("right")
+    verdict = failed("wrong", [Evidence(500.0, "wrong", symptom=SYMPTOM)]) if fails else passed("right")
     stated = (expect for expect in trial.scenario.expects if expect.check == "convergence")
     expect = next(stated, Expect(check="convergence"))
-    return Result(trial.scenario, History(seed=trial.seed, source="processes"), ((expect, verdict),))
+    return Result(trial.scenario, History(seed=trial.seed, backend="real"), ((expect, verdict),))
 
 
 def searched(run: Callable[[Trial], Result], *cases: Scenario) -> Search:
@@ -126,7 +126,7 @@ def test_an_invalid_run_is_not_a_repeat() -> None:
         result = result_of(trial, fails=trial.scenario == case)
         if trial.seed % 2:
             result.history.add(Overload(9.0, 5.0, "machine"))
-            return replace(result, verdicts=((Expect(check="convergence"), unknown("the lab stalled")),))
+            return replace(result, verdicts=((Expect(check="convergence"), inconclusive("the lab stalled")),))
         return result
 
     case = long_case()
@@ -135,16 +135,16 @@ def test_an_invalid_run_is_not_a_repeat() -> None:
 
 
 def test_a_smaller_case_still_allows_the_exit_of_a_clone() -> None:
-    exits = Expect(check="exits", bounds={"most": 1})
-    case = replace(long_case(), expects=(Expect(check="convergence"), Expect(check="zombie"), exits))
+    exits = Expect(check="no-unexpected-exits", parameters={"max_exits": 1})
+    case = replace(long_case(), expects=(Expect(check="convergence"), Expect(check="prune-removes-dead"), exits))
     (finding,) = searched(lambda trial: result_of(trial, fails=True), case).findings
     assert finding.smallest.scenario.expects == (case.expects[0], exits)
 
 
 def test_a_missing_violation_is_not_shrunk() -> None:
-    case = replace(long_case(), expects=(Expect(check="convergence", verdict="violated"),))
+    case = replace(long_case(), expects=(Expect(check="convergence", must_fail=True),))
     (finding,) = searched(lambda trial: result_of(trial, fails=False), case).findings
-    assert (finding.name, finding.smallest.scenario) == ("convergence-holds", case)
+    assert (finding.name, finding.smallest.scenario) == ("convergence-passes", case)
 
 
 def test_failures_with_one_symptom_are_one_finding_with_the_smallest_case() -> None:
@@ -167,7 +167,7 @@ def test_a_crash_in_a_run_for_shrinking_is_a_finding() -> None:
 
 
 def failed_with(trial: Trial, *records: Record) -> Result:
-    run = replace(history(records, end=400), source="processes")
+    run = replace(history(records, end=400), backend="real")
     return replace(judge(Scenario(name="by hand"), run, checks_of_recipes), scenario=trial.scenario)
 
 
@@ -214,4 +214,4 @@ def test_every_finding_is_repeated_before_any_is_shrunk() -> None:
 def test_a_search_ends_if_no_cluster_starts() -> None:
     search = searched(lambda trial: Result(trial.scenario, History(), error="no ports"), *[long_case()] * 20)
     assert search.categories[Category.INVALID] == search.categories.total() < 20
-    assert "no ports" in search.doubts[Category.INVALID]
+    assert "no ports" in search.reasons[Category.INVALID]

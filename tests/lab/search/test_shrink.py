@@ -99,7 +99,7 @@ def test_a_failed_wait_keeps_the_operations_that_its_goal_depends_on() -> None:
 
 
 def test_clones_are_renumbered_with_their_members() -> None:
-    clones = scenario_of(do("clone 3 via 1", "kill moot-3~2"), expects=(Expect(check="commands"),))
+    clones = scenario_of(do("clone 3 via 1", "kill moot-3~2"), expects=(Expect(check="operations-succeed"),))
     for seed in range(4):
         assert failures_of(run(randomize(clones, seed), seed)) == []
 
@@ -120,7 +120,7 @@ def test_a_drawn_scenario_can_be_written_and_gives_the_same_run() -> None:
         name="many", cluster=build_spec(size=2000), steps=(RandomFaults(faults=("partition",), lasts=20.0),)
     )
     assert load(dump(expand_random_steps(many, 1))).steps == expand_random_steps(many, 1).steps
-    expects = (Expect(check="commands"),)
+    expects = (Expect(check="operations-succeed"),)
     # a member that is down cannot be killed again, which is not a finding
     chance = RandomFaults(faults=("kill",), lasts=20.0, after=1.0)
     scenario = Scenario(name="dead", steps=(do("kill 1-4", lasts=30.0), chance), expects=expects)
@@ -154,7 +154,7 @@ def variations_of(text: str) -> set[tuple[str, ...]]:
         ('size = 2, clients = 1, program = "nomad"', "kill {},moot-client-1", "moot-client-1 failed"),
         ('size = 2, clients = 1, pool = "nomad"', "kill {},moot-client-1", "{} failed"),
         ('size = 2, clients = 1, pool = "nomad"', "kill !{}", "{} alive"),
-        ('size = 2, program = "etcd"', "kill {},leader", "{} gone"),
+        ('size = 2, program = "etcd"', "kill {},leader", "{} unlisted"),
         ('size = 2, program = "etcd"', "clone leader via {}", "leader"),
         ('size = 2, program = "etcd"', "call write blue by {}", "colour=blue"),
         ('group = [{ name = "eu", size = 2 }, { name = "us" }]', "partition {} us-*", "3 alive"),
@@ -169,12 +169,12 @@ def test_a_variation_renumbers_all_steps_alike_within_each_group(cluster: str, o
 @pytest.mark.parametrize(
     ("step", "expect"),
     [
-        ('do = "call failover 2 by 3"', 'check = "reached"'),
-        ('do = "call write blue"', 'check = "reached"'),
-        ('do = "force-leave moot-1.global by 2"', 'check = "reached"'),
-        ('do = "kill moot-[23]"', 'check = "reached"'),
-        ('until = "2 role=leader"', 'check = "reached"'),
-        ('until = "leader=moot-2"', 'check = "reached"'),
+        ('do = "call failover 2 by 3"', 'check = "goals-reached"'),
+        ('do = "call write blue"', 'check = "goals-reached"'),
+        ('do = "force-leave moot-1.global by 2"', 'check = "goals-reached"'),
+        ('do = "kill moot-[23]"', 'check = "goals-reached"'),
+        ('until = "2 role=leader"', 'check = "goals-reached"'),
+        ('until = "leader=moot-2"', 'check = "goals-reached"'),
         ('until = "leader"', 'check = "same-value", equals = "moot-2"'),
         ('until = "leader"', 'check = "checks.py:mine"'),
     ],
@@ -233,13 +233,13 @@ def test_a_removed_step_passes_its_time_on(background: bool, after: float) -> No
 
 
 def test_an_expected_violation_is_not_a_finding() -> None:
-    scenario = scenario_of(do("kill 9"), expects=(Expect(check="commands", verdict="violated"),))
+    scenario = scenario_of(do("kill 9"), expects=(Expect(check="operations-succeed", must_fail=True),))
     assert failures_of(run(scenario, 1)) == []
 
 
 def lenient(*operations: str) -> Scenario:
     """A scenario like those that a search generates."""
-    return scenario_of(*(replace(do(text, after=10.0), lenient=True) for text in operations), size=4)
+    return scenario_of(*(replace(do(text, after=10.0), allow_failure=True) for text in operations), size=4)
 
 
 def test_a_generated_case_is_not_shrunk_to_one_that_the_generator_would_refuse() -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab.checks.results import Conclusion, Trial
+from moot.lab.checks.results import RunOutcome, Trial
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.history.records import Overload
 from moot.lab.runs.headlines import headline_of
@@ -42,7 +42,7 @@ def trial(folder: Path, service: str, bug: str, operation: str) -> Trial:
 @pytest.mark.parametrize(
     ("service", "bug", "operation", "check"),
     [
-        ("swim", "echoes", "kill 3", "quiet"),
+        ("swim", "echoes", "kill 3", "traffic-settles"),
         ("counters", "equal-is-fresh", "kill 3", "detection"),
         ("lease", "never-steps-down", "partition leader", "at-most"),
     ],
@@ -51,11 +51,9 @@ def test_only_the_planted_bug_fails(tmp_path: Path, service: str, bug: str, oper
     trials = [trial(tmp_path, service, "", operation), trial(tmp_path, service, bug, operation)]
     for _ in range(ATTEMPTS):
         correct, buggy = run_on_agents(trials, 2, print, RunOptions(speed=5))
-        assert correct.conclusion is not Conclusion.FAILED, correct.verdicts
-        is_caught = any(
-            each.check == check and verdict.outcome is Outcome.VIOLATED for each, verdict in buggy.verdicts
-        )
-        if is_caught and correct.conclusion is Conclusion.PASSED:
+        assert correct.outcome is not RunOutcome.FAILED, correct.verdicts
+        is_caught = any(each.check == check and verdict.outcome is Outcome.FAILED for each, verdict in buggy.verdicts)
+        if is_caught and correct.outcome is RunOutcome.PASSED:
             return
         if not (correct.history.of(Overload) or buggy.history.of(Overload)):
             break

@@ -29,7 +29,7 @@ def force_leave_of_the_first_member(cluster: SimulatedCluster) -> None:
     cluster.do("partition 1")
     cluster.sleep(20)
     cluster.do("force-leave 1")
-    cluster.until("groups 2")
+    cluster.until("pools 2")
     assert cluster.views()["moot-2"]["moot-1"] == "left"
 
 
@@ -84,7 +84,7 @@ def crash_of_a_dark_host(cluster: SimulatedCluster) -> None:
 
 EXPERIMENTS = {
     "force-leave": Experiment(
-        [do("partition 1", after=0), do("force-leave 1", after=20), wait("groups 2")],
+        [do("partition 1", after=0), do("force-leave 1", after=20), wait("pools 2")],
         force_leave_of_the_first_member,
         "0 partition moot-1",
     ),

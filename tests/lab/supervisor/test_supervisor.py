@@ -162,7 +162,7 @@ from moot.lab.cluster.control import Response
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.language.operations import Kill
 from moot.lab.interpreter.result import OperationResult
-line = encode_line(Response(OperationResult(operation=Kill(("a",)), did="x")))
+line = encode_line(Response(OperationResult(operation=Kill(("a",)), text="x")))
 sys.setswitchinterval(1e-6)
 for _ in range(16):
     threading.Thread(target=decode_line, args=(line, Response[OperationResult])).start()

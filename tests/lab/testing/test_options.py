@@ -13,12 +13,12 @@ from moot.lab.language import spec
 from moot.lab.language.spec import ClusterSpec
 from moot.lab.testing.options import with_paths_from
 from moot.testing import (
+    AsyncCluster,
     BlockingCluster,
     ClusterOptions,
     ConfigError,
     Detection,
     Group,
-    LocalCluster,
     SimulatedCluster,
 )
 
@@ -79,11 +79,11 @@ def test_a_wrong_argument_is_an_error_for_mypy_and_at_run_time() -> None:
     with pytest.raises(TypeError, match="did you mean profile"):
         BlockingCluster(profil="lan")  # type: ignore[call-arg]  # misspelt
     with pytest.raises(TypeError, match="did you mean encrypt"):
-        LocalCluster(encrypted=True)  # type: ignore[call-arg]  # misspelt
+        AsyncCluster(encrypted=True)  # type: ignore[call-arg]  # misspelt
     with pytest.raises(ConfigError, match="did you mean lan"):
-        LocalCluster(profile="lam")  # type: ignore[arg-type]  # misspelt
+        AsyncCluster(profile="lam")  # type: ignore[arg-type]  # misspelt
     with pytest.raises(ConfigError, match="did you mean probe_interval"):
-        LocalCluster(settings={"probe_intervall": 1})  # type: ignore[typeddict-unknown-key]  # misspelt
+        AsyncCluster(settings={"probe_intervall": 1})  # type: ignore[typeddict-unknown-key]  # misspelt
     with pytest.raises(TypeError, match="'program', which needs real agents"):
         SimulatedCluster(program="consul")  # type: ignore[call-arg]  # only for real agents
     with pytest.raises(TypeError, match="'program', which needs real agents"):

@@ -13,7 +13,7 @@ import trio
 import yaml
 
 import moot
-from moot.testing import BlockingCluster, ClusterError, ConfigError, LocalCluster, NotReached
+from moot.testing import AsyncCluster, BlockingCluster, ClusterError, ConfigError, NotReached
 from tests.conftest import python_examples
 
 pytestmark = [pytest.mark.slow, pytest.mark.live]
@@ -79,9 +79,9 @@ async def test_the_traceback_ends_at_the_line_of_the_test(three: BlockingCluster
 
 
 def test_only_the_async_cluster_needs_anyio() -> None:
-    code = "import sys; sys.modules['anyio'] = None; import moot.testing; moot.testing.LocalCluster()"
+    code = "import sys; sys.modules['anyio'] = None; import moot.testing; moot.testing.AsyncCluster()"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
-    assert "ModuleNotFoundError: LocalCluster needs anyio: pip install anyio" in done.stderr
+    assert "ModuleNotFoundError: AsyncCluster needs anyio: pip install anyio" in done.stderr
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_an_invalid_operation_raises(three: BlockingCluster, operation: str, err
 
 
 async def test_an_async_test_may_be_cancelled(three: BlockingCluster) -> None:
-    cluster = LocalCluster.of(three)
+    cluster = AsyncCluster.of(three)
     with trio.move_on_after(0.3) as scope:
         await cluster.until("2 left")
     assert scope.cancelled_caught
@@ -101,7 +101,7 @@ async def test_an_async_test_may_be_cancelled(three: BlockingCluster) -> None:
 
 
 async def test_a_cancelled_block_undoes_its_fault(three: BlockingCluster) -> None:
-    cluster = LocalCluster.of(three)
+    cluster = AsyncCluster.of(three)
     async with cluster.fault("delay 1ms"):
         with trio.CancelScope() as scope:
             async with cluster.fault("delay 2ms"):
@@ -113,7 +113,7 @@ async def test_a_cancelled_block_undoes_its_fault(three: BlockingCluster) -> Non
 
 async def test_faults_cannot_select_an_external_member(own_state_folder: Path) -> None:
     async with (
-        LocalCluster(1, pool="serf", timeout="1m") as cluster,
+        AsyncCluster(1, pool="serf", timeout="1m") as cluster,
         moot.member("api-1", join=[cluster.blocking.agent(1).gossip]),
     ):
         await cluster.until("api-1 alive")
@@ -124,7 +124,7 @@ async def test_faults_cannot_select_an_external_member(own_state_folder: Path) -
 def test_a_cancelled_start_leaves_nothing(own_state_folder: Path) -> None:
     async def start() -> None:
         with trio.move_on_after(0.2):
-            async with LocalCluster(3):
+            async with AsyncCluster(3):
                 await trio.sleep_forever()
 
     trio.run(start)
@@ -134,7 +134,7 @@ def test_a_cancelled_start_leaves_nothing(own_state_folder: Path) -> None:
 FAILING_TESTS = """
 import os, signal, pytest
 from moot.lab import checker
-from moot.testing import BlockingCluster, LocalCluster
+from moot.testing import BlockingCluster, AsyncCluster
 
 @pytest.mark.moot(1)
 def test_fixture(moot_cluster):
@@ -149,7 +149,7 @@ def test_dead_cluster():
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_async():
-    async with LocalCluster(1):
+    async with AsyncCluster(1):
         pass
     pytest.fail("after the block")
 

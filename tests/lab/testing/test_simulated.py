@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from moot import testing
-from moot.lab import Run, Verdict, checker, holds, violated
+from moot.lab import Run, Verdict, checker, failed, passed
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.history.history import load
 from moot.testing import (
@@ -16,8 +16,8 @@ from moot.testing import (
     ConfigError,
     Convergence,
     Detection,
-    KeyCoverage,
     NotReached,
+    SameKeys,
     SameValue,
     SimulatedCluster,
 )
@@ -58,7 +58,7 @@ def test_a_start_that_times_out_names_the_obstacle() -> None:
 
 @pytest.mark.moot(3, join=False)
 def test_members_can_start_alone(cluster: SimulatedCluster) -> None:
-    assert cluster.until("groups 3") == 0
+    assert cluster.until("pools 3") == 0
     cluster.do("join 2,3 1")
     cluster.until("agreed")
 
@@ -150,18 +150,18 @@ def test_a_force_leave_reports_what_it_has_achieved(cluster: SimulatedCluster) -
 def test_a_check_continues_until_it_is_decided(cluster: SimulatedCluster) -> None:
     cluster.do("cut 3")
     cluster.do("kill 3")
-    assert cluster.check(Convergence()).figures["slowest"] > 1
+    assert cluster.check(Convergence()).metrics["slowest"] > 1
 
 
 def test_a_violation_shows_its_evidence(cluster: SimulatedCluster) -> None:
     cluster.do("cut 3")
     cluster.do("kill 3")
-    with pytest.raises(CheckFailed, match=r"detection: violated: 2 views .*\n  at [\d.]+ s: moot-1 sees moot-3"):
+    with pytest.raises(CheckFailed, match=r"detection: failed: 2 views .*\n  at [\d.]+ s: moot-1 sees moot-3"):
         cluster.check(Detection(within=0.5))
 
 
 def test_only_a_verdict_that_holds_passes(cluster: SimulatedCluster) -> None:
-    for check, outcome in [(Detection(), "unknown"), (SameValue(), "not applicable")]:
+    for check, outcome in [(Detection(), "inconclusive"), (SameValue(), "skipped")]:
         with pytest.raises(CheckFailed) as error:
             cluster.check(check)
         assert error.value.verdict.outcome == outcome
@@ -170,17 +170,17 @@ def test_only_a_verdict_that_holds_passes(cluster: SimulatedCluster) -> None:
 @pytest.mark.moot(encrypt=True)
 def test_a_check_sees_the_latest_keys(cluster: SimulatedCluster) -> None:
     cluster.do("key install second")
-    cluster.check(KeyCoverage())
+    cluster.check(SameKeys())
 
 
 def test_an_own_checker_gets_its_arguments(cluster: SimulatedCluster) -> None:
     @checker
     def small(run: Run, *, most: int) -> Verdict:
-        return holds("few members") if len(run.history.names) <= most else violated("too many members")
+        return passed("few members") if len(run.history.names) <= most else failed("too many members")
 
     cluster.check(small, most=3)
     cluster.do("add 1")
-    with pytest.raises(CheckFailed, match="small: violated: too many members"):
+    with pytest.raises(CheckFailed, match="small: failed: too many members"):
         cluster.check(small, most=3)
 
 
@@ -198,7 +198,7 @@ def test_only_a_bound_that_the_test_leaves_out_follows_the_profile() -> None:
     with SimulatedCluster(20, profile="wan") as cluster:
         cluster.sleep(2)
         cluster.do("pause 3")
-        assert cluster.check(Detection()).figures["last"] > Detection.within
+        assert cluster.check(Detection()).metrics["last"] > Detection.within
         with pytest.raises(CheckFailed):
             cluster.check(Detection(within=Detection.within))
 
@@ -211,7 +211,7 @@ def test_without_a_checker_the_standing_promises_judge(monkeypatch: pytest.Monke
 
     assert "detection" in check_a_pause()
     no_probes(monkeypatch)
-    with pytest.raises(CheckFailed, match="detection: violated"):
+    with pytest.raises(CheckFailed, match="detection: failed"):
         check_a_pause()
 
 

@@ -17,24 +17,24 @@ NODE = "TypeError: close is not a function\n    at stop (service.js:3:5)\nNode.j
 @pytest.mark.parametrize(
     ("code", "signals", "log", "verdict"),
     [
-        *((code, [SIGTERM], "bye", "holds") for code in (0, 1, -15, 15, 130, 143)),
-        (-SIGKILL, [SIGTERM, SIGKILL], "", "holds"),
-        (-SIGINT, [SIGINT], f"{PYTHON}KeyboardInterrupt", "holds"),
-        (0, [SIGTERM], f"{PYTHON}CancelledError", "holds"),
-        (1, [SIGTERM], "Error: context canceled", "holds"),
-        (1, [SIGTERM], f"{PYTHON}NameError: close", "violated"),
-        (1, [SIGTERM], f"{PYTHON}NameError: close" + 9 * "\ncleaning up", "violated"),
-        (1, [SIGTERM], "service.rb:3:in `stop': closed (IOError)", "violated"),
-        (1, [SIGTERM], NODE, "violated"),
-        (1, [SIGTERM], "panic: close of closed channel", "violated"),
-        (-SIGSEGV, [SIGTERM], "", "violated"),
-        (128 + SIGSEGV, [SIGTERM], "", "violated"),
-        (-SIGKILL, [SIGTERM], "", "violated"),
-        (1, [], "", "violated"),
+        *((code, [SIGTERM], "bye", "passed") for code in (0, 1, -15, 15, 130, 143)),
+        (-SIGKILL, [SIGTERM, SIGKILL], "", "passed"),
+        (-SIGINT, [SIGINT], f"{PYTHON}KeyboardInterrupt", "passed"),
+        (0, [SIGTERM], f"{PYTHON}CancelledError", "passed"),
+        (1, [SIGTERM], "Error: context canceled", "passed"),
+        (1, [SIGTERM], f"{PYTHON}NameError: close", "failed"),
+        (1, [SIGTERM], f"{PYTHON}NameError: close" + 9 * "\ncleaning up", "failed"),
+        (1, [SIGTERM], "service.rb:3:in `stop': closed (IOError)", "failed"),
+        (1, [SIGTERM], NODE, "failed"),
+        (1, [SIGTERM], "panic: close of closed channel", "failed"),
+        (-SIGSEGV, [SIGTERM], "", "failed"),
+        (128 + SIGSEGV, [SIGTERM], "", "failed"),
+        (-SIGKILL, [SIGTERM], "", "failed"),
+        (1, [], "", "failed"),
     ],
 )
 def test_only_an_ordinary_reaction_to_a_signal_is_no_crash(
     code: int, signals: list[int], log: str, verdict: str, expected: LifeEvent
 ) -> None:
     record = Exit(code, signals, last_output(log)).record(10, "c", expected)
-    assert outcome(history(record), "exits") == verdict
+    assert outcome(history(record), "no-unexpected-exits") == verdict

@@ -7,7 +7,7 @@ from hypothesis import given
 from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
-from moot.lab.history.capabilities import MOOT, Coverage, Observable
+from moot.lab.history.capabilities import MOOT, Capabilities, Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import FaultBegan, Listing, Record
 from moot.lab.history.symptoms import Claim, Symptom, Truth
@@ -30,7 +30,7 @@ def test_parsing_is_the_inverse_of_formatting(goal: Goal) -> None:
     assert parse_goal(format_goal(goal)) == goal
 
 
-@pytest.mark.parametrize("text", ["", "groups 0", "groups", "3 tired", "3 none", "agreed now"])
+@pytest.mark.parametrize("text", ["", "pools 0", "pools", "3 tired", "3 none", "agreed now"])
 def test_an_invalid_goal_is_refused(text: str) -> None:
     with pytest.raises(ConfigError, match="is not a goal"):
         parse_goal(text)
@@ -40,19 +40,19 @@ def test_an_invalid_goal_is_refused(text: str) -> None:
     ("views", "reached"),
     [
         ({}, []),
-        ({"a": view("abc"), "b": view("abc"), "c": view("abc")}, ["agreed", "groups 1", "c alive"]),
+        ({"a": view("abc"), "b": view("abc"), "c": view("abc")}, ["agreed", "pools 1", "c alive"]),
         ({"a": view("abc"), "b": view("abc")}, ["c alive"]),
-        ({"a": view("ab", c="failed"), "b": view("ab", c="failed")}, ["agreed", "groups 1", "c failed"]),
-        ({"a": view("ab", c="failed"), "b": view("ab")}, ["agreed", "groups 1"]),
-        ({"a": view("ab"), "b": view("ab")}, ["agreed", "groups 1", "c gone"]),
-        ({"a": view("a", b="leaving"), "b": view("ab")}, ["c gone"]),
+        ({"a": view("ab", c="failed"), "b": view("ab", c="failed")}, ["agreed", "pools 1", "c failed"]),
+        ({"a": view("ab", c="failed"), "b": view("ab")}, ["agreed", "pools 1"]),
+        ({"a": view("ab"), "b": view("ab")}, ["agreed", "pools 1", "c unlisted"]),
+        ({"a": view("a", b="leaving"), "b": view("ab")}, ["c unlisted"]),
         ({"a": view("ab", c="leaving"), "b": view("ab", c="left")}, []),
-        ({"a": view("ab"), "b": view("ab"), "c": view("c")}, ["groups 2"]),
-        ({"a": view("a"), "a~2": view("a")}, ["agreed", "groups 1", "c gone"]),
+        ({"a": view("ab"), "b": view("ab"), "c": view("c")}, ["pools 2"]),
+        ({"a": view("a"), "a~2": view("a")}, ["agreed", "pools 1", "c unlisted"]),
     ],
 )
 def test_a_goal_is_reached_if_it_holds_in_all_views(views: Views, reached: list[str]) -> None:
-    candidates = ["agreed", "groups 1", "groups 2", "c alive", "c failed", "c gone"]
+    candidates = ["agreed", "pools 1", "pools 2", "c alive", "c failed", "c unlisted"]
     assert [text for text in candidates if state_of(views).is_reached(parse_goal(text))] == reached
 
 
@@ -61,10 +61,11 @@ def test_observers_are_grouped_by_the_members_that_they_see_as_alive() -> None:
     assert groups(views) == [["b", "c"], ["a"]]
 
 
-def state_of(views: Views, *records: Record, coverage: Coverage = MOOT) -> GoalCheck:
+def state_of(views: Views, *records: Record, capabilities: Capabilities = MOOT) -> GoalCheck:
     """The members are a, b and c. Those without a view have exited. x is an outsider, and z was invented."""
     starts = [
-        started(0, name, coverage=coverage, member=original_of(name)) for name in dict.fromkeys([*"abc", *views])
+        started(0, name, capabilities=capabilities, member=original_of(name))
+        for name in dict.fromkeys([*"abc", *views])
     ]
     earlier = [saw(1, "a", name, "alive", address="a:2" if name == "x" else "") for name in "bcxz"]
     earlier += [saw(2, "a", name, "none", address="") for name in "bcxz"]
@@ -77,11 +78,11 @@ def state_of(views: Views, *records: Record, coverage: Coverage = MOOT) -> GoalC
     ("goal", "views", "obstacles"),
     [
         ("agreed", {"a": view("abx"), "b": view("abx")}, []),
-        ("groups 2", {"a": view("ax"), "b": view("b")}, []),
-        ("groups 2", {"a": view("ab"), "b": view("b")}, ["b is in another group, but a sees it as alive"]),
+        ("pools 2", {"a": view("ax"), "b": view("b")}, []),
+        ("pools 2", {"a": view("ab"), "b": view("b")}, ["b is in another group, but a sees it as alive"]),
         ("x,b alive", {"a": view("abx"), "b": view("abx")}, []),
-        ("x gone", {"a": view("a")}, []),
-        ("y gone", {"a": view("a")}, ["y is not a member of this cluster, and no view has ever listed it"]),
+        ("x unlisted", {"a": view("a")}, []),
+        ("y unlisted", {"a": view("a")}, ["y is not a member of this cluster, and no view has ever listed it"]),
         ("agreed", {}, ["no member with a view is running"]),
         (
             "agreed",
@@ -105,7 +106,7 @@ def state_of(views: Views, *records: Record, coverage: Coverage = MOOT) -> GoalC
         ),
         ("c left", {"a": view("a", c="failed"), "b": view("b", c="left")}, ["c has exited, and a sees it as failed"]),
         (
-            "groups 2",
+            "pools 2",
             {"a": view("ab"), "b": view("ab")},
             ["the members form 1 group, not 2: a, b"],
         ),
@@ -125,27 +126,27 @@ def test_an_obstacle_has_a_symptom() -> None:
     assert obstacle.symptom == Symptom("a", "b", Truth.RUNNING, Claim.LEAVING)
 
 
-INEXACT = Coverage("service", (Observable.MEMBERS,), is_exact=False)
+INEXACT = Capabilities("service", (Observable.MEMBERS,), is_exact=False)
 
 
 @pytest.mark.parametrize(
-    ("coverage", "shown", "reached"),
+    ("capabilities", "shown", "reached"),
     [
         (MOOT, "failed", ["failed"]),
-        (MOOT, "none", ["gone"]),
-        (INEXACT, "none", ["failed", "left", "gone"]),
+        (MOOT, "none", ["unlisted"]),
+        (INEXACT, "none", ["failed", "left", "unlisted"]),
         (INEXACT, "left", ["failed", "left"]),
         (INEXACT, "failed", ["failed"]),
         (INEXACT, "leaving", []),
         (replace(INEXACT, has_left=False), "failed", ["failed", "left"]),
-        (replace(INEXACT, has_left=False, missing=Status.FAILED), "failed", ["failed", "left", "gone"]),
+        (replace(INEXACT, has_left=False, missing=Status.FAILED), "failed", ["failed", "left", "unlisted"]),
     ],
 )
 def test_a_goal_accepts_the_kinds_of_gone_that_a_program_has(
-    coverage: Coverage, shown: str, reached: list[str]
+    capabilities: Capabilities, shown: str, reached: list[str]
 ) -> None:
-    state = state_of({"a": view("a", c=shown)}, coverage=coverage)
-    assert [word for word in ("failed", "left", "gone") if state.is_reached(parse_goal(f"c {word}"))] == reached
+    state = state_of({"a": view("a", c=shown)}, capabilities=capabilities)
+    assert [word for word in ("failed", "left", "unlisted") if state.is_reached(parse_goal(f"c {word}"))] == reached
 
 
 def partition(name: str) -> Record:
@@ -159,12 +160,12 @@ def test_a_group_cannot_span_a_partition() -> None:
 
 
 @pytest.mark.parametrize(
-    ("majority_view", "reached"), [(view("ab", c="failed"), ["groups 2", "c failed"]), (view("abc"), [])]
+    ("majority_view", "reached"), [(view("ab", c="failed"), ["pools 2", "c failed"]), (view("abc"), [])]
 )
 def test_no_goal_waits_for_a_list_that_lacks_its_majority(majority_view: View, reached: list[str]) -> None:
     views = {"a": majority_view, "b": majority_view, "c": view("abc")}
-    state = state_of(views, partition("c"), coverage=replace(INEXACT, needs_majority=True))
-    assert [goal for goal in ("groups 2", "c failed", "agreed") if state.is_reached(parse_goal(goal))] == reached
+    state = state_of(views, partition("c"), capabilities=replace(INEXACT, needs_majority=True))
+    assert [goal for goal in ("pools 2", "c failed", "agreed") if state.is_reached(parse_goal(goal))] == reached
 
 
 def test_a_list_that_cannot_be_read_reaches_no_goal() -> None:

@@ -63,7 +63,7 @@ def test_each_lasting_disturbance_begins_an_epoch() -> None:
 
 def test_a_restart_keeps_pools_apart_after_a_member_has_moved_between_them() -> None:
     move = do("leave 3"), do("start 3 via 4", after=90.0)
-    restart = do("restart 5", after=15.0), wait("groups 2", after=30.0, within=1.0)
+    restart = do("restart 5", after=15.0), wait("pools 2", after=30.0, within=1.0)
     assert run(scenario_of(*move, *restart, size=6, islands=(("1-3",), ("4-6",))), 1).as_expected
 
 

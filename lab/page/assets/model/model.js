@@ -49,7 +49,7 @@ export class Model {
     this.viewers = new Map(); // by view: how many running agents have it
     this.roles = new Set();
     this.addresses = []; // by agent
-    this.coverages = []; // by agent: its program, and what that reveals; undefined for moot
+    this.capabilities = []; // by agent: its program, and what that reveals; undefined for moot
     this.values = new Values(this);
   }
 
@@ -142,7 +142,7 @@ export class Model {
     this.records.push(record);
     this.now.apply(record);
     if (!record.isGiven) this.news.add(record, before);
-    if (record.coverage?.sends_heartbeats) this.heartbeatClients.add(record.agent);
+    if (record.capabilities?.sends_heartbeats) this.heartbeatClients.add(record.agent);
     if (record.t === "seen") this.noteView(record, view);
     else if (record.t === "life") this.noteLife(record);
     else if (record.t === "fault-began") this.faults.push({ ...record.fault, began: record.at, ended: Infinity });
@@ -211,8 +211,8 @@ export class Model {
   }
 
   noteLife(record) {
-    const { at, agent, what, address, coverage, role, command } = record;
-    if (what === "started") this.coverages[agent] = coverage;
+    const { at, agent, what, address, capabilities, role, command } = record;
+    if (what === "started") this.capabilities[agent] = capabilities;
     if (this.now.processes[agent] === DOWN) this.values.forget(agent, at);
     if (role) this.roles.add(role);
     if (address) this.addresses[agent] = address;

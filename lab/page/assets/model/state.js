@@ -113,13 +113,13 @@ export class PoolState {
     }
   }
 
-  applyLife({ agent, what, coverage }) {
+  applyLife({ agent, what, capabilities }) {
     const before = this.processes[agent];
     if (what === "started") {
       this.processes[agent] = RUNNING;
       this.cells.fill(NONE, agent * this.capacity, (agent + 1) * this.capacity); // a new agent knows no members yet
       this.views[agent] = 0;
-      this.viewless[agent] = Number(!reveals(coverage, "members"));
+      this.viewless[agent] = Number(!reveals(capabilities, "members"));
     } else if (what === "paused" && before === RUNNING) this.processes[agent] = PAUSED;
     else if (what === "resumed" && before === PAUSED) this.processes[agent] = RUNNING;
     else if (["left", "killed", "ended"].includes(what) && before) this.processes[agent] = DOWN;
@@ -150,9 +150,9 @@ export class PoolState {
   }
 }
 
-// Whether a program reveals something; see lab/history/capabilities.py. The records of moot's agents omit `coverage`.
-export function reveals(coverage, observable) {
-  return coverage?.observables.includes(observable) ?? true;
+// Whether a program reveals something; see lab/history/capabilities.py. moot's agents omit `capabilities`.
+export function reveals(capabilities, observable) {
+  return capabilities?.observables.includes(observable) ?? true;
 }
 
 export function sum(numbers) {

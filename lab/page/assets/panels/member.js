@@ -60,8 +60,8 @@ function facts({ model, state, now, details, header }, member) {
       html`<dt>${name}</dt>
         <dd>${printable(value)}</dd>`,
     );
-  const coverage = model.coverages[member];
-  const program = coverage?.program ?? "moot";
+  const capabilities = model.capabilities[member];
+  const program = capabilities?.program ?? "moot";
   const start = model.lives[member].findLast(({ at, what }) => what === "started" && at <= now);
   if (model.lives[member].length && !model.isRemote) add("Program", programWithVersion(header, program));
   add("Role", start?.role);
@@ -70,7 +70,7 @@ function facts({ model, state, now, details, header }, member) {
   if (state.processes[member] !== DOWN) {
     for (const name of model.values.namesOf(member)) add(printable(name), describeValue(model, member, name, now));
   }
-  if (state.incarnations[member] || reveals(coverage, "incarnations")) {
+  if (state.incarnations[member] || reveals(capabilities, "incarnations")) {
     const incarnation = state.incarnations[member] || "unknown"; // a remote member list has no incarnations
     add("Incarnation", `${incarnation}${flaps ? `, flapped ${flaps === 1 ? "once" : `${flaps} times`}` : ""}`);
   }
@@ -108,7 +108,7 @@ function questions(page) {
 
 function recordedRun(page) {
   const { model, header } = page;
-  const source = header.source === "simulator" ? "simulated members" : "members";
+  const source = header.backend === "simulator" ? "simulated members" : "members";
   return html`<h1>A recorded run</h1>
     <div class="sentences">
       <p>${model.agents.length} ${source}, ${duration(model.end)}. Drag in the timeline to go to any time.</p>

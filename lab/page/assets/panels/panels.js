@@ -8,7 +8,7 @@ import { legend } from "moot/panels/legend.js";
 import { logPanel } from "moot/panels/logs.js";
 import { memberPanel } from "moot/panels/member.js";
 import { explainPool } from "moot/panels/status.js";
-import { story } from "moot/panels/story.js";
+import { activity } from "moot/panels/activity.js";
 import { tabBar, viewsTitle } from "moot/panels/tabs.js";
 import { valueTable } from "moot/panels/values.js";
 import { VERBS } from "moot/tables.js";
@@ -27,7 +27,7 @@ export function renderPanels(page) {
     legend,
     player: playerBar,
     member: memberPanel,
-    news: story,
+    news: activity,
     logs: logPanel,
   };
   for (const [id, panel] of Object.entries(panels)) render(panel(page), document.getElementById(id));
@@ -47,7 +47,7 @@ function statusLine(page) {
   const { header, model, state, now } = page;
   const { mark, summary, details, offer } = explainPool(model, state, now);
   const scenario = header.scenario === "moot" ? "" : printable(header.scenario); // omit the default cluster name
-  const names = new Set(model.coverages.filter(Boolean).map(({ program }) => program));
+  const names = new Set(model.capabilities.filter(Boolean).map(({ program }) => program));
   const programs = [...names].map((program) => programWithVersion(header, program));
   const hasOtherProgram = [...names].some((program) => program !== "moot");
   const title = hasOtherProgram ? `${scenario} with ${programs.join(", ")}` : scenario;
@@ -136,7 +136,7 @@ function viewsBar(page) {
 
 function cellSentence({ model, state, cell, wrongCell }) {
   if (model.hasOnlyValues) return "Each row shows what one member reports.";
-  if (!model.observers.length && model.coverages.length) return "No member reports a member list.";
+  if (!model.observers.length && model.capabilities.length) return "No member reports a member list.";
   if (cell) return describeCell(model, state, cell);
   const rows = "Each row shows what one member sees.";
   return wrongCell ? html`<b class="error">✗ ${describeCell(model, state, wrongCell)}</b> ${rows}` : rows;
@@ -163,7 +163,7 @@ function playerBar(page) {
   const { from, to } = player.range;
   const decimals = Math.max(1, Math.min(4, Math.ceil(1.5 - Math.log10(to - from))));
   const title = player.isAtEnd ? "Timeline" : `At ${clock(now, decimals)}${describePace(player)}`;
-  const figures = html`<button class="link" aria-pressed=${page.showsFigures} @click=${() => page.toggleFigures()}>
+  const metrics = html`<button class="link" aria-pressed=${page.showsMetrics} @click=${() => page.toggleMetrics()}>
     Metrics
   </button>`;
   const toViolation = html`<button class="button" @click=${() => page.showViolation()}>
@@ -172,7 +172,7 @@ function playerBar(page) {
   const end = player.live ? (player.isAtEnd ? "Live" : "Back to live") : "To the end";
   return html`<div class="bar">
       <h2 id="time-title">${title}</h2>
-      ${page.model.samples.length ? figures : nothing} ${page.can("process") ? inputLine(page) : nothing}
+      ${page.model.samples.length ? metrics : nothing} ${page.can("process") ? inputLine(page) : nothing}
       ${page.violation ? toViolation : nothing}
       <button class="button" title="Space plays or freezes; + and - change the speed" @click=${() => page.play()}>
         ${player.isMoving ? "Freeze" : "Play"}

@@ -42,14 +42,14 @@ from tests.support.runs import (
     verdict,
 )
 
-HOLDS, VIOLATED, UNKNOWN = Outcome.HOLDS, Outcome.VIOLATED, Outcome.UNKNOWN
+PASSED, FAILED, INCONCLUSIVE = Outcome.PASSED, Outcome.FAILED, Outcome.INCONCLUSIVE
 
 
 def all_saw(at: float, subject: str, status: str, *, by: str = "ab") -> list[Record]:
     return [saw(at, observer, subject, status) for observer in by]
 
 
-FAILED = [crash(10, "c"), *all_saw(15, "c", "failed")]
+DETECTED = [crash(10, "c"), *all_saw(15, "c", "failed")]
 LEFT = [life(10, "c", "leaving"), life(12, "c", "left"), *all_saw(11, "c", "leaving"), *all_saw(13, "c", "left")]
 
 
@@ -59,32 +59,33 @@ LEFT = [life(10, "c", "leaving"), life(12, "c", "left"), *all_saw(11, "c", "leav
         *(
             (name, [])
             for name in CHECKERS
-            if name not in ("accuracy", "convergence", "same-value", "at-most", "exits", "responsiveness")
+            if name
+            not in ("accuracy", "convergence", "same-value", "at-most", "no-unexpected-exits", "responsiveness")
         ),
         ("detection", [crash(75, "c")]),  # the run is too short
         ("detection", [crash(10, "c"), life(12, "c", "started")]),
-        ("zombie", [prune(20, "c")]),  # the member is running
-        ("zombie", [*FAILED, prune(90, "c")]),
-        ("resurrection", [crash(10, "c")]),
+        ("prune-removes-dead", [prune(20, "c")]),  # the member is running
+        ("prune-removes-dead", [*DETECTED, prune(90, "c")]),
+        ("no-resurrection", [crash(10, "c")]),
         ("left-stays-left", [life(98, "c", "left")]),
         ("delivery", [EventSent(90, "a", "deploy", "v"), EventDelivered(91, "a", "deploy", "v", 1)]),
-        ("answered", [life(9, "a", "paused"), HttpProbe(10, "a")]),
+        ("http-responds", [life(9, "a", "paused"), HttpProbe(10, "a")]),
     ],
 )
 def test_a_checker_is_unknown_without_its_events_or_enough_time(checker: str, records: list[Record]) -> None:
-    if checker == "never-falls":
-        assert outcome(History(["a"]), checker) is UNKNOWN
+    if checker == "monotonic-incarnations":
+        assert outcome(History(["a"]), checker) is INCONCLUSIVE
     else:
-        assert outcome(history(*records), checker) is UNKNOWN
+        assert outcome(history(*records), checker) is INCONCLUSIVE
 
 
 # detection
 
 
 def test_all_running_members_must_see_a_crash_in_time() -> None:
-    run = history(FAILED)
-    assert outcome(run, "detection", within=5.0) is HOLDS
-    assert outcome(run, "detection", within=4.9) is VIOLATED
+    run = history(DETECTED)
+    assert outcome(run, "detection", within=5.0) is PASSED
+    assert outcome(run, "detection", within=4.9) is FAILED
     missed = [crash(10, "c"), *all_saw(15, "c", "failed", by="a")]
     [evidence] = verdict(history(missed), "detection").evidence
     assert evidence.text == "b sees c as alive although it is dead, 45s after the crash"
@@ -92,16 +93,16 @@ def test_all_running_members_must_see_a_crash_in_time() -> None:
 
 
 @pytest.mark.parametrize(
-    ("hindrance", "expected"),
+    ("exemption", "expected"),
     [
-        ([life(11, "b", "paused")], HOLDS),
-        (fault(9, 200, "cut b")[:1], HOLDS),
-        ([crash(20, "b")], HOLDS),
-        ([*pause(11, 30, "b"), saw(50, "b", "c", "failed")], HOLDS),
-        (pause(11, 30, "b"), VIOLATED),
-        (fault(11, 30, "cut b"), VIOLATED),
-        (fault(11, 200, "cut a<>b")[:1], VIOLATED),
-        (pause(30, 80, "b"), UNKNOWN),
+        ([life(11, "b", "paused")], PASSED),
+        (fault(9, 200, "cut b")[:1], PASSED),
+        ([crash(20, "b")], PASSED),
+        ([*pause(11, 30, "b"), saw(50, "b", "c", "failed")], PASSED),
+        (pause(11, 30, "b"), FAILED),
+        (fault(11, 30, "cut b"), FAILED),
+        (fault(11, 200, "cut a<>b")[:1], FAILED),
+        (pause(30, 80, "b"), INCONCLUSIVE),
     ],
 )
 def test_an_observer_that_is_held_up_gets_more_time(exemption: list[Record], expected: Outcome) -> None:
@@ -115,7 +116,7 @@ def test_a_verdict_names_what_kept_an_observer_from_being_judged() -> None:
 
 
 def test_a_restart_does_not_make_the_detection_of_another_crash_unknown() -> None:
-    assert outcome(history(FAILED, crash(50, "b"), life(50.1, "b", "started")), "detection") is HOLDS
+    assert outcome(history(DETECTED, crash(50, "b"), life(50.1, "b", "started")), "detection") is PASSED
 
 
 @pytest.mark.parametrize(
@@ -148,8 +149,8 @@ def test_a_list_that_needs_a_majority_is_judged_only_with_one(records: list[Reco
 @pytest.mark.parametrize(("masters", "is_judged"), [("abe", True), ("ade", False)])
 def test_a_majority_needs_most_of_the_voters(masters: str, is_judged: bool) -> None:
     roles = [Value(1, name, "role", "master" if name in masters else "replica") for name in "abcde"]
-    coverage = replace(POLLED, needs_majority=True, voters=(("role", "master"),))
-    run = covered(history(roles, crash(10, "d"), crash(10, "e"), names="abcde"), coverage, "abcde")
+    capabilities = replace(POLLED, needs_majority=True, voters=(("role", "master"),))
+    run = covered(history(roles, crash(10, "d"), crash(10, "e"), names="abcde"), capabilities, "abcde")
     assert bool(symptoms(run, "detection")) is is_judged
 
 
@@ -162,7 +163,7 @@ def test_a_process_that_was_turned_away_does_not_count_for_a_majority(error: str
 
 def test_detection_measures_the_first_and_the_last_member() -> None:
     run = history(crash(10, "c"), saw(12, "a", "c", "failed"), saw(16, "b", "c", "failed"))
-    assert verdict(run, "detection").figures == {"first": 2.0, "median": 4.0, "p99": 6.0, "last": 6.0}
+    assert verdict(run, "detection").metrics == {"first": 2.0, "median": 4.0, "p99": 6.0, "last": 6.0}
 
 
 # accuracy
@@ -176,33 +177,33 @@ def test_the_failure_of_a_running_member_is_false_and_has_a_source() -> None:
         saw(46, "a", "c", "alive", incarnation=2),
     )
     found = verdict(run, "accuracy")
-    assert found.outcome is VIOLATED
+    assert found.outcome is FAILED
     assert found.evidence[0].text == (
         "a sees c as failed although it is running, accused by b, confirmed by 2 others, "
         "refuted after 1s, alive again after 2s"
     )
-    assert outcome(run, "accuracy", most=1) is HOLDS
-    assert outcome(run, "accuracy", most=1, per_view=0) is VIOLATED
-    assert outcome(run, "accuracy", per_view=1) is HOLDS
-    assert outcome(run, "accuracy", most=0, per_view=1) is VIOLATED
+    assert outcome(run, "accuracy", max_false_failures=1) is PASSED
+    assert outcome(run, "accuracy", max_false_failures=1, max_per_view=0) is FAILED
+    assert outcome(run, "accuracy", max_per_view=1) is PASSED
+    assert outcome(run, "accuracy", max_false_failures=0, max_per_view=1) is FAILED
 
 
 def test_false_suspicions_are_reported_and_count_on_request() -> None:
     run = history(saw(40, "a", "c", "suspect", accuser="b"), saw(41, "a", "c", "alive", incarnation=2))
     found = verdict(run, "accuracy")
-    assert (found.outcome, found.figures["false_suspicions"]) == (HOLDS, 1)
+    assert (found.outcome, found.metrics["false_suspicions"]) == (PASSED, 1)
     assert found.in_full.endswith(", 1 false suspicion")
-    strict = verdict(run, "accuracy", suspicions=0)
+    strict = verdict(run, "accuracy", max_false_suspicions=0)
     assert strict.evidence[0].text.startswith("a suspects c although it is running, accused by b")
     caused = history(crash(39, "c"), saw(40, "a", "c", "suspect", accuser="b"))
-    assert outcome(caused, "accuracy", suspicions=0) is HOLDS
+    assert outcome(caused, "accuracy", max_false_suspicions=0) is PASSED
 
 
 def test_a_suspicion_that_expires_counts_once() -> None:
     run = history(
         saw(40, "a", "c", "suspect"), saw(44, "a", "c", "suspect", confirmed=1), saw(44, "a", "c", "failed")
     )
-    assert verdict(run, "accuracy").figures["false_suspicions"] == 1
+    assert verdict(run, "accuracy").metrics["false_suspicions"] == 1
 
 
 @pytest.mark.parametrize(
@@ -219,7 +220,7 @@ def test_a_suspicion_that_expires_counts_once() -> None:
 )
 def test_a_failure_with_a_cause_is_not_false(cause: list[Record]) -> None:
     run = history(cause, saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive"))
-    assert outcome(run, "accuracy") is HOLDS
+    assert outcome(run, "accuracy") is PASSED
 
 
 @pytest.mark.parametrize(
@@ -235,13 +236,13 @@ def test_a_failure_with_a_cause_is_not_false(cause: list[Record]) -> None:
 def test_a_fault_of_one_member_is_no_cause_for_failures_of_others(accuser: str, elsewhere: list[Record]) -> None:
     false = [saw(44, "a", "c", "failed", accuser=accuser), saw(46, "a", "c", "alive", incarnation=2)]
     run = history(elsewhere, false, names="abcd")
-    assert outcome(run, "accuracy") is VIOLATED
+    assert outcome(run, "accuracy") is FAILED
 
 
 def test_a_slow_member_counts_unless_only_healthy_ones_are_wanted() -> None:
     run = history(fault(20, 80, "slow c 2s"), saw(44, "a", "c", "failed"))
-    assert outcome(run, "accuracy") is VIOLATED
-    assert outcome(run, "accuracy", healthy_only=True) is HOLDS
+    assert outcome(run, "accuracy") is FAILED
+    assert outcome(run, "accuracy", healthy_only=True) is PASSED
 
 
 # convergence
@@ -249,7 +250,7 @@ def test_a_slow_member_counts_unless_only_healthy_ones_are_wanted() -> None:
 
 def test_a_restart_may_follow_an_exit_within_a_rounding_error() -> None:
     run = history(life(10.0, "c", "killed"), life(nextafter(10.0, inf), "c", "started"))
-    assert outcome(run, "convergence", within=10.0) is VIOLATED  # the new process never lists a member
+    assert outcome(run, "convergence", within=10.0) is FAILED  # the new process never lists a member
 
 
 def healed(*more: Record, end: float = 100.0) -> History:
@@ -264,9 +265,9 @@ def back(at: float, pairs: str) -> list[Record]:
 def test_views_converge_if_they_agree_after_the_fault_and_do_not_diverge_again() -> None:
     run = healed(*back(25, "ac bc ca"), *back(28, "cb"))
     found = verdict(run, "convergence", within=10.0)
-    assert found.outcome is HOLDS
-    assert found.figures["slowest"] == pytest.approx(8.0)
-    assert outcome(run, "convergence", within=7.9) is VIOLATED
+    assert found.outcome is PASSED
+    assert found.metrics["slowest"] == pytest.approx(8.0)
+    assert outcome(run, "convergence", within=7.9) is FAILED
     split = healed(*back(25, "ac bc ca cb"), saw(50, "a", "c", "failed"))
     assert verdict(split, "convergence", within=10.0).evidence[0].text == (
         "a sees c as failed although it is running, 30s after `partition c` ended"
@@ -282,7 +283,7 @@ def test_views_converge_if_they_agree_after_the_fault_and_do_not_diverge_again()
     ],
 )
 def test_a_lasting_fault_of_one_member_does_not_hide_that_others_disagree(lasting: list[Record]) -> None:
-    assert outcome(history(lasting, names="abcd"), "convergence", within=30.0) is HOLDS
+    assert outcome(history(lasting, names="abcd"), "convergence", within=30.0) is PASSED
     wrong = history(lasting, saw(15, "a", "c", "failed"), names="abcd")
     assert symptoms(wrong, "convergence", within=30.0) == ["a c running-as-failed"]
 
@@ -302,7 +303,7 @@ def test_faults_that_separate_members_excuse_disagreement(operations: list[str])
     faults = [record for operation in operations for record in fault(10, 200, operation)[:1]]
     run = history(faults, saw(15, "a", "c", "failed"), names="abcd")
     found = verdict(run, "convergence", within=30.0)
-    assert found.outcome is not VIOLATED
+    assert found.outcome is not FAILED
     assert operations[0] in found.in_full
 
 
@@ -312,8 +313,8 @@ def test_other_faults_only_restart_the_clock(operation: str) -> None:
         return outcome(history(fault(30, 100, operation)[0], records, names="abcd"), "convergence", within=30.0)
 
     wrong = [crash(10, "b"), *all_saw(11, "b", "failed", by="acd"), saw(15, "a", "c", "failed")]
-    assert judged(*wrong, saw(59, "a", "c", "alive")) is HOLDS
-    assert judged(*wrong, saw(61, "a", "c", "alive")) is VIOLATED
+    assert judged(*wrong, saw(59, "a", "c", "alive")) is PASSED
+    assert judged(*wrong, saw(61, "a", "c", "alive")) is FAILED
 
 
 def test_a_member_that_is_leaving_does_not_count_as_alive() -> None:
@@ -324,37 +325,37 @@ def test_a_member_that_is_leaving_does_not_count_as_alive() -> None:
 def test_a_run_must_continue_after_its_last_fault() -> None:
     early = fault(5, 6, "loss 5%")
     found = verdict(healed(*early, end=20.0), "convergence", within=10.0)
-    assert found.outcome is UNKNOWN
+    assert found.outcome is INCONCLUSIVE
     assert found.decided_at == 30.0
-    assert outcome(healed(*early, end=25.0), "convergence", within=10.0) is UNKNOWN
-    assert outcome(healed(end=25.0), "convergence", within=60.0) is UNKNOWN
-    assert outcome(healed(*early, *back(25, "ac bc ca cb"), end=26.0), "convergence", within=10.0) is HOLDS
+    assert outcome(healed(*early, end=25.0), "convergence", within=10.0) is INCONCLUSIVE
+    assert outcome(healed(end=25.0), "convergence", within=60.0) is INCONCLUSIVE
+    assert outcome(healed(*early, *back(25, "ac bc ca cb"), end=26.0), "convergence", within=10.0) is PASSED
 
 
 def test_different_views_of_members_that_are_gone_count_only_on_request() -> None:
     run = history(crash(10, "c"), saw(15, "a", "c", "failed"), saw(15, "b", "c", "left"))
-    assert outcome(run, "convergence", within=10.0) is HOLDS
-    assert outcome(run, "convergence", within=10.0, listed=True) is VIOLATED
+    assert outcome(run, "convergence", within=10.0) is PASSED
+    assert outcome(run, "convergence", within=10.0, same_status=True) is FAILED
 
 
 # zombie, resurrection, left-stays-left
 
 
 def test_a_pruned_member_is_removed_and_does_not_return() -> None:
-    pruned = [*FAILED, prune(20, "c"), saw(21, "a", "c", "none")]
+    pruned = [*DETECTED, prune(20, "c"), saw(21, "a", "c", "none")]
     removed = [*pruned, saw(21, "b", "c", "none")]
-    assert outcome(history(removed), "zombie") is HOLDS
-    again = verdict(history(removed, saw(50, "b", "c", "failed")), "zombie")
+    assert outcome(history(removed), "prune-removes-dead") is PASSED
+    again = verdict(history(removed, saw(50, "b", "c", "failed")), "prune-removes-dead")
     assert again.evidence[0].text == "b sees c as failed again after it was pruned"
     assert (
         "b sees c as failed although it was pruned, 60s after the prune"
-        in verdict(history(pruned), "zombie", within=60.0).evidence[0].text
+        in verdict(history(pruned), "prune-removes-dead", within=60.0).evidence[0].text
     )
     late = history(pruned, saw(90, "b", "c", "none"))
-    assert outcome(late, "zombie", within=60.0) is VIOLATED
-    assert outcome(late, "zombie", within=75.0) is HOLDS
+    assert outcome(late, "prune-removes-dead", within=60.0) is FAILED
+    assert outcome(late, "prune-removes-dead", within=75.0) is PASSED
     restarted = history(removed, life(40, "c", "started"), all_saw(41, "c", "alive"))
-    assert outcome(restarted, "zombie") is outcome(restarted, "resurrection") is HOLDS
+    assert outcome(restarted, "prune-removes-dead") is outcome(restarted, "no-resurrection") is PASSED
 
 
 @pytest.mark.parametrize(
@@ -367,29 +368,29 @@ def test_a_pruned_member_is_removed_and_does_not_return() -> None:
 )
 def test_news_that_crosses_a_prune_does_not_make_a_zombie(unlisted: list[Record]) -> None:
     crossing = [prune(10.05, "c"), saw(10.5, "b", "c", "alive"), saw(20, "a", "c", "none"), saw(20, "b", "c", "none")]
-    assert outcome(history(*unlisted, crossing), "zombie") is HOLDS
+    assert outcome(history(*unlisted, crossing), "prune-removes-dead") is PASSED
 
 
 @pytest.mark.parametrize("started_at", [9.9, 31])
 def test_an_observer_that_has_not_met_a_dead_member_may_believe_old_news_only_once(started_at: float) -> None:
     restart = [crash(started_at - 1, "b"), life(started_at, "b", "started"), saw(started_at, "b", "c", "none")]
     learning = [saw(32, "b", "c", "failed"), saw(33, "b", "c", "alive"), saw(40, "b", "c", "failed")]
-    assert outcome(history(FAILED, restart, learning), "resurrection") is HOLDS
-    assert symptoms(history(FAILED, restart, learning, saw(80, "b", "c", "alive")), "resurrection") == [
+    assert outcome(history(DETECTED, restart, learning), "no-resurrection") is PASSED
+    assert symptoms(history(DETECTED, restart, learning, saw(80, "b", "c", "alive")), "no-resurrection") == [
         "b c dead-as-alive"
     ]
 
 
 def test_a_failed_member_must_not_be_seen_alive() -> None:
-    assert outcome(history(FAILED), "resurrection") is HOLDS
-    found = verdict(history(FAILED, saw(50, "b", "c", "alive")), "resurrection")
+    assert outcome(history(DETECTED), "no-resurrection") is PASSED
+    found = verdict(history(DETECTED, saw(50, "b", "c", "alive")), "no-resurrection")
     assert found.evidence[0].text == "b sees c as alive again although it is dead"
 
 
 def test_a_member_that_left_stays_left_or_is_forgotten() -> None:
-    assert outcome(history(LEFT), "left-stays-left") is HOLDS
-    assert outcome(history(LEFT, saw(50, "a", "c", "none")), "left-stays-left") is HOLDS
-    assert outcome(history(LEFT, saw(50, "a", "c", "failed")), "left-stays-left") is VIOLATED
+    assert outcome(history(LEFT), "left-stays-left") is PASSED
+    assert outcome(history(LEFT, saw(50, "a", "c", "none")), "left-stays-left") is PASSED
+    assert outcome(history(LEFT, saw(50, "a", "c", "failed")), "left-stays-left") is FAILED
     never = history(LEFT[:2], saw(13, "a", "c", "left"))
     assert "b sees c as alive" in verdict(never, "left-stays-left").evidence[0].text
 
@@ -399,33 +400,36 @@ def test_a_member_that_left_stays_left_or_is_forgotten() -> None:
 
 def test_incarnations_and_lamport_times_never_fall_without_a_restart() -> None:
     before = saw(10, "a", "b", "alive", incarnation=3, ltime=5)
-    assert outcome(history(before, saw(20, "a", "b", "suspect", incarnation=3, ltime=5)), "never-falls") is HOLDS
-    found = verdict(history(before, saw(20, "a", "b", "suspect", incarnation=2, ltime=4)), "never-falls")
+    assert (
+        outcome(history(before, saw(20, "a", "b", "suspect", incarnation=3, ltime=5)), "monotonic-incarnations")
+        is PASSED
+    )
+    found = verdict(history(before, saw(20, "a", "b", "suspect", incarnation=2, ltime=4)), "monotonic-incarnations")
     assert [piece.text for piece in found.evidence] == [
         "a: incarnation of b fell from 3 to 2",
         "a: Lamport time of b fell from 5 to 4",
     ]
-    assert outcome(history(Sample(10, "a", ltime=7), Sample(11, "a", ltime=6)), "never-falls") is VIOLATED
+    assert outcome(history(Sample(10, "a", ltime=7), Sample(11, "a", ltime=6)), "monotonic-incarnations") is FAILED
     restarted = [crash(20, "b"), life(21, "b", "started"), saw(22, "a", "b", "alive", incarnation=1, ltime=5)]
     samples = [Sample(10, "b", ltime=7), Sample(22, "b", ltime=1)]
-    assert outcome(history(before, restarted, samples), "never-falls") is not VIOLATED
+    assert outcome(history(before, restarted, samples), "monotonic-incarnations") is not FAILED
 
 
-@pytest.mark.parametrize(("back_at", "expected"), [(20, VIOLATED), (26, HOLDS)])
+@pytest.mark.parametrize(("back_at", "expected"), [(20, FAILED), (26, PASSED)])
 def test_a_view_may_forget_the_incarnation_of_a_member_that_is_long_gone(back_at: float, expected: Outcome) -> None:
     run = history(saw(10, "a", "b", "failed", incarnation=3), saw(back_at, "a", "b", "alive", incarnation=2))
-    assert outcome(run, "never-falls") is expected
+    assert outcome(run, "monotonic-incarnations") is expected
 
 
 def test_a_force_leave_does_not_refresh_the_memory_of_a_failed_member() -> None:
     gone = [saw(10, "a", "b", "failed", incarnation=3), saw(40, "a", "b", "left", incarnation=3)]
-    assert outcome(history(gone, saw(45, "a", "b", "alive", incarnation=2)), "never-falls") is HOLDS
+    assert outcome(history(gone, saw(45, "a", "b", "alive", incarnation=2)), "monotonic-incarnations") is PASSED
 
 
-@pytest.mark.parametrize(("incarnation", "expected"), [(3, VIOLATED), (4, HOLDS), (None, HOLDS)])
+@pytest.mark.parametrize(("incarnation", "expected"), [(3, FAILED), (4, PASSED), (None, PASSED)])
 def test_a_member_returns_only_with_a_higher_incarnation(incarnation: int | None, expected: Outcome) -> None:
     run = history(saw(10, "a", "b", "failed", incarnation=3), saw(20, "a", "b", "alive", incarnation=incarnation))
-    assert outcome(run, "never-falls") is expected
+    assert outcome(run, "monotonic-incarnations") is expected
 
 
 def test_messages_from_before_a_restart_may_arrive_late() -> None:
@@ -437,8 +441,8 @@ def test_messages_from_before_a_restart_may_arrive_late() -> None:
         saw(32, "a", "b", "failed", incarnation=2, ltime=5),
     ]
     again = saw(40, "a", "b", "alive", incarnation=1, ltime=5)
-    assert outcome(history(*late, again), "never-falls") is not VIOLATED
-    assert outcome(history(*late, Refuted(31.5, "b", 2), again), "never-falls") is VIOLATED
+    assert outcome(history(*late, again), "monotonic-incarnations") is not FAILED
+    assert outcome(history(*late, Refuted(31.5, "b", 2), again), "monotonic-incarnations") is FAILED
 
 
 # events and keys
@@ -475,18 +479,18 @@ SENT = EventSent(10, "a", "deploy", "v")
 def test_each_event_is_delivered_to_each_member_once(records: list[Record], evidence: list[str]) -> None:
     found = verdict(history(*records), "delivery")
     assert [piece.text for piece in found.evidence] == evidence
-    assert found.outcome is (VIOLATED if evidence else HOLDS)
+    assert found.outcome is (FAILED if evidence else PASSED)
     assert all(piece.at > SENT.at for piece in found.evidence)
 
 
 def test_all_running_members_have_the_same_keys_at_the_end() -> None:
     same = [KeyState(5, agent, ("k1",)) for agent in "abc"]
-    assert outcome(history(same), "key-coverage") is HOLDS
+    assert outcome(history(same), "same-keys") is PASSED
     reordered = KeyState(5, "a", ("k1", "k2", "k3")), KeyState(5, "b", ("k1", "k3", "k2"))
-    assert outcome(history(*reordered), "key-coverage") is HOLDS
-    other = verdict(history(same, KeyState(50, "b", ("k2", "k1"))), "key-coverage")
+    assert outcome(history(*reordered), "same-keys") is PASSED
+    other = verdict(history(same, KeyState(50, "b", ("k2", "k1"))), "same-keys")
     assert other.evidence[0].text == "b has k2, k1; most members have k1"
-    assert outcome(history(same, KeyState(50, "b", ("k2",)), crash(60, "b")), "key-coverage") is HOLDS
+    assert outcome(history(same, KeyState(50, "b", ("k2",)), crash(60, "b")), "same-keys") is PASSED
 
 
 # HTTP, commands and waits
@@ -494,19 +498,19 @@ def test_all_running_members_have_the_same_keys_at_the_end() -> None:
 
 def test_http_answers_commands_and_waits_end_in_time() -> None:
     sample = history(HttpProbe(10, "a", 0.2))
-    assert outcome(sample, "answered", within=0.2) is HOLDS
-    assert outcome(sample, "answered", within=0.1) is VIOLATED
-    assert verdict(history(HttpProbe(10, "a")), "answered").evidence[0].text == "a did not answer"
+    assert outcome(sample, "http-responds", within=0.2) is PASSED
+    assert outcome(sample, "http-responds", within=0.1) is FAILED
+    assert verdict(history(HttpProbe(10, "a")), "http-responds").evidence[0].text == "a did not answer"
     done = Command(10, Leave(("a",)), seconds=1.5)
     failed = Command(12, Join(("a",), ("b",)), seconds=0.5, error="connection refused")
-    assert outcome(history(done), "commands", within=1.5) is HOLDS
-    assert outcome(history(done), "commands", within=1.4) is VIOLATED
-    assert verdict(history(done, failed), "commands").evidence[0].text == "join a b: connection refused"
-    assert outcome(history(done, failed), "commands", failed=1) is HOLDS
-    assert outcome(history(Waited(10, Agreed(), 5.0, True)), "reached") is HOLDS
+    assert outcome(history(done), "operations-succeed", within=1.5) is PASSED
+    assert outcome(history(done), "operations-succeed", within=1.4) is FAILED
+    assert verdict(history(done, failed), "operations-succeed").evidence[0].text == "join a b: connection refused"
+    assert outcome(history(done, failed), "operations-succeed", max_failures=1) is PASSED
+    assert outcome(history(Waited(10, Agreed(), 5.0, True)), "goals-reached") is PASSED
     obstacle = Obstacle("c has exited, but a sees it as alive", Symptom("a", "c", Truth.DEAD, Claim.ALIVE))
-    missed = verdict(history(Waited(70, Agreed(), 60.0, False, obstacles=(obstacle,))), "reached")
-    assert (missed.outcome, missed.in_full) == (VIOLATED, "1 goal not reached in time")
+    missed = verdict(history(Waited(70, Agreed(), 60.0, False, obstacles=(obstacle,))), "goals-reached")
+    assert (missed.outcome, missed.in_full) == (FAILED, "1 goal not reached in time")
     assert [(piece.text, piece.symptom) for piece in missed.evidence] == [
         ("c has exited, but a sees it as alive, after 60s of waiting for `agreed`", obstacle.symptom)
     ]
@@ -544,14 +548,14 @@ def test_every_checker_has_a_verdict_on_any_history(found: list[Record], at: flo
     for name in CHECKERS:
         result = verdict(run, name)
         assert result.in_full
-        assert (result.outcome is VIOLATED) == bool(result.evidence)
+        assert (result.outcome is FAILED) == bool(result.evidence)
         assert all(piece.record is not None and piece.symptom is not None for piece in result.evidence)
         assert len(result.evidence) <= EVIDENCE_MAX
-    assert {outcome(History([]), name) for name in CHECKERS} == {UNKNOWN}
+    assert {outcome(History([]), name) for name in CHECKERS} == {INCONCLUSIVE}
 
 
 @pytest.mark.slow
 def test_a_fault_may_name_hundreds_of_members() -> None:
     names = [f"moot-{number}" for number in range(1, 481)]
     split = fault(10, 20, f"partition {','.join(names[:240])} {','.join(names[240:])}")
-    assert outcome(history(split, names=names), "accuracy") is HOLDS
+    assert outcome(history(split, names=names), "accuracy") is PASSED

@@ -40,8 +40,8 @@ DOWN_MEANWHILE = [crash(5, "b"), *DROPPED[:2], life(30, "b", "started"), saw(31,
 )
 def test_a_pruned_member_stays_out_until_it_is_asked_back(records: list[Record], expected: list[str]) -> None:
     run = covered(history(records), POLLED)
-    assert symptoms(run, "stays-out", within=5.0) == expected
-    assert outcome(run, "stays-out", within=5.0) == ("violated" if expected else "holds")
+    assert symptoms(run, "prune-is-final", within=5.0) == expected
+    assert outcome(run, "prune-is-final", within=5.0) == ("failed" if expected else "passed")
 
 
 @pytest.mark.parametrize(
@@ -50,28 +50,28 @@ def test_a_pruned_member_stays_out_until_it_is_asked_back(records: list[Record],
     ids=["too early", "stall"],
 )
 def test_a_view_that_had_no_time_is_not_blamed(records: list[Record]) -> None:
-    assert outcome(covered(history(records), POLLED), "stays-out", within=5.0) == "unknown"
+    assert outcome(covered(history(records), POLLED), "prune-is-final", within=5.0) == "inconclusive"
 
 
 @pytest.mark.parametrize(
     ("records", "expected"),
     [
-        ([prune(10, "c"), life(11, "c", "ended")], "holds"),
-        ([prune(10, "c"), *fault(5, 80, "cut c"), life(81, "c", "ended")], "holds"),
-        ([crash(5, "c"), prune(10, "c"), life(80, "c", "started"), life(83, "c", "ended")], "holds"),
-        ([prune(10, "c"), life(81, "c", "ended")], "violated"),
-        ([prune(10, "c"), *fault(5, 80, "cut a<>b"), life(81, "c", "ended")], "violated"),
-        ([*DROPPED, saw(12, "a", "c", "alive"), life(20, "c", "ended")], "violated"),
-        ([crash(5, "c"), prune(10, "c"), *STARTED_FRESH, life(23, "c", "ended")], "violated"),
-        ([prune(10, "c"), life(11, "b", "ended")], "violated"),
-        ([prune(10, "c"), life(9, "c", "ended")], "violated"),
-        ([prune(10, "c"), Life(11, "c", LifeEvent.KILLED, is_unasked=True)], "violated"),
-        ([Command(10, Prune(("c",), by=("a",)), error="no"), life(11, "c", "ended")], "violated"),
+        ([prune(10, "c"), life(11, "c", "ended")], "passed"),
+        ([prune(10, "c"), *fault(5, 80, "cut c"), life(81, "c", "ended")], "passed"),
+        ([crash(5, "c"), prune(10, "c"), life(80, "c", "started"), life(83, "c", "ended")], "passed"),
+        ([prune(10, "c"), life(81, "c", "ended")], "failed"),
+        ([prune(10, "c"), *fault(5, 80, "cut a<>b"), life(81, "c", "ended")], "failed"),
+        ([*DROPPED, saw(12, "a", "c", "alive"), life(20, "c", "ended")], "failed"),
+        ([crash(5, "c"), prune(10, "c"), *STARTED_FRESH, life(23, "c", "ended")], "failed"),
+        ([prune(10, "c"), life(11, "b", "ended")], "failed"),
+        ([prune(10, "c"), life(9, "c", "ended")], "failed"),
+        ([prune(10, "c"), Life(11, "c", LifeEvent.KILLED, is_unasked=True)], "failed"),
+        ([Command(10, Prune(("c",), by=("a",)), error="no"), life(11, "c", "ended")], "failed"),
     ],
 )
 def test_a_member_may_exit_when_it_learns_of_its_removal(records: list[Record], expected: str) -> None:
-    assert outcome(covered(history(records), POLLED), "exits") == expected
-    assert outcome(history(records), "exits") == "violated"  # moot's agents never may
+    assert outcome(covered(history(records), POLLED), "no-unexpected-exits") == expected
+    assert outcome(history(records), "no-unexpected-exits") == "failed"  # moot's agents never may
 
 
 @pytest.mark.parametrize(("status", "expected"), [("failed", ["b c left-as-failed"]), ("none", [])])
@@ -127,19 +127,22 @@ def test_a_prune_takes_the_place_of_a_force_leave() -> None:
     removed = [force_leave(20, "c"), saw(20.1, "a", "c", "left"), prune(30, "c"), saw(30.1, "a", "c", "none")]
     run = history(failed, fault(15, 40, "partition b"), removed)
     assert symptoms(run, "left-stays-left", within=5.0) == []
-    assert symptoms(run, "zombie", within=5.0) == ["b c pruned-as-failed"]
+    assert symptoms(run, "prune-removes-dead", within=5.0) == ["b c pruned-as-failed"]
 
 
 def test_a_prune_is_judged_in_a_list_that_has_dropped_the_member_already() -> None:
     run = history(crash(5, "c"), saw(8, "a", "c", "none"), saw(8, "b", "c", "none"), prune(20, "c"))
-    assert outcome(covered(run, replace(POLLED, has_left=False)), "zombie") == "holds"
+    assert outcome(covered(run, replace(POLLED, has_left=False)), "prune-removes-dead") == "passed"
 
 
-@pytest.mark.parametrize(("healed_at", "expected"), [(30, "unknown"), (15, "violated")])
+@pytest.mark.parametrize(("healed_at", "expected"), [(30, "inconclusive"), (15, "failed")])
 def test_a_sender_that_was_cut_off_since_a_restart_prunes_an_earlier_process(healed_at: float, expected: str) -> None:
     restart = [crash(6, "c"), life(10, "c", "started"), crash(12, "c")]
     views = [saw(21, "a", "c", "none"), saw(31, "b", "c", "none"), saw(32, "a", "c", "alive")]
-    assert outcome(history(fault(5, healed_at, "partition a"), restart, prune(20, "c"), views), "zombie") == expected
+    assert (
+        outcome(history(fault(5, healed_at, "partition a"), restart, prune(20, "c"), views), "prune-removes-dead")
+        == expected
+    )
 
 
 def test_a_sender_hears_of_a_restart_only_when_it_has_found_the_others_again() -> None:
@@ -147,7 +150,7 @@ def test_a_sender_hears_of_a_restart_only_when_it_has_found_the_others_again() -
     missed = history(
         fault(5, 15, "partition a"), restart, prune(20, "c"), saw(21, "a", "c", "none"), saw(30, "a", "b", "alive")
     )
-    assert outcome(missed, "zombie", within=10.0) == "unknown"
+    assert outcome(missed, "prune-removes-dead", within=10.0) == "inconclusive"
 
 
 def leave_seen_as_failure(observers: str) -> list[Record]:

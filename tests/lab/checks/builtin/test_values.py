@@ -57,17 +57,17 @@ def lasting(operation: str) -> Record:
 def test_a_connected_majority_must_name_one_running_member(records: list[Record], expected: list[str]) -> None:
     run = led_by_c(*records)
     assert symptoms(run, "same-value", within=5.0) == expected
-    assert outcome(run, "same-value", within=5.0) == ("violated" if expected else "holds")
+    assert outcome(run, "same-value", within=5.0) == ("failed" if expected else "passed")
 
 
 @pytest.mark.parametrize(
     ("records", "expected"),
     [
-        ([crash(98, "c"), *leader(99, "a", "a")], "unknown"),
-        ([crash(10, "b"), crash(10, "c"), *leader(12, "", "a")], "unknown"),  # there is no majority
-        ([lasting("delay 1ms"), *leader(50, None, "a"), *leader(52, "c", "a")], "holds"),
-        ([lasting("delay 1ms"), *leader(50, None, "a"), *leader(60, "c", "a")], "unknown"),
-        ([crash(10, "c"), *leader(12, None, "ab")], "unknown"),
+        ([crash(98, "c"), *leader(99, "a", "a")], "inconclusive"),
+        ([crash(10, "b"), crash(10, "c"), *leader(12, "", "a")], "inconclusive"),  # there is no majority
+        ([lasting("delay 1ms"), *leader(50, None, "a"), *leader(52, "c", "a")], "passed"),
+        ([lasting("delay 1ms"), *leader(50, None, "a"), *leader(60, "c", "a")], "inconclusive"),
+        ([crash(10, "c"), *leader(12, None, "ab")], "inconclusive"),
     ],
 )
 def test_a_gap_or_a_lost_majority_is_no_violation(records: list[Record], expected: str) -> None:
@@ -95,7 +95,7 @@ def test_a_member_stops_counting_if_it_was_removed_while_a_majority_ran() -> Non
     assert symptoms(covered(run, POLLED, "abcdef"), "same-value", within=5.0) == expected
 
 
-@pytest.mark.parametrize(("stopped_after", "expected"), [(1, "violated"), (40, "unknown")])
+@pytest.mark.parametrize(("stopped_after", "expected"), [(1, "failed"), (40, "inconclusive")])
 def test_a_server_that_is_removed_and_then_stopped_no_longer_counts(stopped_after: float, expected: str) -> None:
     removed = [prune(5, "e"), crash(5 + stopped_after, "e"), prune(10, "d"), crash(10 + stopped_after, "d")]
     run = history(leader(1, "c", "abcde"), removed, crash(60, "c"), names="abcde")
@@ -106,10 +106,10 @@ def test_a_server_that_is_removed_and_then_stopped_no_longer_counts(stopped_afte
 def test_a_run_that_ends_without_a_majority_is_not_judged(removals: list[Record]) -> None:
     run = led_by_c(crash(10, "c"), *leader(12, "a", "ab"), crash(50, "b"), *leader(52, "", "a"), *removals)
     found = verdict(run, "same-value", within=5.0)
-    assert (found.outcome, "a missing majority" in found.in_full) == ("unknown", True)
+    assert (found.outcome, "a missing majority" in found.in_full) == ("inconclusive", True)
 
 
-@pytest.mark.parametrize(("disturbing", "expected"), [(("failover",), "holds"), ((), "violated")])
+@pytest.mark.parametrize(("disturbing", "expected"), [(("failover",), "passed"), ((), "failed")])
 def test_a_call_starts_the_time_again_if_the_recipe_says_so(disturbing: tuple[str, ...], expected: str) -> None:
     call = Command(51, Custom("failover", by=("c",)), seconds=1.0)
     run = history(leader(1, "c"), call, leader(50.5, ""), leader(53, "a"))
@@ -125,15 +125,15 @@ def test_a_value_must_not_be_an_address_that_the_member_has_left() -> None:
 
 def test_only_members_of_one_program_and_location_are_compared() -> None:
     run = led_by_c(lasting("delay 1ms"), *leader(2, "a", "ab"))
-    assert outcome(run, "same-value") == "violated"
-    assert outcome(covered(run, replace(POLLED, program="other"), ["c"]), "same-value") == "holds"
+    assert outcome(run, "same-value") == "failed"
+    assert outcome(covered(run, replace(POLLED, program="other"), ["c"]), "same-value") == "passed"
     records = [
         replace(each, location="west") if isinstance(each, Life) and each.agent == "c" else each
         for each in run.records
     ]
-    assert outcome(replace(run, records=records), "same-value") == "holds"
+    assert outcome(replace(run, records=records), "same-value") == "passed"
     without = covered(history(leader(1, "a", "ab"), lasting("delay 1ms")), POLLED)
-    assert outcome(covered(without, replace(POLLED, program="other"), ["c"]), "same-value") == "holds"
+    assert outcome(covered(without, replace(POLLED, program="other"), ["c"]), "same-value") == "passed"
 
 
 def test_the_verdict_shows_the_value_and_can_require_one() -> None:
@@ -159,51 +159,51 @@ SECOND = role(20, "b", "leader")
 @pytest.mark.parametrize(
     ("records", "expected"),
     [
-        ([], "holds"),
-        ([SECOND], "violated"),
-        ([SECOND, lasting("partition a")], "violated"),
-        ([SECOND, role(21, "a", "follower")], "holds"),
-        ([SECOND, role(22.3, "a", "follower")], "unknown"),  # within one poll
-        ([SECOND, role(21.5, "a", None), role(22, "a", "leader"), role(23.5, "a", "follower")], "violated"),
-        ([SECOND, role(20.2, "a", None), role(23, "a", "follower")], "unknown"),
-        ([SECOND, crash(19, "a")], "holds"),
-        ([SECOND, life(19, "a", "paused")], "holds"),
-        ([SECOND, life(19, "a", "paused"), life(30, "a", "resumed")], "violated"),
-        ([SECOND, role(19, "a", None)], "unknown"),
-        ([SECOND, Overload(29, 8, "machine"), role(30, "a", "follower")], "unknown"),
-        ([role(99, "b", "leader")], "unknown"),
+        ([], "passed"),
+        ([SECOND], "failed"),
+        ([SECOND, lasting("partition a")], "failed"),
+        ([SECOND, role(21, "a", "follower")], "passed"),
+        ([SECOND, role(22.3, "a", "follower")], "inconclusive"),  # within one poll
+        ([SECOND, role(21.5, "a", None), role(22, "a", "leader"), role(23.5, "a", "follower")], "failed"),
+        ([SECOND, role(20.2, "a", None), role(23, "a", "follower")], "inconclusive"),
+        ([SECOND, crash(19, "a")], "passed"),
+        ([SECOND, life(19, "a", "paused")], "passed"),
+        ([SECOND, life(19, "a", "paused"), life(30, "a", "resumed")], "failed"),
+        ([SECOND, role(19, "a", None)], "inconclusive"),
+        ([SECOND, Overload(29, 8, "machine"), role(30, "a", "follower")], "inconclusive"),
+        ([role(99, "b", "leader")], "inconclusive"),
     ],
 )
 def test_at_most_one_member_leads(records: list[Record], expected: str) -> None:
     run = covered(history(ONE_LEADER, records), POLLED)
     assert outcome(run, "at-most", grace=2.0) == expected
-    if expected == "violated":
+    if expected == "failed":
         assert symptoms(run, "at-most", grace=2.0) == ["b role running-as-repeated"]
-        assert outcome(run, "at-most", grace=2.0, most=2) == "holds"
+        assert outcome(run, "at-most", grace=2.0, max_members=2) == "passed"
 
 
 def test_elections_are_not_judged_while_a_member_has_a_clone() -> None:
     clone = [started(10, "a~2", member="a", address="clone:1"), role(11, "a~2", "leader"), crash(90, "a~2")]
     leaders = [*leader(1, "a"), *leader(11, "", "bc"), Value(11, "a~2", "leader", "a"), *leader(92, "a")]
     run = covered(history(ONE_LEADER, clone, leaders), POLLED, ["a", "b", "c", "a~2"])
-    assert outcome(run, "at-most") == outcome(run, "same-value") == "holds"
+    assert outcome(run, "at-most") == outcome(run, "same-value") == "passed"
     lasting_split = history(ONE_LEADER, clone[:2], crash(20, "a~2"), role(15, "b", "leader"))
-    assert outcome(covered(lasting_split, POLLED, ["a", "b", "c", "a~2"]), "at-most") == "violated"
+    assert outcome(covered(lasting_split, POLLED, ["a", "b", "c", "a~2"]), "at-most") == "failed"
 
 
-@pytest.mark.parametrize(("speed", "expected"), [(1, "unknown"), (10, "holds")])
+@pytest.mark.parametrize(("speed", "expected"), [(1, "inconclusive"), (10, "passed")])
 def test_a_start_may_take_longer_on_a_faster_clock(speed: float, expected: str) -> None:
     run = covered(history(ONE_LEADER, crash(10, "b"), started(11, "b"), role(60, "b", "follower")), POLLED)
     assert outcome(replace(run, speed=speed), "at-most") == expected
 
 
 def test_a_value_that_no_member_ever_had_proves_nothing() -> None:
-    assert outcome(covered(history(ONE_LEADER), POLLED), "at-most", equals="master") == "unknown"
+    assert outcome(covered(history(ONE_LEADER), POLLED), "at-most", equals="master") == "inconclusive"
 
 
 def test_with_calm_only_the_leader_is_judged_once_all_servers_are_back() -> None:
     lost = [crash(10, "c"), *leader(12, "", "ab"), started(90, "c")]
     recovered = led_by_c(*lost, *leader(92, "a"))
-    assert outcome(recovered, "same-value", within=5.0) == "violated"
-    assert outcome(recovered, "same-value", within=5.0, calm_only=True) == "holds"
-    assert outcome(led_by_c(*lost, *leader(92, "")), "same-value", within=5.0, calm_only=True) == "violated"
+    assert outcome(recovered, "same-value", within=5.0) == "failed"
+    assert outcome(recovered, "same-value", within=5.0, calm_only=True) == "passed"
+    assert outcome(led_by_c(*lost, *leader(92, "")), "same-value", within=5.0, calm_only=True) == "failed"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab import Outcome, Run, State, Verdict, checker, holds
+from moot.lab import Outcome, Run, State, Verdict, checker, passed
 from moot.lab.history.history import History, decode_record, encode_record
 from moot.lab.history.records import Value
 from moot.lab.history.values import Json
@@ -31,16 +31,18 @@ def two_leaders(seconds: float, end: float = 100.0) -> History:
     return covered(history([role for role in roles if role.at < end], saw(11, "a", "b", "failed"), end=end), POLLED)
 
 
-@pytest.mark.parametrize(("seconds", "expected"), [(1, "holds"), (1.8, "unknown"), (2.2, "unknown"), (3, "violated")])
+@pytest.mark.parametrize(
+    ("seconds", "expected"), [(1, "passed"), (1.8, "inconclusive"), (2.2, "inconclusive"), (3, "failed")]
+)
 def test_a_problem_is_measured_across_states_and_to_within_the_polling_interval(
     seconds: float, expected: str
 ) -> None:
     verdict = one_leader(two_leaders(seconds), overlap=2)
     assert verdict.outcome == expected
-    assert bool(verdict) == (expected == "holds")
+    assert bool(verdict) == (expected == "passed")
 
 
-@pytest.mark.parametrize(("allowed", "expected"), [("5s", "holds"), ("500ms", "violated")])
+@pytest.mark.parametrize(("allowed", "expected"), [("5s", "passed"), ("500ms", "failed")])
 def test_the_time_that_a_problem_may_last_can_be_text(allowed: str, expected: str) -> None:
     run = Run(history(fault(10, 13, "cut c")))
     assert run.never(lambda state: "a fault" if state.faults else None, longer_than=allowed).outcome == expected
@@ -54,10 +56,10 @@ def test_a_problem_at_the_end_asks_for_more_time() -> None:
 def test_a_checker_is_not_applicable_without_what_it_needs() -> None:
     @checker(needs=["keys"])
     def has_keys(_run: Run) -> Verdict:
-        return holds("always")
+        return passed("always")
 
-    assert one_leader(history()).outcome is Outcome.NOT_APPLICABLE
-    assert has_keys(two_leaders(1)).outcome is Outcome.NOT_APPLICABLE
+    assert one_leader(history()).outcome is Outcome.SKIPPED
+    assert has_keys(two_leaders(1)).outcome is Outcome.SKIPPED
     assert has_keys(history())
 
 
@@ -80,7 +82,7 @@ def test_a_value_reaches_a_checker_unchanged_through_the_history_file(value: Jso
 
 CHECKS = """\
 from pathlib import Path
-from moot.lab import checker, holds, violated
+from moot.lab import checker, passed, failed
 
 Path(__file__).with_name("imported").touch()
 
@@ -90,7 +92,7 @@ def all_run(run, *, at_least: int, down_for: float = 0.0):
 
 @checker
 def broken(run):
-    return holds(str(1 / 0))
+    return passed(str(1 / 0))
 
 @checker
 def silent(run):
@@ -115,16 +117,16 @@ def write_scenario(folder: Path, *expects: str) -> str:
 
 
 def test_an_exception_is_that_checkers_error(tmp_path: Path) -> None:
-    all_run = 'check = "checks.py:all_run"\nat-least = 3\ndown_for = "1m"\nverdict = "violated"'
-    expects = ['check = "checks.py:broken"', 'check = "checks.py:silent"', 'check = "commands"']
+    all_run = 'check = "checks.py:all_run"\nat_least = 3\ndown_for = "1m"\nmust_fail = true'
+    expects = ['check = "checks.py:broken"', 'check = "checks.py:silent"', 'check = "operations-succeed"']
     done = moot("lab", "run", "--sim", "--json", write_scenario(tmp_path, *expects, all_run))
-    broken, silent, *others = json.loads(done.stdout)["runs"][0]["properties"]
+    broken, silent, *others = json.loads(done.stdout)["runs"][0]["checks"]
     assert done.returncode == 2
     assert broken["summary"] == f"{tmp_path}/checks.py:12: ZeroDivisionError: division by zero"
     assert "checks.py:14: TypeError: a checker must return" in silent["summary"]
     assert [(each["check"], each["outcome"]) for each in others[:2]] == [
-        ("commands", "holds"),
-        ("all_run", "violated"),
+        ("operations-succeed", "passed"),
+        ("all_run", "failed"),
     ]
 
 
@@ -135,9 +137,9 @@ def test_an_exception_is_that_checkers_error(tmp_path: Path) -> None:
         ('check = "none.py:all_run"', "none.py: No such file"),
         ('check = "checks.py:al_run"', "its checkers are: all_run, broken, silent"),
         ('check = "checks.py:plain"', "put @checker above `plain`"),
-        ('check = "checks.py:all_run"', "needs the key `at-least`"),
-        ('check = "checks.py:all_run"\nat-least = "many"', "12: expect.1.at-least: Expected `int`"),
-        ('check = "checks.py:all_run"\nmost = 1', "parameters are: at-least, down-for"),
+        ('check = "checks.py:all_run"', "needs the key `at_least`"),
+        ('check = "checks.py:all_run"\nat_least = "many"', "12: expect.1.at_least: Expected `int`"),
+        ('check = "checks.py:all_run"\nmost = 1', "parameters are: at_least, down_for"),
     ],
 )
 def test_mistakes_are_found_before_the_run(tmp_path: Path, expect: str, message: str) -> None:
@@ -147,7 +149,7 @@ def test_mistakes_are_found_before_the_run(tmp_path: Path, expect: str, message:
 
 
 def test_only_a_scenario_that_is_named_explicitly_runs_code(tmp_path: Path) -> None:
-    scenario = write_scenario(tmp_path, 'check = "checks.py:all_run"\nat-least = 3')
+    scenario = write_scenario(tmp_path, 'check = "checks.py:all_run"\nat_least = 3')
     assert moot("lab", "run", "--sim", scenario, "--report", str(tmp_path / "report")).returncode == 1
     saved = tmp_path / "report" / "own-simulator-1.jsonl"
     (tmp_path / "imported").unlink()
@@ -168,7 +170,7 @@ def test_only_a_scenario_that_is_named_explicitly_runs_code(tmp_path: Path) -> N
 
 @pytest.mark.slow
 def test_workers_import_checkers(tmp_path: Path) -> None:
-    scenario = write_scenario(tmp_path, 'check = "checks.py:all_run"\nat-least = 3')
+    scenario = write_scenario(tmp_path, 'check = "checks.py:all_run"\nat_least = 3')
     out = tmp_path / "out"
     assert "too few" in moot("lab", "explore", scenario, "--seeds=2", "--jobs=2", f"--out={out}").stdout
     assert "size = 1\n" in (out / "all_run.toml").read_text()

@@ -53,7 +53,7 @@ touch /run/postgresql/lock && echo "${DOCKER_HOST-unset} $SSH_AUTH_SOCK"
 """
 DAEMONS_RECIPE = """
 command = "sh $here/look member"
-shares = ["/run/linked.sock", "/run/open"]
+machine_paths = ["/run/linked.sock", "/run/open"]
 environment = { SSH_AUTH_SOCK = "/run/open/ssh.sock" }
 ready = { run = "grep -q ssh.sock$$ $here/member" }
 serving = { run = "sh $here/look command" }

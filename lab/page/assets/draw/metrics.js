@@ -5,7 +5,7 @@ import { duration } from "moot/format.js";
 const ROW = 30; // pixels
 const amount = (value) => (value < 1000 ? `${Math.round(value)}` : `${(value / 1000).toFixed(1)} k`);
 
-const FIGURES = [
+const METRICS = [
   { label: "Bytes/s", key: "bytes", isRate: true, text: amount },
   { label: "Packets/s", key: "messages", isRate: true, text: amount },
   { label: "Health score", key: "health", text: amount },
@@ -13,14 +13,14 @@ const FIGURES = [
 ];
 
 // Draw the rows below `top`, and return their bottom edge.
-export function drawFigures(c, timeline, model, top) {
+export function drawMetrics(c, timeline, model, top) {
   const { accent, faint, font } = colours();
-  for (const { label, key, isRate, text } of FIGURES) {
+  for (const { label, key, isRate, text } of METRICS) {
     const seconds = bySecond(model.samples, key, isRate, timeline);
     if (!seconds.length) continue;
     const most = Math.max(...seconds.map(({ values }) => values.at(-1))) || 1;
     const bottom = top + ROW - 4;
-    const y = (figure) => bottom - (figure / most) * (ROW - 10);
+    const y = (metric) => bottom - (metric / most) * (ROW - 10);
     timeline.drawLabel(c, label, top + ROW / 2);
     drawLine(c, timeline, seconds, ({ values }) => y(values.at(-1)), faint);
     drawLine(c, timeline, seconds, ({ values }) => y(values[values.length >> 1]), accent);

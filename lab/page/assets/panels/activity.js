@@ -17,7 +17,7 @@ const CHANGES = {
   leaving: "is leaving",
 };
 
-export function story(page) {
+export function activity(page) {
   const { model } = page;
   const sections = currentSections(model).slice(-SECTIONS_MAX).reverse();
   const save = html`<button class="link" title="Download a file for moot lab run" @click=${() => page.saveScenario()}>
