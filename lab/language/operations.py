@@ -308,7 +308,9 @@ class Custom(PoolRequest, frozen=True, tag="call"):
 
 
 MemberFault: TypeAlias = Slow | SetClock | Flood
-Fault: TypeAlias = Loss | Delay | Duplicate | Reorder | Cut | Reject | Mtu | Drop | Partition | MemberFault
+AnyLinkOperation: TypeAlias = Loss | Delay | Duplicate | Reorder | Cut | Reject | Mtu | Drop
+"""The subclasses of `LinkOperation`. With this list, mypy reports each `match` that lacks one of them."""
+Fault: TypeAlias = AnyLinkOperation | Partition | MemberFault
 """The operations whose effect lasts until it is repaired."""
 ProcessOperation: TypeAlias = Kill | Pause | Resume | Start | Restart | Move | Clone
 Request: TypeAlias = Leave | Join | ForceLeave | Prune | SendEvent | SendQuery | KeyRequest | Custom

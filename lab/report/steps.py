@@ -34,7 +34,7 @@ def instruction(operation: op.Operation, world: World, groups: Mapping[str, Grou
             return (
                 f"Split the network: drop all packets between {listed([*named, 'the others'] if has_rest else named)}"
             )
-        case op.Loss() | op.Delay() | op.Duplicate() | op.Reorder() | op.Cut() | op.Reject() | op.Mtu() | op.Drop():
+        case op.LinkOperation():
             return _link_fault(operation)
         case op.Heal():
             return _repair(operation)
@@ -75,7 +75,7 @@ def _add(add: op.Add) -> str:
     return ", ".join(parts)
 
 
-def _link_fault(fault: op.Loss | op.Delay | op.Duplicate | op.Reorder | op.Cut | op.Reject | op.Mtu | op.Drop) -> str:
+def _link_fault(fault: op.AnyLinkOperation) -> str:
     packets = _packets(fault.links)
     match fault:
         case op.Loss(share):
