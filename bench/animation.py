@@ -35,7 +35,7 @@ FRAME_DELAY = 35
 
 
 def play(cluster: Cluster) -> list[float]:
-    """Run the story, and return the times in the cluster's history at which to take the frames."""
+    """Run the steps, and return the times in the cluster's history at which to take the frames."""
     cluster.start_agents()
     time.sleep(PAUSE)
     times = []

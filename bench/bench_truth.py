@@ -75,7 +75,7 @@ def rejoined(member: str) -> Callable[[Views], bool]:
 
 
 def is_split(views: Views) -> bool:
-    """Whether the pool has split into two groups."""
+    """Whether the pool has split in two."""
     pools = groups(views)
     return len(pools) == 2 and all(see_each_other({name: views[name] for name in pool}) for pool in pools)
 

@@ -19,8 +19,8 @@ moot has seen these problems in unchanged programs. Each comes with its smallest
 it once the program is installed. Add `--report report` for a page that replays the run. Other versions may behave
 differently, and a published issue with a similar symptom need not have the same cause."""
 RESULTS: Final = """\
-A run fails if the program misses a bound that the scenario sets, which need not be a promise of its authors.
-`moot lab show NAME` prints a scenario's steps and bounds. It is skipped if the recipe lacks one of its operations."""
+A run fails if the program exceeds a limit that the scenario sets. Its authors may never have guaranteed that limit.
+`moot lab show NAME` prints a scenario's steps and checks. It is skipped if the recipe lacks one of its operations."""
 METHOD: Final = """\
 ## How the runs were made
 
@@ -29,7 +29,7 @@ METHOD: Final = """\
   not a ranking.
 - moot and Serf use the scenario's timing profile, which is `local` by default. That profile repeats gossip less often
   than `lan`, so members miss more of it. The other programs use their own timing and the settings of their
-  [recipes](../reference/recipes.md). A recipe's `time_factor` stretches all steps and bounds; Nomad's timing is that
+  [recipes](../reference/recipes.md). A recipe's `time_factor` stretches all steps and limits; Nomad's timing is that
   of a WAN.
 - The recipes give a restarted member addresses to join. In `snapshot-in-outage`, only moot and Serf depend on their
   snapshots.
@@ -145,7 +145,7 @@ def _issue_link(url: str) -> str:
 
 
 def _violations(cell: Cell) -> list[str]:
-    """A line for each checker that was violated."""
+    """A line for each check that failed."""
     summaries = {
         expect.name: verdict.summary
         for result in cell.results

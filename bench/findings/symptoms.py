@@ -18,7 +18,7 @@ PRUNED: Final = "moot-8"
 
 
 class Symptom(NamedTuple):
-    """A way in which a scenario violates a checker. `matches` tells it from other violations of that checker."""
+    """A way in which a scenario fails a check. `matches` tells it from other failures of that check."""
 
     scenario: str
     check: str
@@ -26,8 +26,12 @@ class Symptom(NamedTuple):
     matches: Callable[[Run], bool]
 
     def is_shown_by(self, result: Result) -> bool:
-        violated = {expect.name for expect, verdict in result.verdicts if verdict.outcome is Outcome.FAILED}
-        return result.scenario.name == self.scenario and self.check in violated and self.matches(Run(result.history))
+        failed_checks = {expect.name for expect, verdict in result.verdicts if verdict.outcome is Outcome.FAILED}
+        return (
+            result.scenario.name == self.scenario
+            and self.check in failed_checks
+            and self.matches(Run(result.history))
+        )
 
 
 class Finding(NamedTuple):

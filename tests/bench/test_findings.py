@@ -64,11 +64,11 @@ def test_the_time_limit_aborts_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     assert (lines[-1], runner.summary_of(job)) == ("the time limit has passed", None)
 
 
-def test_a_new_version_or_changed_steps_need_new_runs_but_a_new_story_does_not(tmp_path: Path) -> None:
+def test_a_new_version_or_changed_steps_need_new_runs_but_a_new_description_does_not(tmp_path: Path) -> None:
     def folder(version: str = "1", **changes: object) -> Path:
         return plan(msgspec.structs.replace(SCENARIO, **changes), PROGRAM["consul"], version, 1, tmp_path)[0].folder
 
-    assert folder(description="Another story.") == folder()
+    assert folder(description="Another description.") == folder()
     assert len({folder(), folder("2"), folder(steps=SCENARIO.steps[1:])}) == 3
 
 
