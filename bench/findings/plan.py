@@ -78,7 +78,7 @@ EXAMPLES: Final = {
 
 @dataclass(frozen=True)
 class Job:
-    """One run of a scenario on a program. `scenario` is stretched by the program's `time_factor`, and `number` counts from 1."""
+    """One run of a scenario, whose times have been stretched for its program. `number` counts from 1."""
 
     scenario: Scenario
     program: Program
