@@ -1,4 +1,4 @@
-"""Everything that runs experiments: local clusters, faults, scenarios, checkers and the live page.
+"""Everything that runs experiments: local clusters, faults, scenarios, checks and the live page.
 
 A run is described (`language`), carried out (`interpreter`), recorded (`history`), understood (`world`), judged
 (`checks`) and shown (`page`, `report`). Start with `runs.play`, which takes a scenario through these stages.

@@ -55,7 +55,7 @@ from moot.lab.runs.dask import run_on_workers
 from moot.lab.runs.headlines import format_tally, headline_of, tally
 from moot.lab.runs.real import RunOptions, check_on_agents, check_speed, executables_of, run_on_agents
 from moot.lab.runs.recipes import recipes_of
-from moot.lab.runs.requests import never_succeeded, sent_requests, unproven_passes, with_doubts
+from moot.lab.runs.requests import inconclusive_if_unproven, never_succeeded, sent_requests, unproven_passes
 from moot.lab.runs.resize import resized
 from moot.lab.runs.simulated import check_in_simulator, run_trial
 from moot.lab.runs.workers import workers
@@ -322,7 +322,7 @@ def _print_line(label: str, colour: str | None, detail: str) -> None:
 def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool) -> int:
     """Print the summary, write a report if a folder is given, and return the exit code."""
     unproven = unproven_passes(finished)
-    finished = [with_doubts(result, unproven) for result in finished]
+    finished = [inconclusive_if_unproven(result, unproven) for result in finished]
     for reason in unproven.values():
         echo(f"inconclusive: {reason}", err=as_json)
     code = exit_code(finished)

@@ -170,7 +170,7 @@ class Cluster:
         return self._ask(control.GetObstacles(goal), list[Obstacle])
 
     def faults_against(self, members: Sequence[str], observer: str) -> list[Fault]:
-        """The active faults that give an observer a reason to doubt any of these members, oldest first."""
+        """The active faults that can make an observer suspect any of these members, oldest first."""
         return self._ask(control.GetFaultsAgainst(list(members), observer), list[Fault])
 
     def last_fault_against(self, members: Sequence[str], observer: str) -> EndedFault | None:

@@ -41,7 +41,7 @@ class Capabilities(Struct, frozen=True, forbid_unknown_fields=True):
     time_factor: Annotated[float, Meta(gt=0.0, le=1e6)] = 1.0
     """How many times longer than moot the program takes to notice things."""
     is_exact: bool = True
-    """Whether its list keeps the members that are gone, and tells `failed` from `left`, as Serf's does."""
+    """Whether it keeps listing members that have failed or left, and tells the two apart, as Serf does."""
     has_left: bool = True
     """Whether its list is known to have the status `left`."""
     missing: Status = Status.NONE
@@ -78,7 +78,8 @@ class Capabilities(Struct, frozen=True, forbid_unknown_fields=True):
     def equivalents(self, status: Status) -> frozenset[Status]:
         """The statuses that count as this one.
 
-        A program may forget a member that is gone at any time, and may force a failed member to leave.
+        Unless it `is_exact`, a program may forget a failed or left member at any time, and may force a failed member
+        to leave. So `left` and unlisted both count as `failed`.
         """
         if self.is_exact or status not in GONE:
             return frozenset({status})

@@ -176,8 +176,8 @@ class FaultEnded(_Record, frozen=True, tag="fault-ended"):
 class Command(_Record, frozen=True, tag="command"):
     """An operation finished after `seconds`. `error` is empty if it succeeded.
 
-    `is_excused` marks a failure of a lenient step, or of a request whose agent exited meanwhile. `is_direct`
-    marks a request that another program, such as curl, sent straight to an agent; its failure is always excused.
+    `is_excused` marks a failure in a step with `allow_failure`, or of a request whose agent exited meanwhile.
+    `is_direct` marks a request that another program, such as curl, sent straight to an agent, which may always fail.
     `is_unready` marks a start that has failed because a new process did not become ready in time.
     """
 
@@ -277,7 +277,7 @@ class Value(_Record, frozen=True, dict=True, tag="value"):
 
     @cached_property
     def text(self) -> str | None:
-        """The whole value as text, which selectors, goals and built-in checkers compare. None if it is unreadable."""
+        """The whole value as text, which selectors, goals and built-in checks compare. None if it is unreadable."""
         return None if self.value is UNSET else text_of(self.value)
 
 
@@ -369,7 +369,7 @@ class Ended(_Record, frozen=True, tag="ended"):
     """The run ended. `abort_reason` is set if that happened early, such as after Ctrl-C or a timeout.
 
     `unobservable` are the members that ended it early, because their output no longer fitted the recipe.
-    `is_cut_short` means that all steps were done, but that a checker needed more time than the timeout had left.
+    `is_cut_short` means that all steps were done, but that a check needed more time than the timeout had left.
     """
 
     abort_reason: str = ""

@@ -156,7 +156,7 @@ def supported(operation: Operation, check: Callable[[Operation], None]) -> Opera
 def check_operations(
     scenario: Scenario, check: Callable[[Operation, Roster], None], member_name: MemberName = None
 ) -> None:
-    """Raises Unsupported if an operation of a scenario cannot take effect, unless its step is optional.
+    """Raises Unsupported if an operation cannot take effect, unless its step has `skip_if_unsupported`.
 
     `check` is like `Backend.check`, and also gets the agents that exist by then.
     """

@@ -61,7 +61,7 @@ class RemovalWatch:
 
     @property
     def summary(self) -> str:
-        before, now = ("gone" if status is Status.NONE else status for status in self.statuses)
+        before, now = ("unlisted" if status is Status.NONE else status for status in self.statuses)
         return f"{self._subject}: {before} -> {now}, as {self.sender} sees it"
 
     @property

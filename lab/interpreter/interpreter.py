@@ -69,7 +69,7 @@ class _Job:
     operation: Operation
     """Like `given`, but resolved."""
     claims: set[str]
-    is_lenient: bool
+    allow_failure: bool
     is_background: bool
     agents: tuple[str, ...] = ()
     replies: list[Reply] = field(default_factory=list)
@@ -401,7 +401,7 @@ class Interpreter:
             await self._scheduler.until(lambda: not job.calls_left)
         now = self._scheduler.now
         error_text = "" if job.error is None else str(job.error)
-        is_excused = job.error is not None and (job.is_lenient or job.is_interrupted)
+        is_excused = job.error is not None and (job.allow_failure or job.is_interrupted)
         reply = op.combine_replies(job.replies)
         operation = without_key(job.operation)
         self._record(Command(now, operation, now - began, error_text, reply, is_excused, is_unready=job.is_unready))

@@ -75,8 +75,8 @@ def effects(active: Iterable[Fault]) -> Faults:
                     transport=_TRANSPORTS[links.protocol],
                     port=links.port,
                 )
-            case op.Partition(groups):
-                faults.partition(*groups)
+            case op.Partition(sides):
+                faults.partition(*sides)
             case op.Slow(members, delay):
                 faults.slow |= dict.fromkeys(members, delay)
             case op.SetClock(members, clock):

@@ -19,11 +19,11 @@ class _Goal(Struct, frozen=True, tag_field="kind", forbid_unknown_fields=True): 
 
 
 class Agreed(_Goal, frozen=True, tag="agreed"):
-    """Every running agent sees all running agents, and no other agents, as alive.
+    """Every running agent lists all running agents, and no other agents, as alive.
 
-    A member without a process must be gone, so not even `leaving`. The agents also agree on which external members
-    are alive. Those are members that the cluster did not start. An entry does not count as alive if it has a wrong
-    address, or has been under suspicion for `SUSPICION_MAX`.
+    A member that has exited must be listed as failed or left, or be unlisted; `leaving` is not enough. The agents
+    must also agree on which external members are alive, meaning those that the cluster did not start. An entry does
+    not count as alive if it has a wrong address, or has been under suspicion for `SUSPICION_MAX`.
 
     In all goals, a client that sends heartbeats counts only in the views of a connected majority of the servers.
     """
@@ -36,9 +36,10 @@ class PoolCount(_Goal, frozen=True, tag="pools"):
 
 
 class HasStatus(_Goal, frozen=True, tag="status"):
-    """Every running agent sees these members with this status. In text, `Status.NONE` is written as `unlisted`.
+    """Every running agent lists these members with this status. In text, `Status.NONE` is written as `unlisted`.
 
-    The kinds of "gone" that a program has can stand in for each other; see `Capabilities.equivalents`.
+    If a program does not tell failed, left and unlisted apart, one can count as another; see
+    `Capabilities.equivalents`.
     """
 
     members: Selector
@@ -56,7 +57,7 @@ class HasValue(_Goal, frozen=True, tag="value"):
 class HasLeader(_Goal, frozen=True, tag="leader"):
     """A connected majority of the servers reports the same running member as its `leader`, and can reach it.
 
-    Majorities are those of the checker `same-value`: servers that are down count too, and each pool needs its own.
+    Majorities are those of the check `same-value`: servers that are down count too, and each pool needs its own.
     """
 
 

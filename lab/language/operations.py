@@ -74,7 +74,7 @@ class Delay(LinkOperation, frozen=True, tag="delay"):
 
     def __post_init__(self) -> None:
         if self.jitter > self.delay:
-            raise ConfigError("the variation is larger than the delay, so the delay could be negative")
+            raise ConfigError("the jitter is larger than the delay, so the delay could be negative")
 
     @property
     def effect(self) -> LinkFault:
@@ -145,7 +145,7 @@ class Drop(LinkOperation, frozen=True, tag="drop"):
 
 
 class Partition(_Operation, frozen=True, tag="partition"):
-    """Block all messages between groups. The remaining members form one more group."""
+    """Block all messages between the sides. The remaining members form one more side."""
 
     sides: tuple[Selector, ...]
 
@@ -392,8 +392,8 @@ def map_selectors(operation: Op, convert: Callable[[Selector], Selector]) -> Op:
     match operation:
         case LinkOperation(links=links) | Heal(links=Links() as links):
             changes["links"] = replace(links, source=converted(links.source), to=converted(links.to))
-        case Partition(groups):
-            changes["sides"] = tuple(converted(group) for group in groups)
+        case Partition(sides):
+            changes["sides"] = tuple(converted(side) for side in sides)
         case StartOperation(members, via):
             changes = {"members": converted(members), "via": converted(via)}
         case Join(members, targets):

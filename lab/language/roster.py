@@ -177,8 +177,8 @@ class Roster:
                 return map_selectors(operation, self._members)
             case op.Heal():
                 return map_selectors(operation, self._members)
-            case op.Partition(groups):
-                return op.Partition(self._sides([self._members(group) for group in groups]))
+            case op.Partition(sides):
+                return op.Partition(self._sides([self._members(side) for side in sides]))
             case op.Slow() | op.SetClock() | op.Flood():
                 return replace(operation, members=self._members(operation.members))
             case op.Kill() | op.Pause() | op.Resume() | op.Leave():
@@ -209,15 +209,15 @@ class Roster:
     def _agents(self, selector: Selector) -> Selector:
         return _not_empty(selector, select(selector, self.names))
 
-    def _sides(self, groups: Sequence[Selector]) -> tuple[Selector, ...]:
-        grouped: set[str] = set()
-        for group in groups:
-            if twice := [name for name in group if name in grouped]:
-                raise ConfigError(f"{twice[0]} is in two groups of the partition")
-            grouped.update(group)
-        if len(groups) == 1 and len(grouped) == len(self.members):
-            raise Refused("this partition separates nothing, because its only group has all members; leave some out")
-        return tuple(groups)
+    def _sides(self, sides: Sequence[Selector]) -> tuple[Selector, ...]:
+        placed: set[str] = set()
+        for side in sides:
+            if twice := [name for name in side if name in placed]:
+                raise ConfigError(f"{twice[0]} is on two sides of the partition")
+            placed.update(side)
+        if len(sides) == 1 and len(placed) == len(self.members):
+            raise Refused("this partition separates nothing, because its only side has all members; leave some out")
+        return tuple(sides)
 
     def _check_links(self, links: op.Links) -> None:
         if ALL in (links.source, links.to):  # this includes members that are added later

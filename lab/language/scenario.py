@@ -1,4 +1,4 @@
-"""Scenarios: a cluster, timed steps, and expectations. The structs below mirror the file format.
+"""Scenarios: a cluster, timed steps, and checks. The structs below mirror the file format.
 
 ```toml
 name = "partition"
@@ -56,7 +56,7 @@ class _AnyStep(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     @property
     def needed_values(self) -> list[str]:
-        """The names of the values without which the step cannot run. An optional step needs none."""
+        """The names of the values without which the step cannot run. Empty with `skip_if_unsupported`."""
         return []
 
     @property
@@ -83,14 +83,14 @@ class Step(_AnyStep, frozen=True, kw_only=True, tag=True):
     do: tuple[Operation, ...]
     """An operation, or a list of operations, each of which waits for the one before it."""
     lasts: Seconds | None = field(default=None, name="for")
-    """The step takes this long, and then undoes its operations. Other faults stay, and a replaced one returns."""
+    """Undo the step's operations after this time. Other faults stay, and a fault that the step replaced returns."""
     background: bool = False
-    """If true, the next step follows at once, while the time of `for` runs."""
+    """If true, the next step follows at once, instead of waiting for the end of `for`."""
     allow_failure: bool = False
     """If true, an operation that fails or is refused, such as `kill` of a dead member, does not fail the run.
-    A fault that gets no time, or whose protocol or port is never used, does not make the run inconclusive."""
+    Nor is the run inconclusive if a fault ends too soon to matter, or targets an unused protocol or port."""
     skip_if_unsupported: bool = False
-    """If true, an operation that the program or the network lacks is omitted. Otherwise the scenario is skipped."""
+    """If true, an operation that the program or network does not support is skipped, not the whole scenario."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -113,7 +113,7 @@ class Wait(_AnyStep, frozen=True, kw_only=True, tag=True):
     until: Goal
     """The goal to wait for."""
     within: Seconds = WITHIN
-    """If the wait takes longer, the checker `goals-reached` is violated."""
+    """If the wait takes longer, the check `goals-reached` fails."""
 
     @property
     def needed_values(self) -> list[str]:
@@ -159,33 +159,34 @@ def schedule(steps: Iterable[AnyStep]) -> Iterator[tuple[float, AnyStep]]:
 
 
 class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """An `[[expect]]` table: a checker and its bounds. Once the file is read, the path in `check` is absolute."""
+    """An `[[expect]]` table: a check and its parameters. Once the file is read, the path in `check` is absolute."""
 
     check: str
-    """The name of a built-in checker, or `FILE.py:FUNCTION` for one of your own."""
+    """The name of a built-in check, or `FILE.py:FUNCTION` for one of your own."""
     parameters: Mapping[str, object] = field(default_factory=dict)
     backend: Literal["simulator", "real"] | None = None
-    """With `simulator` or `real`, the checker judges only runs of that kind."""
+    """Set this to `simulator` or `real` to apply the check only to simulated runs, or only to real ones."""
     must_fail: bool = False
     """If true, the check must fail. The run then exits with 0, and is shown as `failed as expected`."""
     off: bool = False
-    """If true, the checker does not judge the run. This switches off a standing promise."""
+    """If true, the check does not run. Use this to switch off a default check."""
     lenient: bool = False
-    """If true, it judges like a standing promise: it has the same excuses, and a recipe can switch it off."""
+    """If true, the check is as tolerant as a default check: for example, it excuses mistakes during packet loss.
+    A recipe can then switch it off."""
 
     @property
     def is_own(self) -> bool:
-        """Whether the checker is a user's function."""
+        """Whether the check is a user's function."""
         return ":" in self.check
 
     @property
     def name(self) -> str:
-        """The checker's name without its file."""
+        """The check's name without its file."""
         return self.check.rpartition(":")[2]
 
 
 EXPECT_KEYS: Final = ("check", "backend", "must_fail", "off", "lenient")
-"""The keys of an `[[expect]]` table that are not bounds."""
+"""The keys of an `[[expect]]` table that are not parameters of its check."""
 
 
 class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -194,14 +195,14 @@ class Scenario(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     name: str
     """The name in verdicts and reports."""
     description: str = ""
-    """A description in a sentence or two."""
+    """A summary of the scenario in a sentence or two."""
     references: tuple[str, ...] = ()
-    """The incidents or reports behind the scenario."""
+    """The incidents or bug reports that the scenario is based on."""
     needs: tuple[Need, ...] = ()
     """Skip the scenario unless the members listen for their peers on `udp` or `tcp`, reveal user `events`, or speak
     the protocol of `memberlist`."""
     settle: Seconds = 0.0
-    """How long the run continues after the last step and undo. It continues longer while a checker is undecided."""
+    """How long the run continues after the last step and undo. It continues longer if a check needs more time."""
     start_within: Seconds = 120.0
     """The time that the members have to start and agree."""
     timeout: Seconds = 600.0

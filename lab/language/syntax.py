@@ -71,12 +71,12 @@ class _Arguments:
         return self.word() if self.flag("port") else None
 
     @property
-    def has_way(self) -> bool:
+    def has_ends(self) -> bool:
         return bool(self.rest) and self.rest[0] not in (*PROTOCOLS, "port")
 
     def links(self) -> Links:
         """Read `[LINKS] [udp|tcp] [port NAME]`."""
-        if not self.has_way:
+        if not self.has_ends:
             return Links(protocol=self.one_of(PROTOCOLS), port=self.port())
         source, *rest = _ARROW.split(self.word(), maxsplit=1)
         arrow, to = rest or ("<>", "all")
@@ -88,7 +88,7 @@ class _Arguments:
 
 
 def _read_blocked(kind: type[op.Cut | op.Reject], args: _Arguments) -> Operation:
-    if not args.has_way:  # the shell takes an unquoted `1>2` for a redirection, which leaves no argument
+    if not args.has_ends:  # the shell takes an unquoted `1>2` for a redirection, which leaves no argument
         verb = kind().verb
         raise ConfigError(f"name the links: {verb} 3, {verb} '1>2' (in a shell, with the quotes), or {verb} all")
     return kind(links=args.links())
@@ -129,10 +129,10 @@ def _read_drop(args: _Arguments) -> op.Drop:
 
 
 def _read_partition(args: _Arguments) -> op.Partition:
-    groups = [args.members()]
+    sides = [args.members()]
     while args.rest:
-        groups.append(args.members())
-    return op.Partition(tuple(groups))
+        sides.append(args.members())
+    return op.Partition(tuple(sides))
 
 
 def _read_slow(args: _Arguments) -> op.Slow:
@@ -165,7 +165,7 @@ def _read_heal(args: _Arguments) -> op.Heal:
     if kind is None:
         raise _WrongForm
     dropped = args.one_of(MESSAGE_KINDS) if kind == "drop" else None
-    if args.has_way:
+    if args.has_ends:
         return op.Heal(kind, args.links(), dropped=dropped)
     return op.Heal(kind, protocol=args.one_of(PROTOCOLS), port=args.port(), dropped=dropped)
 
@@ -274,7 +274,7 @@ VERBS: Final[dict[str, Verb]] = {
     "leave": Verb("MEMBERS", "Make members leave the pool and exit.", lambda args: op.Leave(args.members())),
     "partition": Verb(
         "SIDES",
-        "Split the pool into groups, such as `1,2 3-5`. Any remaining members form another group.",
+        "Split the network into sides, such as `1,2 3-5`. Any remaining members form another side.",
         _read_partition,
     ),
     "cut": Verb(
@@ -320,7 +320,7 @@ VERBS: Final[dict[str, Verb]] = {
     ),
     "clock": Verb(
         "MEMBERS [OFFSET] [drift PERCENT]|reset",
-        "Make clocks jump (`+5s`) or run at the wrong speed (`drift 1%`); `reset` resets them.",
+        "Make clocks jump (`+5s`) or run at the wrong speed (`drift 1%`); `reset` undoes both.",
         _read_clock,
     ),
     "flood": Verb(
@@ -405,13 +405,13 @@ def _arguments_of(operation: Operation) -> list[str]:
         case op.Reorder(share, delay):
             return [format_share(share), format_duration(delay), *_links(operation.links)]
         case op.Cut() | op.Reject():
-            return [_way(operation.links), operation.links.protocol or "", _port(operation.links.port)]
+            return [_ends(operation.links), operation.links.protocol or "", _port(operation.links.port)]
         case op.Mtu(size):
             return [str(size), *_links(operation.links)]
         case op.Drop(message_kind):
             return [message_kind.value, *_links(operation.links)]
-        case op.Partition(groups):
-            return [format_selector(group) for group in groups]
+        case op.Partition(sides):
+            return [format_selector(side) for side in sides]
         case op.Slow(members, delay):
             return [format_selector(members), format_duration(delay) if delay else "off"]
         case op.SetClock(members, clock):
@@ -421,7 +421,7 @@ def _arguments_of(operation: Operation) -> list[str]:
         case op.Heal(kind, links, protocol, port, dropped):
             if links is None:
                 return [kind or "", dropped or "", protocol or "", _port(port)]
-            return [kind or "", dropped or "", _way(links), links.protocol or "", _port(links.port)]
+            return [kind or "", dropped or "", _ends(links), links.protocol or "", _port(links.port)]
         case op.Clear():
             return []
         case op.Kill(members) | op.Pause(members) | op.Resume(members) | op.Leave(members):
@@ -472,14 +472,14 @@ def escaped(text: str) -> str:
 
 def _links(links: Links) -> list[str]:
     is_everywhere = links.source == ALL and links.to == ALL
-    return ["" if is_everywhere else _way(links), links.protocol or "", _port(links.port)]
+    return ["" if is_everywhere else _ends(links), links.protocol or "", _port(links.port)]
 
 
 def _port(port: str | None) -> str:
     return "" if port is None else f"port {port}"
 
 
-def _way(links: Links) -> str:
+def _ends(links: Links) -> str:
     source = format_selector(links.source)
     if links.to == ALL and (links.both_ways or links.source == ALL):
         return source

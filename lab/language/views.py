@@ -21,13 +21,13 @@ GONE: Final = frozenset({Status.FAILED, Status.LEFT, Status.NONE})
 RUNNING: Final = frozenset({Status.ALIVE, Status.LEAVING})
 """GONE and RUNNING together cover every status in a view."""
 SUSPICION_MAX: Final = 30.0
-"""A running member counts as alive in a view that has suspected it for less than this many seconds, at the pace 1."""
+"""For how many seconds a suspected member still counts as alive, before `time_factor` is applied."""
 IP_ADDRESS: Final = re.compile(r"(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?!\d)")
 
 View: TypeAlias = Mapping[str, Status]
 """The status of each member that an observer lists."""
 Views: TypeAlias = Mapping[str, View]
-"""`views[observer][member]` is the member's status as the observer sees it."""
+"""`views[observer][member]` is the status with which the observer lists the member."""
 
 
 def host_of(address: str) -> str:
@@ -36,17 +36,17 @@ def host_of(address: str) -> str:
 
 
 def alive_in(view: View) -> frozenset[str]:
-    """The members that a view shows as alive. A member that is `leaving` is not alive."""
+    """The members that a view lists as alive. A member that is `leaving` is not alive."""
     return frozenset(name for name, status in view.items() if status is Status.ALIVE)
 
 
 def groups(views: Views) -> list[list[str]]:
-    """Group the observers that see the same members as alive, with the largest group first."""
+    """Group the observers that list the same members as alive. The most common view comes first."""
     return group_by_alive({observer: alive_in(view) for observer, view in views.items()})
 
 
 def group_by_alive(alive: Mapping[str, frozenset[str]]) -> list[list[str]]:
-    """Like `groups`, for the members that each observer sees as alive."""
+    """Like `groups`, for the members that each observer lists as alive."""
     by_alive: dict[frozenset[str], list[str]] = {}
     for observer, members in alive.items():
         by_alive.setdefault(members, []).append(observer)

@@ -83,7 +83,7 @@ def _affects_messages_of(fault: Fault, name: str) -> bool:
         case op.LinkOperation(links=links):
             return any(end == ALL or name in end for end in (links.source, links.to))
         case op.Partition():
-            return True  # a member that no group names is in the remaining group
+            return True  # a member that no side names is on the remaining side
         case op.Slow(members, delay):
             return delay > 0 and name in members
         case _:

@@ -177,7 +177,7 @@ class Commentary:
 def _count_pools(state: CurrentState) -> int:
     if state.is_agreed:
         return 1
-    count = len(state.groups)
+    count = len(state.apparent_pools)
     return count if count > 1 and GoalCheck(state, members=()).is_reached(PoolCount(count)) else 0
 
 

@@ -6,9 +6,9 @@ from msgspec import Meta, Struct
 
 
 class PublishedProblem(Struct, frozen=True, kw_only=True):
-    """`link` describes why a program violates `check` in `scenario`.
+    """`link` describes why a program fails `check` in `scenario`.
 
-    `symptom` is a name such as `running-as-leaving`. It tells the problem from other violations of that checker.
+    `symptom` is a name such as `running-as-leaving`. It tells the problem from other failures of that check.
     """
 
     scenario: str

@@ -94,7 +94,7 @@ def for_program(scenario: Scenario, program: str, *, built_in: bool) -> Scenario
     """A copy in which all members run `program`, which is a name or the absolute path of a recipe.
 
     Built-in scenarios are timed for moot, so the recipe's `time_factor` stretches them, and they know no roles, so
-    its `scenario_servers` assigns those. They also lose the expectations that it switches off. Raises ConfigError.
+    its `scenario_servers` assigns those. They also lose the checks that it switches off. Raises ConfigError.
     """
     first, *others = scenario.cluster.groups
     if others:
@@ -152,7 +152,7 @@ def needs_processes(scenario: Scenario) -> str:
 
 
 def check_value_names(scenario: Scenario) -> None:
-    """Raises ConfigError if a step or a checker names a value that none of the scenario's recipes defines.
+    """Raises ConfigError if a step or a check names a value that none of the scenario's recipes defines.
 
     A scenario without recipes passes, because `--program` can supply one.
     """
@@ -265,7 +265,7 @@ def scenario_beside(file: Path, recorded: History) -> Path | None:
 def judge_file(file: Path, by: str | None = None) -> Result:
     """Load a history file and judge the run. Raises ConfigError.
 
-    `by` names the scenario whose expectations apply. The default is a scenario file next to the history file, or
+    `by` names the scenario whose checks apply. The default is a scenario file next to the history file, or
     else the scenario named in the history's header. Own checkers run only if `by` is given.
     """
     recorded = history_of(file)
@@ -280,7 +280,7 @@ def _scenario_recorded_in(file: Path, recorded: History) -> Scenario:
     name = str(scenario_beside(file, recorded) or recorded.scenario)
     if not name:
         raise ConfigError(
-            f"{file} was not recorded from a scenario, so it has no expectations; add --scenario NAME|FILE. "
+            f"{file} was not recorded from a scenario, so it has no checks; add --scenario NAME|FILE. "
             "`moot lab new` writes a scenario to start from"
         )
     try:

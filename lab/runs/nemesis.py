@@ -112,7 +112,7 @@ class Nemesis:
         self._victim = rng.choice(targets)
 
     def draw(self) -> Operation | None:
-        """An operation that the outlook allows, or None if none was found."""
+        """An operation that the predicted state allows, or None if none was found."""
         drawn = (KINDS[self._rng.choice(self._kinds)](self.operands(self.target())) for _ in range(ATTEMPTS))
         return next(filter(self._predicted.allows, drawn), None)
 

@@ -35,7 +35,7 @@ class Player:
         self._seed = seed
         self._session = session
         self.omitted: list[str] = []
-        """The operations of optional steps that were not supported, each with the reason."""
+        """The operations that were left out because of `skip_if_unsupported`, each with the reason."""
         self._undos: list[tuple[float, float]] = []
         """For each undo of a step with `at`: its time according to the file, and its time in the session."""
 

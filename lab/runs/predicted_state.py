@@ -15,7 +15,7 @@ from moot.lab.world.connectivity import Connectivity
 from moot.lab.world.prior_events import PriorEvent
 
 ISOLATE_LEADER: Final = op.Partition(((LEADER,),))
-"""The only unresolved operation that an outlook accepts. It cannot tell which member is then cut off."""
+"""The only unresolved operation that `PredictedState` accepts. It cannot tell which member is then cut off."""
 
 
 class PredictedState:
@@ -26,13 +26,13 @@ class PredictedState:
         self._states = dict.fromkeys(members, ProcessState.RUNNING)
         self._faults: ActiveFaults = ()
         self._clone = ""
-        self._prior_events: dict[str, PriorEvent] = {}
+        self._absences: dict[str, PriorEvent] = {}
 
     def absence(self, member: str) -> PriorEvent | None:
-        """The fate of a member that is down or paused, or None if it is running. Every prune counts as `PRUNE`."""
+        """Why a member is down or paused, or None if it is running. Every prune counts as `PRUNE`."""
         if self._states[member] is ProcessState.PAUSED:
             return PriorEvent.PAUSE
-        return self._prior_events[member] if self._states[member] is ProcessState.ENDED else None
+        return self._absences[member] if self._states[member] is ProcessState.ENDED else None
 
     def in_state(self, state: ProcessState) -> list[str]:
         return [name for name in self.members if self._states[name] is state]
@@ -66,7 +66,7 @@ class PredictedState:
                 return apply(self._faults, operation) != self._faults
             case op.Clear():
                 return bool(self._faults or paused)
-            case op.Partition(groups) if len(groups) == 1 and len(groups[0]) == len(self.members):
+            case op.Partition(sides) if len(sides) == 1 and len(sides[0]) == len(self.members):
                 return False
             case _ if changes := changes_of(operation):
                 return set(map(place_of, changes)).isdisjoint(map(place_of, self._faults))
@@ -85,17 +85,17 @@ class PredictedState:
         match operation:
             case op.Kill(members) | op.Leave(members):
                 self._states |= dict.fromkeys(members, ProcessState.ENDED)
-                self._prior_events |= dict.fromkeys(
+                self._absences |= dict.fromkeys(
                     members, PriorEvent.CRASH if isinstance(operation, op.Kill) else PriorEvent.LEAVE
                 )
             case op.ForceLeave(members):
-                self._prior_events |= {
+                self._absences |= {
                     name: PriorEvent.FORCE_LEAVE
                     for name in members
-                    if self._prior_events.get(name) is not PriorEvent.PRUNE
+                    if self._absences.get(name) is not PriorEvent.PRUNE
                 }
             case op.Prune(members):
-                self._prior_events |= dict.fromkeys(members, PriorEvent.PRUNE)
+                self._absences |= dict.fromkeys(members, PriorEvent.PRUNE)
             case op.Pause(members):
                 self._states |= dict.fromkeys(members, ProcessState.PAUSED)
             case op.Clone(members):

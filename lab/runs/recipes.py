@@ -1,4 +1,4 @@
-"""Finds the recipes of a scenario, and reads what they promise."""
+"""Finds the recipes of a scenario, and reads their checks."""
 
 from msgspec.structs import replace
 

@@ -28,8 +28,8 @@ def scenario_of(status: ClusterStatus, commands: Sequence[Command]) -> Scenario:
     """A scenario that replays the successful operations with their original timing. Raises ConfigError.
 
     So that the simulator can run it too, it has no client-only moot agents, and no operations on those or on anything
-    outside the cluster. Such operations are listed in the scenario's story. Faults that are still active end `SETTLE`
-    seconds after the last operation, because the agents may never agree otherwise.
+    outside the cluster. Such operations are listed in the scenario's description. Faults that are still active end
+    `SETTLE` seconds after the last operation, because the agents may never agree otherwise.
     """
     done = sorted((command for command in commands if not command.error), key=lambda command: command.began)
     if not done:

@@ -1,6 +1,7 @@
 """Finds the kinds of requests that never succeed.
 
-A lenient step may fail. So if force-leave is broken, a bug that needs a force-leave seems to be fixed.
+A step with `allow_failure` does not fail the run. So if force-leave is broken, a bug that needs a force-leave would
+seem to be fixed.
 """
 
 from collections import defaultdict
@@ -37,7 +38,7 @@ class FailedRequest(NamedTuple):
 def sent_requests(history: History) -> Iterator[Command]:
     """The requests that have succeeded, and the excused failures that the lab has not caused itself.
 
-    The checker `operations-succeed` judges the other failures, which include all refusals that a history has.
+    The check `operations-succeed` judges the other failures, which include all refusals that a history has.
     """
     for command in history.of(Command):
         request = command.operation
@@ -89,12 +90,15 @@ def _kind_of(request: op.Operation) -> str:
 
 
 def allows_all_failures(scenario: Scenario) -> bool:
-    """True for generated cases. In other scenarios, a lenient step marks a request that the program may refuse."""
+    """True for generated cases. In other scenarios, `allow_failure` marks a request that the program may refuse."""
     return all(isinstance(step, Step) and step.allow_failure for step in scenario.steps)
 
 
 def unproven_passes(results: Iterable[Result]) -> dict[str, str]:
-    """The all-lenient scenarios that have passed although a request never succeeded, by name, each with a reason."""
+    """The scenarios that may have passed only because a request never succeeded, by name, each with a reason.
+
+    This applies only to scenarios in which every step has `allow_failure`.
+    """
     repeats: dict[str, list[Result]] = defaultdict(list)
     for result in results:
         if allows_all_failures(result.scenario):
@@ -108,7 +112,7 @@ def unproven_passes(results: Iterable[Result]) -> dict[str, str]:
     return reasons
 
 
-def with_doubts(result: Result, unproven: Mapping[str, str]) -> Result:
+def inconclusive_if_unproven(result: Result, unproven: Mapping[str, str]) -> Result:
     """Make a run inconclusive if its scenario is among the `unproven_passes`."""
     if reason := unproven.get(result.scenario.name):
         return replace(

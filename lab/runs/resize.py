@@ -80,14 +80,14 @@ def _partition(partition: Partition, old: Roster, new: Roster) -> Partition:
         return partition
     *named, unnamed = after
     numbers = {name: number for number, name in enumerate(new.members, 1)}
-    groups = []
+    sides = []
     placed = named_so_far = 0
     for side in named:
         named_so_far += len(side)
         end = round(len(unnamed) * named_so_far / (len(numbers) - len(unnamed)))
-        groups.append(numbered(sorted(numbers[name] for name in (*side, *unnamed[placed:end]))))
+        sides.append(numbered(sorted(numbers[name] for name in (*side, *unnamed[placed:end]))))
         placed = end
-    return Partition(tuple(groups))
+    return Partition(tuple(sides))
 
 
 def _describe(partition: Partition, roster: Roster) -> str:
@@ -106,7 +106,7 @@ def _selected(selector: Selector, names: Sequence[str]) -> Selector:
 
 def _sides(partition: Partition, roster: Roster) -> list[Selector]:
     """The members on each side. The last side has those that the partition does not name, if there are any."""
-    sides = [select(roster.with_agent_names(group), roster.members) for group in partition.sides]
+    sides = [select(roster.with_agent_names(side), roster.members) for side in partition.sides]
     named = {name for side in sides for name in side}
     unnamed = tuple(name for name in roster.members if name not in named)
     return [*sides, unnamed] if unnamed else sides

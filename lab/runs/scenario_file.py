@@ -138,7 +138,7 @@ def _read_expect(expect: TomlValue, folder: Path) -> Expect:
 
 
 def _locate_checker(text: str, folder: Path) -> str:
-    """The name of a built-in checker, or `FILE.py:FUNCTION` with an absolute path. Raises ConfigError."""
+    """The name of a built-in check, or `FILE.py:FUNCTION` with an absolute path. Raises ConfigError."""
     if text in CHECKERS:
         return text
     file, _, function = text.rpartition(":")
@@ -146,7 +146,7 @@ def _locate_checker(text: str, folder: Path) -> str:
         return f"{(folder / file).absolute()}:{function}"
     if ":" in text or ".py" in text:
         raise ConfigError("name your own checker as FILE.py:FUNCTION, such as checks.py:one_leader")
-    raise ConfigError(f"there is no checker {text!r}{suggestion(text, list(CHECKERS))}")
+    raise ConfigError(f"there is no check {text!r}{suggestion(text, list(CHECKERS))}")
 
 
 def _checked(visit: Visit, cluster: ClusterSpec) -> Part:

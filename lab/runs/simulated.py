@@ -31,9 +31,7 @@ def run_on(session: SimulatedSession, scenario: Scenario, *, trusted: bool = Tru
     """Like `run`, on a new session for the scenario's cluster. Unless it is `trusted`, no own checker is imported."""
     check_in_simulator(Trial(scenario, session.seed))
     player = Player(scenario, session.seed, session)
-    session.start(
-        scenario.start_within
-    )  # if no pool forms, the protocol is at fault, and `goals-reached` is violated
+    session.start(scenario.start_within)  # if no pool forms, the protocol is at fault, and `goals-reached` fails
     player.play()
     result = player.result(scenario.timeout, trusted=trusted)
     session.end()

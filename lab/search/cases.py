@@ -1,11 +1,10 @@
-"""Generates the scenarios of a search: what operators do to a few members, while the network has faults.
+"""Generates the scenarios of a search, called cases: random operations on a few members, under network faults.
 
-As in Hypothesis's stateful tests, the next operation on a member depends on its state. As in TigerBeetle, each seed
-switches most kinds of faults off.
+As in Hypothesis's stateful tests, the next operation on a member depends on its state: after `kill 3`, moot-3 can be
+started, forced out or pruned, but not paused. As in TigerBeetle, each seed switches most kinds of faults off.
 
-The program's standing promises judge a case. It adds that counters never fall, if the program shows any, and
-expectations for members that have left or were pruned, and for the leader. A recipe can change the bounds of
-these, or switch them off.
+Each case gets the default checks, and up to four more; see `_extra_checks`. A recipe can change their parameters, or
+switch them off.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -87,11 +86,11 @@ ABSENT_SHARE: Final = 0.6
 FAILOVER_SHARE: Final = 0.4
 """The chance that a case begins by isolating the leader, if the program has one."""
 LEADER_SHARE: Final = 0.25
-"""The chance that a case is made so that the leader can be judged, if the program also has a member list."""
+"""The chance that a case is made so that the leader can be checked, if the program also has a member list."""
 CLEANUP_SHARE: Final = 0.6
-"""The chance that a member that is still down at the end is removed. Only such a removal is judged for long."""
+"""The chance that a member that is still down at the end is removed. It then stays removed until the run ends."""
 
-# All times are seconds at the pace 1, which is that of memberlist's profile `lan`.
+# All times are seconds, and suit memberlist's profile `lan`. They are multiplied by the program's `time_factor`.
 REPAIR_INTERVAL: Final = 30.0
 """The time between push/pulls, and between attempts to reconnect."""
 IDLE_WAIT: Final = (13, 35)
@@ -109,11 +108,11 @@ OUTAGE_SHARE: Final = 0.05
 """The chance that a partition, a cut, a pause or a crash is followed by `OUTAGE_WAIT`."""
 
 Wait: TypeAlias = tuple[int, int]
-"""The least and the most seconds."""
+"""The minimum and the maximum, in seconds."""
 
 
 class Tempo(NamedTuple):
-    """The least and the most operations of an incident, and the weights of the waits between them."""
+    """The minimum and maximum number of operations in an incident, and the weights of the waits between them."""
 
     operations: tuple[int, int]
     waits: Mapping[Wait, float]
@@ -144,7 +143,7 @@ class Target(Struct, frozen=True):
         return build_spec(size=size, program=self.program, binary=self.binary)
 
     def keeping_voters(self) -> "Target":
-        """A target without the `REPLACING_KINDS`, after which the leader could not be judged."""
+        """A target without the `REPLACING_KINDS`, after which the leader could not be checked."""
         return replace(self, kinds=tuple(kind for kind in self.kinds if kind not in REPLACING_KINDS))
 
     def limited_to(self, kinds: Collection[str]) -> "Target":
@@ -169,7 +168,7 @@ def examine(program: str, binary: str | None = None) -> Target:
             target = replace(target, kinds=tuple(kind for kind in target.kinds if kind != "move"))
     if not (target.has_members or target.has_leader):
         raise Unsupported(
-            f"a search cannot tell whether {program_name(program)} is right; "
+            f"a search has nothing to check in {program_name(program)}; "
             "add [members] or the value `leader` to its recipe, or name a scenario with your own checkers"
         )
     spec = target.cluster(target.sizes[0])
@@ -213,7 +212,7 @@ def generate(target: Target, seed: int) -> Scenario:
         start_within=120.0 * max(1.0, target.time_factor),
         cluster=cluster,
         steps=steps,
-        expects=tuple(_expectations(target, [*incident, *cleanup], operator.predicted)),
+        expects=tuple(_extra_checks(target, [*incident, *cleanup], operator.predicted)),
     )
     scenario = replace(scenario, timeout=round(scenario.least_seconds + 1200.0 * max(1.0, target.time_factor)))
     return renumber(scenario, {number: number for number in range(1, size + 1)})  # numbers are easier to read
@@ -258,7 +257,7 @@ class _Operator:
                 yield self._attempt(partial(self._draw_for, member, REMOVING_KINDS))
 
     def returns(self) -> Iterator[Operation]:
-        """The leader is judged only if all members run."""
+        """Start or resume all absent members, because the leader is checked only if all are running."""
         return (self._return_of(member) for member in self.predicted.members if self.predicted.absence(member))
 
     def _attempt(self, draw: Callable[[], Operation | None]) -> Operation | None:
@@ -295,14 +294,14 @@ class _Operator:
 
 
 def _failover(rng: Random, target: Target) -> Iterator[Step]:
-    """Isolate the leader for a while. This comes first, because an outlook cannot tell which member that is."""
+    """Isolate the leader for a while. This comes first, because `PredictedState` cannot tell who leads."""
     if target.has_leader and "partition" in target.kinds and rng.random() < FAILOVER_SHARE:
         yield _step(rng, ISOLATE_LEADER, IDLE_WAIT, target.time_factor)
         yield _step(rng, op.Heal(), FAILOVER_WAIT, target.time_factor)
 
 
 def _step(rng: Random, operation: Operation, wait: Wait, time_factor: float) -> Step:
-    """A step is lenient, because a program may refuse a request, and a process may have exited by itself."""
+    """A step that is allowed to fail, because a program may refuse a request, or may have exited by itself."""
     return Step(do=(operation,), after=round(rng.randint(*wait) * time_factor, 3), allow_failure=True)
 
 
@@ -319,7 +318,8 @@ def _timed(
             wait = OUTAGE_WAIT
 
 
-def _expectations(target: Target, operations: Sequence[Operation], end: PredictedState) -> Iterator[Expect]:
+def _extra_checks(target: Target, operations: Sequence[Operation], end: PredictedState) -> Iterator[Expect]:
+    """The checks that suit a case's operations, such as `prune-removes-dead` if it has a prune."""
     absent = [member for member in end.members if end.absence(member)]
     if target.has_members:
         yield Expect(check="monotonic-incarnations", lenient=True)

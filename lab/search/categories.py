@@ -1,4 +1,4 @@
-"""How a search counts its runs. As in Hypothesis, a run that has shown nothing is not a success."""
+"""How a search counts its runs. As in Hypothesis, a run that has tested nothing does not count as passed."""
 
 import enum
 from collections import Counter
@@ -11,10 +11,10 @@ from moot.lab.checks.verdicts import Outcome
 
 class Category(enum.StrEnum):
     PASSED = "passed"
-    """The run met all expectations of its scenario."""
+    """All checks passed, or failed as expected."""
     FAILED = "failed"
     INCONCLUSIVE = "inconclusive"
-    """A verdict is `inconclusive`, or the scenario expects nothing that applies."""
+    """A check was inconclusive, or no check applied."""
     INVALID = "invalid"
     """The run did not finish, a checker raised an exception, or an overloaded lab made the run inconclusive."""
 
@@ -45,7 +45,7 @@ def format_categories(categories: Iterable[Category]) -> str:
 
 
 def is_spoiled(result: Result) -> bool:
-    """Whether an overload has left a checker without a verdict, even if another one has failed the run."""
+    """Whether an overloaded run is unfinished or has an inconclusive check, even if another check has failed."""
     is_undecided = bool(result.error) or any(
         verdict.outcome is Outcome.INCONCLUSIVE for _, verdict in result.verdicts
     )

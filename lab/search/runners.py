@@ -29,7 +29,7 @@ CLUSTERS_MAX: Final = 128
 class Runner(NamedTuple):
     """Takes up to `slots` trials at a time, which should be `spacing` seconds apart.
 
-    If there is a `throttle`, each trial also needs its consent.
+    If there is a `throttle`, it must also admit each trial.
     """
 
     submit: Callable[[Trial], Future[Result]]

@@ -35,9 +35,11 @@ class Size(NamedTuple):
 
 
 def guesses(scenario: Scenario, failure: Failure, formed_at: float) -> Iterator[Scenario]:
-    """The scenarios that a failed run suggests, smallest first. Its first step could start at `formed_at`.
+    """The smaller scenarios that a failed run suggests, smallest first. Its steps began at `formed_at`.
 
-    They lack the steps that came too late to matter, and those that concern neither the subject nor the observer.
+    They omit the steps that came too late to matter, and those that concern other members. If moot-1 has been wrong
+    about moot-3 since 40 s, the first guess keeps only the steps on moot-3 up to then, and those that affect all
+    members, such as partitions and heals.
     """
     timely = [
         index
@@ -45,22 +47,23 @@ def guesses(scenario: Scenario, failure: Failure, formed_at: float) -> Iterator[
         if formed_at + earliest <= failure.since or _is_repair(step)
     ]
     symptom = failure.symptom
-    casts = [{symptom.subject}, {symptom.subject, symptom.observer}] if symptom else []
-    choices = [[index for index in timely if _concerns(scenario, index, members)] for members in casts]
+    involved = [{symptom.subject}, {symptom.subject, symptom.observer}] if symptom else []
+    choices = [[index for index in timely if _concerns(scenario, index, members)] for members in involved]
     return _worth_trying(scenario, (_keeping(scenario, indexes) for indexes in [*choices, timely]))
 
 
 def reductions(scenario: Scenario, *, thorough: bool) -> Iterator[Scenario]:
-    """Scenarios that lack some part, like those of Zeller's ddmin. `thorough` adds many that gain little."""
+    """Scenarios with a part removed, as in Zeller's ddmin. `thorough` adds many that are only slightly smaller."""
     kinds: list[Callable[[Scenario], Iterator[Scenario]]] = [fewer_steps, fewer_operations]
     kinds += [fewer_members, shorter] if thorough else [without_bystanders]
     return _worth_trying(scenario, (smaller for kind in kinds for smaller in kind(scenario)))
 
 
 def _worth_trying(original: Scenario, candidates: Iterator[Scenario]) -> Iterator[Scenario]:
-    """If the original follows the rules of generated cases, the candidates must follow them too.
+    """Yield the candidates that are valid, and smaller than the original.
 
-    Otherwise shrinking could turn a bug into a misuse that has the same symptom.
+    If the original could be a generated case, they must obey the same rules. Otherwise shrinking could remove the
+    `heal` after a partition, and the views would then disagree without any bug.
     """
     follows_rules = _tidied(original) == original
     for candidate in candidates:
@@ -123,7 +126,10 @@ def _is_valid(scenario: Scenario) -> bool:
 
 
 def _keeping(scenario: Scenario, indexes: Sequence[int]) -> Scenario:
-    """Keep some steps. A removed step passes its time on, so that whatever had time to happen still has."""
+    """Keep the steps with these indexes. The time of a removed step is added to the next one that is kept.
+
+    If steps run at 10 s, 15 s and 30 s, and the second is removed, the third still runs at 30 s.
+    """
     steps: list[AnyStep] = []
     waits = []
     for index, step in enumerate(scenario.steps):
@@ -188,7 +194,7 @@ def fewer_operations(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def shorter(scenario: Scenario) -> Iterator[Scenario]:
-    """Shorten delays and fault durations. Wait timeouts are kept, because they are part of the expectation."""
+    """Shorten delays and fault durations. Wait timeouts are kept, because they decide whether a run fails."""
     for less in _shorter_times(scenario.settle):
         yield replace(scenario, settle=less)
     for index, step in enumerate(scenario.steps):

@@ -200,7 +200,7 @@ def _problems(result: Result) -> Iterator[str]:
     if result.error:
         yield result.error.splitlines()[0]
     elif not result.verdicts:
-        yield "nothing was judged"
+        yield "nothing was checked"
     for expect, verdict in result.verdicts:
         if verdict.outcome in UNDECIDED:
             yield f"{expect.name} {verdict.outcome} ({verdict.summary})"
@@ -236,7 +236,7 @@ def without_effect(rows: Sequence[Row]) -> list[str]:
         for row in rows:
             if row.runs and not row.runs[-1].is_unfinished:
                 alike[tuple(value for other, value in row.settings.items() if other != name)].append(row)
-        pairs = [pair for group in alike.values() for pair in pairwise(group)]
+        pairs = [pair for similar in alike.values() for pair in pairwise(similar)]
         if pairs and all(first.runs == second.runs for first, second in pairs):
             names.append(name)
     return names

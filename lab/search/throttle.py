@@ -15,7 +15,7 @@ CLUSTER_MEMORY: Final = 1 << 29
 """The bytes that must be free for each start."""
 BACKOFF: Final = 0.75
 RECOVERY: Final = 1
-"""After an overload has spoiled a run, the limit is that share of the runs. Each later run raises it by this."""
+"""After an overload spoils one of 8 parallel runs, the limit is 8 * BACKOFF. Each later run adds RECOVERY."""
 
 
 class Usage(NamedTuple):
@@ -40,7 +40,7 @@ class Throttle:
         self._starts_left = 0
         self._limit = inf
         self._exposed = 0
-        """How many more runs the overload behind the last backoff can have spoiled."""
+        """How many runs from the time of the last backoff are still going. They cause no second backoff."""
 
     def admit(self, running: int) -> bool:
         """Whether another run may start now. One run always may."""

@@ -75,7 +75,7 @@ def timeline_of(example: Example) -> list[Line]:
 
 
 def _changes(history: History, subject: str, span: Span, zero: float) -> Iterator[str]:
-    """Yield a sentence for each status that views gave the subject, in the order in which they first did."""
+    """Yield a sentence for each new status with which observers listed the subject, earliest first."""
     by_status: dict[Status, list[Seen]] = {}
     latest: dict[str, Seen] = {}
     for seen in history.of(Seen):

@@ -87,7 +87,8 @@ def names_members_in_text(scenario: Scenario) -> bool:
 def _shifted(steps: Sequence[AnyStep], rng: Random) -> Iterator[AnyStep]:
     """Vary the times of steps, but keep the order of all steps and undos, and the duration of each fault.
 
-    So only the time in which no undo is pending varies. A step that varies takes all later ones with it.
+    So only the time in which no undo is pending varies. If a partition lasts from 10 s to 30 s, a kill at 15 s stays
+    5 s after its start, but a step at 40 s can move. When a step moves, all later ones move with it.
     """
     previous = last_undo = shift = 0.0  # the first two assume that nothing has to wait
     has_waited = False
@@ -184,8 +185,8 @@ def _without_removed_members(part: Part) -> Part | None:
     match part:
         case op.LinkOperation(links=links) | op.Heal(links=op.Links() as links):
             return part if links.source and links.to else None
-        case op.Partition(groups):
-            kept = tuple(group for group in groups if group)
+        case op.Partition(sides):
+            kept = tuple(side for side in sides if side)
             return op.Partition(kept) if kept else None
         case op.Join(members, targets):
             return part if members and targets else None

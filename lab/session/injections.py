@@ -20,7 +20,7 @@ class Injection:
 
     changes: dict[Hashable, Change]
     covered: dict[Hashable, Change]
-    is_lenient: bool
+    allow_failure: bool
 
     def awaits_resume(self, current: Sequence[Change]) -> bool:
         """Whether the undo would start a member that cannot finish its leave, because it is paused."""

@@ -7,7 +7,7 @@ These rules hold for all of them:
 1. An operation has finished when `do` returns. Only `begin` leaves a request, such as `leave`, in the background.
 2. An undo takes back what its own operation did, if that is still in effect, and nothing else; see `injections`.
 3. Time passes only inside the session's methods. Whichever of them is waiting also runs the undos that fall due.
-4. A run does not end while a checker says that more time would decide it.
+4. A run does not end while a check needs more time to reach a verdict.
 
 The two subclasses supply a clock and a way to reach the interpreter: `ProcessSession` for real agents, and
 `SimulatedSession` for simulated ones. All times are seconds since the cluster started, as in its history.
@@ -44,7 +44,7 @@ from moot.lab.session.injections import Injection, Injections
 POLL_INTERVAL: Final = 0.1
 """Seconds between checks of a condition."""
 JUDGE_INTERVAL: Final = 1.0
-"""The shortest time between attempts to judge a run that continues for an undecided checker, in seconds."""
+"""The shortest time between attempts to judge a run that continues for an undecided check, in seconds."""
 OBSTACLE_POLLS: Final = 10
 """A wait looks for obstacles to report after every so many checks of its goal."""
 OBSTACLES_MAX: Final = 2
@@ -56,7 +56,7 @@ Progress: TypeAlias = Callable[[float, str], None]
 class Judgement(Protocol):
     @property
     def undecided(self) -> Sequence[tuple[str, float]]:
-        """The checkers that more time would decide, each with the time until which the run would have to continue."""
+        """The checks that more time would decide, each with the time until which the run would have to continue."""
 
 
 Judged = TypeVar("Judged", bound=Judgement)
@@ -127,7 +127,7 @@ class Session(ABC):
         with self._injecting:
             self._undo_times.pop(injection, None)
             for step in self._injections.remove(injection, self.changes()):
-                self._run(step, allow_failure=injection.is_lenient, background=False)
+                self._run(step, allow_failure=injection.allow_failure, background=False)
 
     def record_refusal(self, operation: Operation, reason: str) -> None:
         """Add a refused operation to the history as a failed command. The interpreter records no refusals."""
@@ -248,7 +248,7 @@ class Session(ABC):
         return replace(history, records=[*history.records, Ended(end)])
 
     def decide(self, judge: Callable[[History], Judged], within: float) -> Judged:
-        """Let the cluster run until no checker needs more time, or for `within` seconds. Returns the last attempt."""
+        """Let the cluster run until no check needs more time, or for `within` seconds. Returns the last attempt."""
         began = self.now
         announced: set[str] = set()
         while True:

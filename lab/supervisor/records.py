@@ -108,7 +108,7 @@ class RecentRecords:
 
 
 def _compact(records: Sequence[Record]) -> list[Record]:
-    """Keep the facts, which are few, and the latest claims. The present of a `World` depends on nothing else."""
+    """Keep the facts, which are few, and the latest claims. A `CurrentState` depends on nothing else."""
     facts: list[Record] = []
     claims: dict[Hashable, Record] = {}
     for record in records:

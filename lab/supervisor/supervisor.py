@@ -396,7 +396,7 @@ class Supervisor:
         return {agent.pid: agent.name in steady for agent in running}
 
     def _follow_time_factor(self) -> None:
-        """Members on a faster clock, or with a lower pace, are misled by shorter overloads."""
+        """Members on a faster clock, or with a lower `time_factor`, are misled by shorter overloads."""
         harmful = self.interpreter.world.shortest / self._clock.speed
         self._starvation.interval = harmful
         self._stalls.least = least_stall(harmful)
@@ -473,9 +473,8 @@ class Supervisor:
 
     def capabilities(self, name: str) -> Capabilities:
         capabilities = self.support.capabilities(self.interpreter.roster.agents[name])
-        return replace(
-            capabilities, interval=capabilities.interval * self._clock.speed
-        )  # polls keep the machine's pace
+        # polls follow the machine's clock, so they are further apart on a faster one
+        return replace(capabilities, interval=capabilities.interval * self._clock.speed)
 
     def can_join(self, name: str, other: str) -> bool:
         agents = self.interpreter.roster.agents

@@ -59,7 +59,7 @@ class Support:
         )
 
     def capabilities(self, agent: AgentSpec) -> Capabilities:
-        """The coverage of the agent's program, and what the network adds to it."""
+        """The capabilities of the agent's program, and those that the network adds."""
         is_open = self._spec.network_kind == "loopback"
         capabilities = replace(self._programs(agent.group).capabilities, admits_outsiders=is_open)
         if not is_open and Observable.TRAFFIC not in capabilities.observables:
@@ -208,7 +208,7 @@ class Support:
     def check_steps(self, scenario: Scenario) -> None:
         """Raises Unsupported if an operation cannot take effect, or if a goal cannot be observed.
 
-        Optional steps are not checked, and random steps must be expanded.
+        Steps with `skip_if_unsupported` are not checked, and random steps must be expanded.
         """
         check_operations(scenario, self.check, self.member_name)
         roster = final_roster(scenario, self.member_name)

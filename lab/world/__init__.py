@@ -1,4 +1,4 @@
-"""Works out what was true during a run, what the members claimed, and who had a reason for doubt.
+"""Works out what happened during a run, what the members reported, and which wrong reports have an excuse.
 
-All of it follows from the records, and deadlines and verdicts belong in `moot.lab.checks`. Start with `world`.
+All of this follows from the records. Time limits and verdicts belong in `moot.lab.checks`. Start with `world`.
 """

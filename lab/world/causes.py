@@ -1,7 +1,11 @@
-"""Names the operation, fault or exit that can have led to each claim.
+"""Finds the operation, fault or exit that triggered a change in a view.
 
-Being the latest operation is not enough. An accusation belongs to the cause of a rumour that explains it, and a
-return to the end of such a cause. A missing majority can excuse a claim, but is no trigger.
+The trigger is not always the latest operation. Suppose that moot-3 is paused at 10 s, and moot-5 is killed at 12 s.
+If moot-1 lists moot-3 as failed at 16 s, the trigger is the pause. If it lists moot-3 as alive again after `resume
+3`, the trigger is the end of that pause.
+
+In general, an accusation is traced to the cause of its excuse (see `excuses`), and a return to the end of that cause.
+A missing majority can be an excuse, but is never a trigger.
 """
 
 from bisect import bisect_right
@@ -22,7 +26,7 @@ from moot.lab.world.excuses import ALWAYS_EXCUSING, Cause, Excuse, ExcuseKind, E
 from moot.lab.world.world import World
 
 SPREADING: Final = 4.0
-"""For how many seconds news may be on its way."""
+"""How many seconds gossip may take to reach all members."""
 _EXPLAINING: Final = ALWAYS_EXCUSING | {ExcuseKind.DEGRADED_MEMBER, ExcuseKind.NOISE}
 _TIME: Final = attrgetter("at")
 
@@ -36,9 +40,9 @@ class Trigger(NamedTuple):
 
 
 class Causes:
-    """The triggers of a world's claims. Each method returns None if no trigger explains a claim.
+    """Finds the trigger of a record. Each method returns None if there is none.
 
-    The facts must not change while this is in use.
+    Make a new instance when the world's facts change.
     """
 
     def __init__(self, world: World) -> None:
@@ -46,14 +50,14 @@ class Causes:
         self._excuses = Excuses(world, Epochs(world, shortest=0.0))
 
     def of_view(self, seen: Seen) -> Trigger | None:
-        """The trigger of a change in a member list. The world must keep the past of its claims."""
+        """The trigger of a change in a member list. The world must have `keeps_past` set."""
         if seen.observer not in self._world.by_agent:
             return None
         if seen.subject in FORGED_NAMES:
             return self._of_forgery(seen.at)
         before = self._states_before(seen)
         if _is_accusation(seen):
-            return _start_of(self._cause_of_doubt([seen, *before]))
+            return _start_of(self._cause_of_accusation([seen, *before]))
         return self._of_return(seen, before) if before else self._of_discovery(seen)
 
     def of_refutation(self, refuted: Refuted) -> Trigger | None:
@@ -72,7 +76,7 @@ class Causes:
         return _latest(sent, -inf, event.at) or self._of_forgery(event.at)
 
     def of_value(self, at: float) -> Trigger | None:
-        """The lab knows nothing about a program's values, so this is the latest trigger that can matter."""
+        """The latest trigger that could have changed a value. The lab does not know what a program's values mean."""
         earlier = bisect_right(self._disturbing, at + RESOLUTION, key=_TIME)
         return _latest(self._disturbing[max(0, earlier - 1) : earlier], at - 2 * self._world.aftermath, at)
 
@@ -83,9 +87,9 @@ class Causes:
     # accusations
 
     def _states_before(self, seen: Seen) -> list[Seen]:
-        """The earlier states of an entry, newest first, back to the last one that accused nobody.
+        """The earlier states of an entry, newest first, back to the last one that was alive and not suspected.
 
-        They end at the start of the observer's process, whose list was empty.
+        States from before the observer's last start are left out, because a new process begins with an empty list.
         """
         process = self._world.process_at(seen.observer, seen.at)
         since = -inf if process is None else process.began
@@ -100,7 +104,7 @@ class Causes:
                 break
         return states
 
-    def _cause_of_doubt(self, states: list[Seen]) -> Cause | None:
+    def _cause_of_accusation(self, states: list[Seen]) -> Cause | None:
         """The cause of the newest accusation that has one. `states` are those of one entry, newest first."""
         alive_at = -inf if _is_accusation(states[-1]) else states[-1].at
         for seen in filter(_is_accusation, states):
@@ -113,7 +117,10 @@ class Causes:
         return None
 
     def _cause_of_departure(self, seen: Seen, excuses: list[Excuse], alive_at: float) -> Cause | None:
-        """The latest silence or removal. A removal counts until the observer has seen the member refute it."""
+        """Why a member is listed as leaving or left, or is unlisted: its latest `SILENCE` or `REMOVAL`.
+
+        A removal counts until the observer has listed the member as alive again.
+        """
         silences = (each for each in excuses if each.kind is ExcuseKind.SILENCE and each.span.ended >= seen.at)
         since = min(alive_at, seen.at - SPREADING)
         removals = (
@@ -127,8 +134,11 @@ class Causes:
     # returns
 
     def _of_return(self, seen: Seen, before: list[Seen]) -> Trigger | None:
-        """Unless something has repaired the pool, the member has refuted the accusation."""
-        cause = self._cause_of_doubt(before)
+        """Why a member is listed as alive again: a start, a join, or the end of a fault.
+
+        If none of these has happened, the member has refuted the accusation, so both have the same trigger.
+        """
+        cause = self._cause_of_accusation(before)
         since = max(before[0].at - SPREADING, cause.span.began + 2 * RESOLUTION if cause else -inf)
         repairs = list(self._repairs(seen, with_joins=before[0].status is not Status.ALIVE))
         return _latest(repairs, since, seen.at) or _end_of(cause, seen.at) or _start_of(cause)
@@ -180,9 +190,11 @@ def _is_accusation(seen: Seen) -> bool:
 
 
 def _likeliest(excuses: Iterable[Excuse], at: float, involved: set[str]) -> Cause | None:
-    """Prefer a cause that is still in effect, then the most direct kind, then a fault on the `involved` agents.
+    """The cause that best explains something at time `at`.
 
-    A cause stays in effect while its news spreads, but not for longer than it has lasted.
+    The first choice is a cause that is still in effect, then the most direct kind, and then a fault on the `involved`
+    agents. After its end, a cause stays in effect for as long as it has lasted, up to `SPREADING` seconds. So a pause
+    from 10 s to 12 s is in effect until 14 s.
     """
 
     def distance(excuse: Excuse) -> tuple[float, int, bool, float]:

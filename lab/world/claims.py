@@ -1,4 +1,8 @@
-"""The claims of each observer about each member."""
+"""How each observer has listed each member over time.
+
+An entry is one member in one observer's list. A claim is what that entry says, such as "moot-1 lists moot-3 as
+failed".
+"""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterator, Set
@@ -17,7 +21,8 @@ _TIME: Final = attrgetter("at")
 class Claims:
     """The entries of all member lists over time. Without `keeps_past`, only the latest state of each is known.
 
-    A large pool has millions of entries, so one that has not changed since its introduction takes no memory.
+    Members that start from a list know each other at once, which one `Introduced` record says for all of them. A
+    large pool has millions of such entries, so they take no memory until they change.
     """
 
     def __init__(self, *, keeps_past: bool) -> None:
@@ -26,13 +31,13 @@ class Claims:
         self.suspicions: dict[tuple[str, str], list[tuple[Span, Seen]]] = {}
         """Each unbroken suspicion and its first record, by observer and member."""
         self.open_suspicions: dict[tuple[str, str], Seen] = {}
-        """The first records of those that have not ended."""
+        """The first record of each suspicion that has not ended."""
         self._keeps_past = keeps_past
         self._changes: dict[str, dict[str, list[Seen]]] = {}
         self._introductions: dict[str, Introduced] = {}
         self._introduced_to: dict[str, frozenset[str]] = {}
         self._current: dict[str, dict[str, Status]] = {}
-        """The views that `current` has been asked for."""
+        """The cache of `current`."""
         self._snapshots: dict[str, View] = {}
         self._by_status: dict[str, dict[Status, frozenset[str]]] = {}
 
@@ -84,7 +89,7 @@ class Claims:
         for member in list(self.current(observer)):
             self.add(Seen(at, observer, member, Status.NONE))
 
-    # the present
+    # the current state
 
     def current(self, observer: str) -> View:
         """The latest status of each member that an observer lists. Later records change the result in place."""
@@ -105,7 +110,7 @@ class Claims:
         return self._snapshots[observer]
 
     def with_status(self, observer: str, status: Status) -> frozenset[str]:
-        """The members to which an observer gives a status now."""
+        """The members that an observer now lists with this status."""
         known = self._by_status.setdefault(observer, {})
         if status not in known:
             known[status] = frozenset(member for member, each in self.current(observer).items() if each is status)
@@ -144,7 +149,11 @@ class Claims:
         return changes[earlier - 1] if earlier else Seen(time, observer, member, Status.NONE)
 
     def timeline(self, observer: str, member: str, span: Span) -> list[tuple[Span, Seen]]:
-        """The states of one entry during an interval. The last one lasts until `inf`."""
+        """The states of one entry during an interval, each with its span. The last one lasts until `inf`.
+
+        If moot-1 lists moot-3 as failed at 15 s, its timeline from 10 s to 20 s is: alive from 10 s to 15 s, and
+        failed from 15 s on.
+        """
         changes = self.changes(observer, member)
         first = bisect_right(changes, span.began, key=_TIME)
         later = changes[first : bisect_left(changes, span.ended, key=_TIME)]

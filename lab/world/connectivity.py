@@ -17,7 +17,11 @@ def is_block(fault: Fault) -> bool:
 
 
 class Cuts(NamedTuple):
-    """The agents to which one agent's link is cut: in its own direction, in at least one, in both, and in theirs."""
+    """The agents from which one agent is cut off, by direction.
+
+    After `cut 1>2`, moot-1 has moot-2 in `outgoing` and `either_way`, and moot-2 has moot-1 in `incoming` and
+    `either_way`. Both have an empty `both_ways`.
+    """
 
     outgoing: frozenset[str] = frozenset()
     either_way: frozenset[str] = frozenset()
@@ -26,10 +30,12 @@ class Cuts(NamedTuple):
 
 
 class Connectivity:
-    """A link is cut if the faults block every transport on which its target listens for gossip.
+    """Which links the `active` faults cut.
 
-    `transports` has the agents that are known to use only some transports. With `any_block`, a link is already cut
-    if one transport or one port is blocked.
+    A link is cut if every transport on which its target listens for gossip is blocked. So `cut 3 udp` cuts no link if
+    moot-3 also listens on TCP. With `any_block`, one blocked transport or port is enough.
+
+    `transports` lists the agents that are known to use only some transports.
     """
 
     def __init__(
@@ -88,7 +94,7 @@ class Connectivity:
         return self._causes[kinds]
 
     def causes(self, agent: str, cut_off: frozenset[str]) -> dict[Fault, frozenset[str]]:
-        """Sort the agents from which one agent is cut off by the `cause` of that."""
+        """For each fault, the agents in `cut_off` whose link to `agent` it has cut; see `cause`."""
         blocks = [fault for fault in self._active if is_block(fault)]
         if cut_off and len(blocks) == 1:  # a shortcut for large pools
             return {blocks[0]: cut_off}
@@ -137,7 +143,11 @@ class Connectivity:
         return chosen
 
     def quorum(self, running: Set[str], size: int) -> set[str]:
-        """The running servers that are certain to reach a leader. Empty without a connected majority of `size`."""
+        """The running servers that are certain to reach a leader. Empty without a connected majority of `size`.
+
+        Of three servers, `cut 1<>2` leaves only moot-3. Any of the three can be elected, and only moot-3 reaches both
+        others.
+        """
         majority = self.clique(running)
         if 2 * len(majority) <= size:
             return set()

@@ -1,7 +1,7 @@
-"""The last epoch of a world, and what the members claim in it.
+"""Says whether the members agree right now, and which of them is the leader.
 
-Goals, `moot cluster views` and the page all ask this module whether the members agree, and which of them leads. An
-entry is right or wrong here for the same reasons as in the checker `convergence`, but there is no deadline.
+Goals, `moot cluster views` and the page all use this module. It tells right entries from wrong ones as the check
+`convergence` does, but has no time limit.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Set
@@ -21,7 +21,7 @@ from moot.lab.world.processes import Span
 from moot.lab.world.values import CurrentValues
 from moot.lab.world.world import World
 
-Dissent = tuple[str, list[str]]
+Disagreement = tuple[str, list[str]]
 """A member, and the observers that are wrong about it."""
 
 
@@ -33,7 +33,7 @@ class EndedFault(NamedTuple):
 
 
 class CurrentState:
-    """A world at the time `now`. `epoch` is its last epoch. Make a new Present after each record."""
+    """A world at the time `now`. `epoch` is its last epoch. Make a new instance after each record."""
 
     def __init__(self, world: World, epoch: Epoch, now: float) -> None:
         self.world = world
@@ -58,11 +58,11 @@ class CurrentState:
         return [agent for agent in self.views if not self.world.latest[agent].is_readable]
 
     def claim(self, observer: str, member: str) -> Claim:
-        """What an observer's entry says. It is not ALIVE if it has a wrong address, or an overdue suspicion."""
+        """How an observer lists a member. With a wrong address or an overdue suspicion, it is not ALIVE."""
         return self._outdated.get(observer, {}).get(member) or Claim.of(self._status(observer, member))
 
     def shows(self, observer: str, member: str, status: Status) -> bool:
-        """Whether an observer gives a member this status, or one that means the same in its program."""
+        """Whether an observer lists a member with this status, or one that means the same in its program."""
         equivalents = self.world.as_shown(self.world.capabilities[observer]).equivalents(status)
         return self._status(observer, member) in equivalents and member not in self._outdated.get(observer, ())
 
@@ -89,7 +89,7 @@ class CurrentState:
 
     @cached_property
     def _viewless(self) -> frozenset[str]:
-        """These members need not be part of the pool, so no list has to have them."""
+        """The members whose lists the lab cannot read. They may not belong to the pool, so no view must list them."""
         by_agent = self.world.capabilities.items()
         return frozenset(agent for agent, each in by_agent if not each.has_list)
 
@@ -100,7 +100,10 @@ class CurrentState:
         return alive - ignored if ignored else alive
 
     def _alive_or_reached(self, observer: str) -> frozenset[str]:
-        """A list that needs a majority is out of date without one, so take the members that the observer reaches."""
+        """Like `_alive_for`, unless the observer's list cannot change without a majority that it lacks.
+
+        Such a list is out of date, so the members that the observer can reach take its place.
+        """
         epoch = self.epoch
         if self.world.capabilities[observer].needs_majority and not epoch.has_quorum(observer):
             reached = epoch.links.connected_to([observer], self.views.keys() & epoch.pool_of(observer))
@@ -110,23 +113,26 @@ class CurrentState:
     # agreement
 
     @cached_property
-    def groups(self) -> list[list[str]]:
-        """The observers, grouped by the members that count as alive for them, with the largest group first."""
+    def apparent_pools(self) -> list[list[str]]:
+        """The pools that the views suggest, largest first: observers that list the same members as alive form one."""
         return group_by_alive({observer: self._alive_or_reached(observer) for observer in self.views})
 
-    def dissent(self) -> Iterator[Dissent]:
-        """Yield what keeps all observers from seeing exactly the running members as alive."""
+    def disagreements(self) -> Iterator[Disagreement]:
+        """Yield each member that is running but not listed as alive by all, or not running but listed as alive.
+
+        Right after `kill 3` in a pool of three, this is `("moot-3", ["moot-1", "moot-2"])`.
+        """
         needs_majority = any(self.world.capabilities[observer].needs_majority for observer in self.views)
         has_majority = needs_majority and any(map(self.epoch.has_quorum, self.views))
         alive_for = self._alive_or_reached if has_majority else self._alive_for
-        yield from self._dissent({observer: alive_for(observer) for observer in self.views})
-        yield from self._dissent_about_clients()
+        yield from self._disagreements({observer: alive_for(observer) for observer in self.views})
+        yield from self._disagreements_about_clients()
 
-    def dissent_in(self, group: Collection[str]) -> Iterator[Dissent]:
-        """Yield what keeps the observers of a group from seeing exactly each other as alive."""
-        return self._dissent({observer: self._alive_or_reached(observer) for observer in group})
+    def disagreements_in(self, pool: Collection[str]) -> Iterator[Disagreement]:
+        """Like `disagreements`, but these observers must list each other as alive, and no other member."""
+        return self._disagreements({observer: self._alive_or_reached(observer) for observer in pool})
 
-    def _dissent(self, alive: Mapping[str, Set[str]]) -> Iterator[Dissent]:
+    def _disagreements(self, alive: Mapping[str, Set[str]]) -> Iterator[Disagreement]:
         """The lab cannot tell whether an outsider is running, so it is enough if the observers agree about that."""
         running = frozenset(map(original_of, alive))
 
@@ -135,23 +141,23 @@ class CurrentState:
 
         named: set[str] = set()
         for observer, listed in alive.items():  # one at a time, because most callers need only the first result
-            doubtful = (
+            disputed = (
                 self._lingering(observer) if listed == running else self._lingering(observer) | (listed ^ running)
             )
-            for member in sorted(doubtful - named, key=natural):
+            for member in sorted(disputed - named, key=natural):
                 named.add(member)
                 wrong = [each for each in alive if is_wrong(each, member)]
                 if member not in self.world.outsiders or len(wrong) < len(alive):
                     yield member, wrong
 
     def _lingering(self, observer: str) -> set[str]:
-        """The members without a process that an observer lists as leaving, and so not yet as gone."""
+        """The members that have exited, but that an observer still lists as leaving."""
         if self.world.capabilities[observer].needs_majority and not self.epoch.has_quorum(observer):
             return set()
         leaving = self.world.claims.with_status(observer, Status.LEAVING) - self.world.outsiders - self._viewless
         return {member for member in leaving if not self.epoch.processes_of(member)}
 
-    def _dissent_about_clients(self) -> Iterator[Dissent]:
+    def _disagreements_about_clients(self) -> Iterator[Disagreement]:
         clients = [agent for agent, capabilities in self.world.capabilities.items() if capabilities.sends_heartbeats]
         running = {original_of(agent) for agent in clients if agent in self.epoch.awake}
         for member in dict.fromkeys(map(original_of, clients)):
@@ -161,15 +167,16 @@ class CurrentState:
 
     @property
     def is_agreed(self) -> bool:
-        """Whether the lists can be read, and have exactly the running members as alive. There must be a list."""
-        return bool(self.views) and not self.unreadable and next(self.dissent(), None) is None
+        """Whether there are views, and each can be read and lists exactly the running members as alive."""
+        return bool(self.views) and not self.unreadable and next(self.disagreements(), None) is None
 
     # faults
 
     def faults_against(self, members: Collection[str], observer: str) -> list[op.Fault]:
-        """The active faults that can make an observer doubt any of these members, oldest first.
+        """The active faults that can make an observer suspect any of these members, oldest first.
 
-        Such a fault affects the messages between a member and the observer, or anyone who can tell the observer.
+        The fault need not touch the observer. `cut 2<>3` counts for moot-1 and the member moot-3, because moot-2 can
+        pass its suspicion on to moot-1.
         """
         epoch = self.epoch
         agents = {process.agent for member in members for process in epoch.processes_of(member)}
@@ -187,7 +194,7 @@ class CurrentState:
         return list(filter(is_between, harmful))
 
     def last_fault_against(self, members: Collection[str], observer: str) -> EndedFault | None:
-        """Of the faults and pauses that have made an observer doubt these members, the one that has ended last."""
+        """The fault or pause that ended last, of those that could have made an observer suspect these members."""
         world, epochs = self.world, Epochs(self.world)
         pauses = [(span, op.Pause((process.agent,))) for process in world.processes for span in process.pauses]
         troubles: list[tuple[Span, Trouble]] = [*epochs.faults, *pauses]

@@ -1,10 +1,17 @@
-"""Divides a run into epochs, in which nothing that the lab controls changes.
+"""Divides a run into epochs: stretches of time in which nothing changes that the lab controls.
 
-Each disturbance begins an epoch: a process starts, becomes ready, pauses, resumes, leaves or exits; a fault begins or
-ends; a member is asked to join, to force another one out, or to carry out a `call` that disturbs.
+If moot-3 is paused from 10 s to 30 s, and moot-2 is killed at 20 s, there are four epochs. They begin when the
+cluster has formed, and at 10 s, 20 s and 30 s.
 
-A pause or a fault that is shorter than `Epochs.shortest` is a blip, and the epochs ignore it. But brief faults that
-follow each other without a break count together, and a series of blips with short breaks is noise.
+Each of these *disturbances* begins an epoch:
+
+- A process starts, becomes ready, pauses, resumes, leaves or exits.
+- A fault begins or ends.
+- A member is asked to join, to force another one out, or to run a `call` that its recipe marks as disturbing.
+
+A pause or a fault that is shorter than `Epochs.shortest`, usually 1 s, is a blip, and begins no epoch. There are two
+exceptions. Brief faults without a break between them count together. And a series of blips with short breaks counts
+as noise, like packet loss: for example, moot-3 is paused for 0.8 s of every second.
 """
 
 from bisect import bisect_right
@@ -48,12 +55,12 @@ class LeaderScope(NamedTuple):
 
 
 class Electorate(NamedTuple):
-    """The servers of a system."""
+    """The servers that elect one leader; see `LeaderScope`."""
 
     size: int
-    """How many members count, whether or not they are running."""
+    """The number of servers, including those that are down but have not been removed."""
     voters: frozenset[str]
-    """The agents that count and are awake."""
+    """Those of them that can vote now: they are ready, and neither paused nor leaving."""
     majority: frozenset[str]
     """More than half of the members, which all reach each other on all ports. Empty if there are not so many."""
     quorum: frozenset[str]
@@ -64,7 +71,7 @@ class Electorate(NamedTuple):
 
 
 class Epoch:
-    """The truth between two disturbances."""
+    """The processes, links and majorities from one disturbance to the next."""
 
     def __init__(self, world: World, epochs: "Epochs", disturbance: Disturbance, ended: float) -> None:
         self.disturbance = disturbance
@@ -108,7 +115,7 @@ class Epoch:
 
     @cached_property
     def gossiping(self) -> frozenset[str]:
-        """The agents that can pass news on. Clients that only send heartbeats cannot."""
+        """The awake agents that gossip. Clients that only send heartbeats do not."""
         return frozenset(agent for agent in self.awake if not self._world.capabilities[agent].sends_heartbeats)
 
     def pause_of(self, process: Process) -> Span | None:
@@ -139,7 +146,7 @@ class Epoch:
         return Truth.DEAD if member in self._world.names else Truth.NONEXISTENT
 
     def silence_of(self, member: str) -> Disturbance | None:
-        """Since when no peer can hear a member that is up, because it is paused or cut off. None if one can."""
+        """The pause or the cut since which no peer can hear a member. None if a peer can, or the member is down."""
         silences = [self._silence_of(process) for process in self.processes_of(member)]
         return max(filter(None, silences)) if silences and all(silences) else None
 
@@ -160,9 +167,11 @@ class Epoch:
         return self._unheard[blocked]
 
     def unheard_since(self, observer: str, member: str) -> Disturbance | None:
-        """Since when an observer has had no way to get news of a member. None if it can hear the member.
+        """The disturbance since which an observer cannot have heard from a member. None if it can hear the member.
 
-        Any peer that comes within its reach can bring such news.
+        The time starts again whenever another peer comes within the observer's reach, because that peer may have
+        newer information. If moot-3 is killed at 10 s, and a partition that isolated moot-1 heals at 20 s, the result
+        for moot-1 is the heal.
         """
         if member not in self.unheard_by(observer):
             return None
@@ -177,9 +186,10 @@ class Epoch:
         return first.disturbance
 
     def is_still_removed(self, observer: str, member: str, since: float) -> bool:
-        """Whether a leave or a removal that was done at `since` still stands for an observer.
+        """Whether a member that left or was removed at `since` has yet to return, from an observer's point of view.
 
-        It is over once an earlier epoch has ended with the member on the observer's side, and in all lists there.
+        It has returned if, at the end of an earlier epoch, it was on the observer's side of any partition, and all
+        members on that side listed it as alive.
         """
         for epoch in self._epochs.during(Span(since + self._shortest, self.began))[:-1]:
             side = epoch.side_of(observer) | {observer}
@@ -230,7 +240,11 @@ class Epoch:
 
     @cached_property
     def noise(self) -> dict[Trouble, Span]:
-        """The troubles that may keep members from hearing each other in time, and how long each lasts."""
+        """The faults and repeated pauses that make messages unreliable, and how long each lasts.
+
+        Examples are `loss 10%`, `delay 500ms` and `cut 3 udp`. A plain `cut 3` is not noise, because its effect is
+        certain.
+        """
         found = []
         for fault in self.faults:
             is_idle = isinstance(fault, op.MemberOperation) and self.up.keys().isdisjoint(fault.members)
@@ -257,7 +271,7 @@ class Epoch:
         return {agent: pool for pool in map(frozenset, pools) for agent in pool}
 
     def pool_of(self, agent: str) -> frozenset[str]:
-        """The agents that belong together with this one by the end of the epoch, whether or not they are running."""
+        """The agents in this agent's pool by the end of the epoch, whether or not they are running."""
         return self._pools[agent]
 
     def peers_of(self, agent: str) -> frozenset[str]:
@@ -285,7 +299,7 @@ class Epoch:
         return 2 * reached < peers or reached == 1 < peers
 
     def is_unheard(self, agent: str) -> bool:
-        """Whether no message of an agent gets to its peers. If they need a majority, only that counts."""
+        """Whether an agent's messages reach no peer. If the lists need a majority, only the quorum counts."""
         if not self.open_links.has_cuts:
             return False
         peers = self.peers_of(agent)
@@ -342,7 +356,11 @@ class Epoch:
         return all(last_value(name) == value for name, value in server.start.capabilities.voters)
 
     def _is_retired(self, process: Process) -> bool:
-        """Whether a server no longer counts, because a majority has recorded its removal, or a reset omits it."""
+        """Whether a server no longer counts towards the size of its electorate.
+
+        That is so if it left or was removed while the servers had a majority to record that, or if a `call` has reset
+        the voters while it was down. Of five servers, `leave 5` leaves four that count, but `kill 5` leaves five.
+        """
         if any(process.ended <= at <= self.began for at in _reset_times(self._world, self.pool_of(process.agent))):
             return True
         indexes = (self._epochs.index(at) for at in _removal_times(self._world, process) if at <= self.began)
@@ -431,7 +449,7 @@ def _lasting(faults: Sequence[tuple[Span, op.Fault]], shortest: float) -> list[t
 
 
 def _flapping(world: World, shortest: float) -> Iterator[tuple[Span, Trouble]]:
-    """Yield each lasting series of blips on the same members whose breaks are shorter than they are."""
+    """Yield each series of blips on the same members that lasts long enough, with breaks shorter than the blips."""
     troubles: list[tuple[Span, Trouble]] = [
         (span, fault) for span, fault in world.faults if is_block(fault) or _is_noise(fault, world.noisy_delay)
     ]

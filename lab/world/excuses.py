@@ -1,8 +1,13 @@
-"""Rumours are reasons to doubt a member. They excuse the accusation of a member that is running.
+"""Finds the excuses that an observer has for accusing a running member.
 
-A cause, such as a cut, gives some agents a reason to think that a member is gone. They are the origin of a rumour. It
-spreads from them along the links that work, and a process that has only heard it forgets it when it exits.
-`Excuses._causes` and `_causes_about_all` create all rumours, so they are the place to correct a false alarm.
+To accuse a member is to suspect it, or to list it as anything but alive. That is not always a bug. Suppose that `cut
+2<>3` lasts from 10 s to 40 s. moot-2 cannot reach moot-3, so it has an excuse for suspecting moot-3: it is in the
+*origin* of that excuse. If moot-2 does suspect moot-3, gossip can carry that to moot-1, which then has the same
+excuse. Neither has an excuse for suspecting moot-4.
+
+An excuse spreads from its origin along the links that work. A process that has only heard it from others loses it
+when it exits. `Excuses._causes` and `_causes_about_all` create all excuses, so look there if a check blames a correct
+program.
 """
 
 import enum
@@ -24,7 +29,7 @@ from moot.lab.world.world import World
 
 
 class ExcuseKind(enum.Enum):
-    """The kinds of rumours, with the most direct first."""
+    """The kinds of excuses, with the most direct first."""
 
     SILENCE = enum.auto()
     """The member cannot be heard: it is down, leaving, paused or cut off. No view can be corrected meanwhile."""
@@ -35,7 +40,7 @@ class ExcuseKind(enum.Enum):
     REMOVAL = enum.auto()
     """The member was forced out or cloned. That explains its removal from a list, but not a failure."""
     LOST_REFUTATION = enum.auto()
-    """A drop kept the member from refuting. That explains a failure, but not the suspicion before it."""
+    """A `drop` fault kept the member from refuting. That explains a failure, but not the suspicion before it."""
     DEGRADED_MEMBER = enum.auto()
     """The member is slow, or has a wrong clock."""
     NOISE = enum.auto()
@@ -43,11 +48,11 @@ class ExcuseKind(enum.Enum):
 
 
 ALWAYS_EXCUSING: Final = frozenset({ExcuseKind.SILENCE, ExcuseKind.MISSED_MESSAGES, ExcuseKind.ISOLATED_OBSERVER})
-"""The doubts that excuse every accusation. Whether the others do depends on the accusation and on the checker."""
+"""These kinds excuse every accusation. Whether the others do depends on the accusation and on the check."""
 
 
 class Cause(NamedTuple):
-    """Something that lasted for `span`. A verdict calls it `text`, as in `pause moot-3`."""
+    """The reason for an excuse, such as a fault or an exit. `text` names it in a verdict, as in `pause moot-3`."""
 
     text: str
     span: Span
@@ -56,19 +61,19 @@ class Cause(NamedTuple):
 
 
 _MISSING_MAJORITY: Final = Cause("a missing majority", Span(-inf, inf))
-"""This is one cause in all epochs, so that its rumour goes on when something else changes."""
+"""All epochs share this cause, so that its excuse continues when something else changes."""
 
 
 @dataclass(eq=False)
 class Excuse:
-    """During `span`, a cause gave the agents in `origin` a reason to doubt a member."""
+    """During `span`, a cause gave the agents in `origin` a reason to accuse a member."""
 
     kind: ExcuseKind
     cause: Cause
     span: Span
     origin: Set[str]
-    holders: list[Set[str]] = field(default_factory=list)
-    """The agents that can have heard it, for each epoch from its first on. `Excuses.has_heard` extends this."""
+    reached: list[Set[str]] = field(default_factory=list)
+    """The agents that it can have reached, for each epoch from its first on. `Excuses.has_heard` extends this."""
 
 
 class _Dispute(NamedTuple):
@@ -82,11 +87,11 @@ _SUSPICION: Final = _Dispute(MessageKind.SUSPECT, MessageKind.ALIVE)
 _REMOVAL: Final = _Dispute(MessageKind.LEAVE_INTENT, MessageKind.JOIN_INTENT)
 
 _Reasons: TypeAlias = Mapping[Cause, frozenset[str]]
-"""The causes of doubts during one epoch, each with the agents that it affects."""
+"""The causes of excuses during one epoch, each with the agents that it affects."""
 
 
 class Excuses:
-    """The rumours of a world."""
+    """All excuses in a world."""
 
     def __init__(self, world: World, epochs: Epochs) -> None:
         self._world = world
@@ -96,17 +101,20 @@ class Excuses:
         self._name_of = cache(world.name_of)
         self._about_all = cache(lambda: list(self._causes_about_all()))
         self.about: Callable[[str], list[Excuse]] = cache(lambda member: [*self._causes(member), *self._about_all()])
-        """The rumours about a member, with the most direct causes first."""
+        """The excuses for accusing a member, with the most direct causes first."""
 
     def during(self, member: str, since: float, until: float) -> Iterator[Excuse]:
-        """Yield the rumours about a member whose causes were in effect at some time of an interval."""
+        """Yield the excuses for accusing a member whose causes were in effect at some time of an interval."""
         return (excuse for excuse in self.about(member) if excuse.span.overlaps(since, until + RESOLUTION))
 
     def explaining(self, accusation: Seen, excusing: Set[ExcuseKind], grace: float) -> Iterator[Excuse]:
-        """Yield the rumours that explain an accusation, first those that the observer has at first hand.
+        """Yield the excuses for an accusation, first those that have the observer in their origin.
 
-        A rumour counts until `grace` seconds after its cause has ended, unless it is a removal that the observer has
-        seen refuted. `excusing` are the kinds that explain any accusation.
+        An excuse expires `grace` seconds after its cause ends. If moot-3 is paused from 10 s to 20 s, and `grace` is
+        30, moot-1 may list it as failed at 45 s, but not at 55 s. A force-leave or a prune expires earlier if the
+        observer has seen the member refute it.
+
+        `excusing` are the kinds that the caller accepts for any accusation.
         """
         observer, since = accusation.observer, accusation.at - grace
         kinds = {*excusing, *self._kinds_for(accusation)}
@@ -122,7 +130,7 @@ class Excuses:
                     yield excuse
 
     def _kinds_for(self, accusation: Seen) -> Iterator[ExcuseKind]:
-        """Yield the kinds of rumours that explain only some accusations, if they explain this one."""
+        """Yield the kinds of excuses that explain only some accusations, if they explain this one."""
         capabilities = self._world.capabilities[accusation.observer]
         status = accusation.status
         if status in (Status.FAILED, capabilities.missing):
@@ -132,10 +140,11 @@ class Excuses:
             yield ExcuseKind.REMOVAL
 
     def _are_refuted(self, requests: Sequence[Excuse], accusation: Seen) -> bool:
-        """Whether the observer has shown each removal already, and listed the member as alive after they had spread.
+        """Whether the observer has already applied each removal, and then listed the member as alive again.
 
-        Many members can accuse a silent one, each at its own time. But a request is a single piece of news, so any
-        later copy of it is older than the refutation.
+        Suppose that after `force-leave 3`, moot-1 lists moot-3 as leaving, and then as alive. That force-leave does
+        not excuse a second `leaving`, because any late copy of it is older than the refutation. A pause is different:
+        several members can each accuse the paused one, at different times.
         """
         observer = self._world.process_at(accusation.observer, accusation.at)
         if observer is None:
@@ -160,32 +169,32 @@ class Excuses:
         return any(seen.suspected or seen.status is not Status.ALIVE for _, seen in timeline)
 
     def has_heard(self, observer: str, excuse: Excuse, at: float) -> bool:
-        """Whether an agent is among the origin of a rumour, or can have heard it by a time."""
+        """Whether an agent is in the origin of an excuse, or gossip from there can have reached it by a time."""
         if observer in excuse.origin:
             return True
         if excuse.kind is ExcuseKind.ISOLATED_OBSERVER:
             return False
         first = self._epochs.index(excuse.span.began)
         age = self._epochs.index(at) - first
-        while len(excuse.holders) <= age:
-            excuse.holders.append(self._spread(excuse, first + len(excuse.holders)))
-        return age >= 0 and observer in excuse.holders[age]
+        while len(excuse.reached) <= age:
+            excuse.reached.append(self._spread(excuse, first + len(excuse.reached)))
+        return age >= 0 and observer in excuse.reached[age]
 
     def _spread(self, excuse: Excuse, index: int) -> Set[str]:
-        """The holders of a rumour in the epoch that follows those that are known."""
+        """The agents that an excuse can have reached in epoch `index`, the first that `Excuse.reached` lacks."""
         epoch = self._epochs.all[index]
-        holders = epoch.up.keys() & excuse.origin if epoch.began <= excuse.span.ended else set()
-        if excuse.holders:
+        reached = epoch.up.keys() & excuse.origin if epoch.began <= excuse.span.ended else set()
+        if excuse.reached:
             before = self._epochs.all[index - 1]
-            holders.update(agent for agent in excuse.holders[-1] if epoch.up.get(agent) is before.up[agent])
-        for peers in {epoch.peers_of(agent) for agent in holders & epoch.gossiping}:
-            holders |= epoch.links.reached_from(holders & peers, peers)
-        return holders
+            reached.update(agent for agent in excuse.reached[-1] if epoch.up.get(agent) is before.up[agent])
+        for peers in {epoch.peers_of(agent) for agent in reached & epoch.gossiping}:
+            reached |= epoch.links.reached_from(reached & peers, peers)
+        return reached
 
     # the causes
 
     def _causes(self, member: str) -> Iterator[Excuse]:
-        """Yield the rumours that concern one member."""
+        """Yield the excuses for accusing one particular member."""
         world, shortest = self._world, self._epochs.shortest
         processes = world.by_member.get(member, [])
         for process in processes:
@@ -223,7 +232,7 @@ class Excuses:
                 yield self._throughout(ExcuseKind.DEGRADED_MEMBER, Cause(self._name_of(fault), span, fault))
 
     def _causes_about_all(self) -> Iterator[Excuse]:
-        """Yield the rumours that concern every member."""
+        """Yield the excuses for accusing any member."""
         world = self._world
         for process in world.processes:
             for pause in self._pauses(process):
@@ -241,15 +250,15 @@ class Excuses:
             yield self._until_delivered(excuse)
 
     def _throughout(self, kind: ExcuseKind, cause: Cause, origin: Set[str] | None = None) -> Excuse:
-        """A rumour that lasts as long as its cause. By default, all agents are its origin."""
+        """An excuse that lasts as long as its cause. By default, all agents are in its origin."""
         return Excuse(kind, cause, cause.span, self._everyone if origin is None else origin)
 
     def _while(self, kind: ExcuseKind, reasons_in: Callable[[Epoch], _Reasons]) -> Iterator[Excuse]:
-        """Yield a rumour for each series of epochs with the same reason, unless the whole trouble is too brief."""
+        """Yield an excuse for each series of epochs with the same reason, unless the reasons are too brief in all."""
         reasons = {epoch: reasons_in(epoch) for epoch in self._epochs}
-        for is_troubled, group in groupby(reasons, key=lambda epoch: bool(reasons[epoch])):
-            epochs = list(group)
-            if not (is_troubled and Span(epochs[0].began, epochs[-1].ended).lasts(self._epochs.shortest)):
+        for has_reasons, series in groupby(reasons, key=lambda epoch: bool(reasons[epoch])):
+            epochs = list(series)
+            if not (has_reasons and Span(epochs[0].began, epochs[-1].ended).lasts(self._epochs.shortest)):
                 continue
             excuses: list[Excuse] = []
             latest: dict[Cause, Excuse] = {}
@@ -278,7 +287,10 @@ class Excuses:
         return {self._fault(fault, epoch): agents for fault, agents in epoch.links.causes(agent, others).items()}
 
     def _removal(self, member: str, request: op.ForceLeave | op.Prune, span: Span) -> Excuse:
-        """The sender of a removal can pass it on for as long as its own list shows it."""
+        """The excuse that a force-leave or a prune gives.
+
+        It lasts until the sender lists the member as alive again, because until then it can pass the removal on.
+        """
         claims, until = self._world.claims, span.ended
         if sender := self._world.process_at(request.by[0], span.began):
             shown_by = Span(span.began, span.ended + self._epochs.shortest)
@@ -290,7 +302,7 @@ class Excuses:
         return Excuse(ExcuseKind.REMOVAL, cause, Span(span.began, until), self._everyone)
 
     def _unable_to_refute(self, dispute: _Dispute, process: Process, epoch: Epoch) -> _Reasons:
-        """A drop leaves an accusation no path to the member, or its refutation no path back."""
+        """The peers whose accusations a `drop` keeps from the member, or that its refutation cannot reach."""
         drops = [*epoch.drops(dispute.accusation), *epoch.drops(dispute.refutation)]
         if not (drops and process.covers(epoch.began)):
             return {}
@@ -303,13 +315,17 @@ class Excuses:
         return {self._fault(drops[0], epoch): others} if others else {}
 
     def _unable_to_refute_removal(self, process: Process, epoch: Epoch) -> _Reasons:
-        """Unlike a suspicion, a removal is not refuted in a push/pull. So no view can be corrected: a SILENCE."""
+        """Like `_unable_to_refute`, for a member that has been forced out.
+
+        A push/pull can refute a suspicion, but not a removal. So no view can be corrected, which makes this a
+        SILENCE.
+        """
         removals = (each for each in self._world.removals if each.member == process.member and each.at <= epoch.began)
         is_removed = any(epoch.is_still_removed(each.sender, each.member, each.done_at) for each in removals)
         return self._unable_to_refute(_REMOVAL, process, epoch) if is_removed else {}
 
     def _lost_heartbeats(self, client: Process) -> Iterator[Excuse]:
-        """A client sends its heartbeats to any server, which passes them on to the leader."""
+        """Yield the excuses for accusing a client. Its heartbeats go to any server, and from there to the leader."""
         world = self._world
         program = client.start.capabilities.program
         servers = {
@@ -348,7 +364,10 @@ class Excuses:
         return {Cause(self._name_of(each), span, each): self._everyone for each, span in epoch.noise.items()}
 
     def _until_delivered(self, noise: Excuse) -> Excuse:
-        """Messages that were held up still arrive after the fault has ended. The delays of several faults add up."""
+        """Extend an excuse until the last delayed message has arrived. The delays of several faults add up.
+
+        If `delay 2s` ends at 30 s, its excuse lasts until 32 s.
+        """
         began, ended = noise.span
         arrivals = (
             min(epoch.ended, ended) + sum(map(longest_delay, epoch.noise))

@@ -1,4 +1,7 @@
-"""Says what kind of exit a process has had. This depends on what happened, and not on the operation that ran."""
+"""Tells from its exit code and its output whether a process has left, was killed, or ended by itself.
+
+The operation alone does not decide that: a member that panics during `leave 3` has not left.
+"""
 
 from collections.abc import Collection
 from typing import Final, NamedTuple

@@ -36,7 +36,7 @@ NAMES_MAX: Final = 4
 
 @dataclass(frozen=True)
 class GoalCheck:
-    """Compares goals with the present. `members` are those that selectors refer to, in order.
+    """Compares goals with the current state. `members` are those that selectors refer to, in order.
 
     The methods raise ConfigError for a number or pattern that selects no member, and Unsupported if no member has the
     view or the values that a goal needs.
@@ -50,7 +50,7 @@ class GoalCheck:
     """The agent for each name in the pool, such as `moot-3.global`."""
 
     def is_reached(self, goal: Goal) -> bool:
-        """Whether all agents have started, all lists can be read, and the goal holds in them."""
+        """Whether all agents have started, all lists can be read, and they meet the goal."""
         return next(self._obstacles(goal), None) is None
 
     def obstacles(self, goal: Goal) -> list[Obstacle]:
@@ -76,10 +76,10 @@ class GoalCheck:
                 return
         match goal:
             case Agreed():
-                for member, wrong in state.dissent():
+                for member, wrong in state.disagreements():
                     yield self._disagreement(member, wrong, list(state.views))
             case PoolCount(wanted):
-                yield from self._wrong_groups(wanted)
+                yield from self._wrong_pools(wanted)
             case HasStatus(members, status):
                 for name in select_with_external(with_agent_names(members, self.agent_names), self.members):
                     yield from self._wrong_statuses(name, status)
@@ -126,24 +126,24 @@ class GoalCheck:
             claim = Claim.UNREADABLE if is_hidden else Claim.DIFFERENT
             yield Obstacle(text, Symptom("", LEADER, Truth.CONNECTED, claim))
 
-    def _wrong_groups(self, wanted: int) -> Iterator[Obstacle]:
+    def _wrong_pools(self, wanted: int) -> Iterator[Obstacle]:
         state = self.state
-        groups = state.groups
-        if len(groups) != wanted:
-            listed = "; ".join(_some(group) for group in groups[:NAMES_MAX])
-            text = f"the members form {count(len(groups), 'group')}, not {wanted}: {listed}"
-            if len(groups) > wanted:
-                yield Obstacle(text, self._symptom(groups[0][0], groups[-1][0]))
+        pools = state.apparent_pools
+        if len(pools) != wanted:
+            listed = "; ".join(_some(pool) for pool in pools[:NAMES_MAX])
+            text = f"the members form {count(len(pools), 'pool')}, not {wanted}: {listed}"
+            if len(pools) > wanted:
+                yield Obstacle(text, self._symptom(pools[0][0], pools[-1][0]))
             else:
-                yield Obstacle(text, Symptom(groups[0][0], groups[0][-1], Truth.UNREACHABLE, Claim.ALIVE))
+                yield Obstacle(text, Symptom(pools[0][0], pools[0][-1], Truth.UNREACHABLE, Claim.ALIVE))
             return
-        for group in groups:
-            for member, wrong in state.dissent_in(group):
-                yield self._disagreement(member, wrong, group)
-            first, *others = group
+        for pool in pools:
+            for member, wrong in state.disagreements_in(pool):
+                yield self._disagreement(member, wrong, pool)
+            first, *others = pool
             reached = state.epoch.links.reached_from([first], state.views.keys())
             if cut_off := [name for name in others if name not in reached]:
-                text = f"{first} cannot reach {_some(cut_off)}, but {self._opinions(first, cut_off)}"
+                text = f"{first} cannot reach {_some(cut_off)}, but {self._how_listed(first, cut_off)}"
                 yield Obstacle(text, Symptom(cut_off[0], first, Truth.UNREACHABLE, Claim.ALIVE))
 
     def _wrong_statuses(self, name: str, status: Status) -> Iterator[Obstacle]:
@@ -158,16 +158,16 @@ class GoalCheck:
 
     # wording
 
-    def _disagreement(self, member: str, wrong: Sequence[str], group: Sequence[str]) -> Obstacle:
+    def _disagreement(self, member: str, wrong: Sequence[str], pool: Sequence[str]) -> Obstacle:
         if member in self.state.world.outsiders:
-            return self._obstacle(member, "and the members disagree:", group)
-        if member in self.state.views and member not in group:
-            text = f"{member} is in another group, but {self._opinions(member, wrong)}"
+            return self._obstacle(member, "and the members disagree:", pool)
+        if member in self.state.views and member not in pool:
+            text = f"{member} is in another pool, but {self._how_listed(member, wrong)}"
             return Obstacle(text, self._symptom(wrong[0], member))
         return self._obstacle(member, "but", wrong)
 
     def _obstacle(self, name: str, conjunction: str, observers: Sequence[str]) -> Obstacle:
-        text = f"{self._describe(name)}, {conjunction} {self._opinions(name, observers)}"
+        text = f"{self._describe(name)}, {conjunction} {self._how_listed(name, observers)}"
         return Obstacle(text, self._symptom(observers[0], name))
 
     def _describe(self, name: str) -> str:
@@ -188,7 +188,7 @@ class GoalCheck:
         truth = Truth.RUNNING if is_running else state.epoch.truth(name)
         return Symptom(observer, name, truth, state.claim(observer, name))
 
-    def _opinions(self, name: str, observers: Sequence[str]) -> str:
+    def _how_listed(self, name: str, observers: Sequence[str]) -> str:
         by_claim: dict[Claim, list[str]] = {}
         for observer in observers:
             by_claim.setdefault(self.state.claim(observer, name), []).append(observer)

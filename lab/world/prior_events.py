@@ -1,6 +1,8 @@
-"""A member's fate is what last happened to it.
+"""Finds the event, such as a pause or a prune, that preceded a symptom.
 
-A search draws the operations that suit a member's fate, and tells failures with the same symptom apart by it.
+A search uses it to tell apart failures with the same symptom. If moot-3 is paused at 10 s, resumes at 20 s, and is
+still listed as leaving at 90 s, the failure is called `running-as-leaving-after-pause`. A search also chooses the
+next operation on a member by it.
 """
 
 import enum
@@ -16,11 +18,11 @@ from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import Removal, World
 
 SPREAD_TIME: Final = 10.0
-"""For how many seconds gossip spreads a removal, at the pace 1."""
+"""For how many seconds gossip spreads a removal, before `time_factor` is applied."""
 
 
 class PriorEvent(enum.StrEnum):
-    """The values can follow the word "after" in a name, as in `running-as-leaving-after-pause`."""
+    """An event in a member's life. A value follows "after" in a name, as in `running-as-leaving-after-pause`."""
 
     PAUSE = "pause"
     CUT = "cut"
@@ -33,9 +35,9 @@ class PriorEvent(enum.StrEnum):
     PRUNE = "prune"
     """It was pruned while it was down or leaving."""
     MISSED_PRUNE = "missed-prune"
-    """The same, but a fault, a pause or a wrong view has kept the news from a member."""
+    """Like PRUNE, but a fault, a pause or a wrong view has kept another member from hearing of it."""
     IGNORED_PRUNE = "ignored-prune"
-    """The same, but even the member that carried it out has kept the entry."""
+    """Like PRUNE, but even the member that carried it out still lists the pruned one."""
     LIVE_PRUNE = "live-prune"
     """It was pruned while it was running or paused, or it started before the prune was done."""
     RESTART = "restart"
@@ -47,39 +49,41 @@ class PriorEvent(enum.StrEnum):
 
 
 _LASTING_WHILE_DOWN: Final = (PriorEvent.IGNORED_PRUNE, PriorEvent.PRUNE, PriorEvent.MISSED_PRUNE)
-"""A member that is down stays pruned, so these outweigh all that follows them, and each outweighs the next."""
+"""A member that is down stays pruned, so these take precedence over later events, in this order."""
 _LASTING_WHILE_UP: Final = (PriorEvent.LIVE_PRUNE, PriorEvent.MOVE)
-"""The same for a member that is up, which may never recover from these."""
+"""For a member that is up, these take precedence over later events, because it may never recover from them."""
 _ONCE_RECOVERED: Final = {PriorEvent.LIVE_PRUNE: PriorEvent.REJOIN, PriorEvent.MOVE: PriorEvent.RESTART}
-"""If it does recover, these are no more special than any other return."""
+"""Once all views list the member correctly again, these count as ordinary starts."""
 
 
 class _Event(NamedTuple):
     at: float
-    prior_event: PriorEvent
+    kind: PriorEvent
 
 
 def prior_event_of(world: World, epochs: Epochs, member: str, at: float) -> PriorEvent | None:
-    """A member's latest fate before a time, or None if it has none. Some fates outlast later ones."""
+    """The last event of a member before a time, or None if nothing has happened to it.
+
+    Some events take precedence over later ones. After `kill 3`, `prune 3` and `force-leave 3`, the result for moot-3
+    is the prune.
+    """
     events = sorted(event for event in _events(world, epochs, member) if event.at < at)
     processes = [process for process in world.by_member.get(member, ()) if process.began < at]
     stopped_at = max((process.stopped_at for process in processes), default=inf)
     if stopped_at < at:
-        return _decisive([event.prior_event for event in events if event.at >= stopped_at], _LASTING_WHILE_DOWN)
-    prior_events = [
-        _ONCE_RECOVERED[prior_event]
-        if prior_event in _ONCE_RECOVERED and _has_recovered(world, epochs, member, Span(since, at))
-        else prior_event
-        for since, prior_event in events
+        return _decisive([event.kind for event in events if event.at >= stopped_at], _LASTING_WHILE_DOWN)
+    kinds = [
+        _ONCE_RECOVERED[kind]
+        if kind in _ONCE_RECOVERED and _has_recovered(world, epochs, member, Span(since, at))
+        else kind
+        for since, kind in events
     ]
-    return _decisive(prior_events, _LASTING_WHILE_UP)
+    return _decisive(kinds, _LASTING_WHILE_UP)
 
 
-def _decisive(prior_events: Sequence[PriorEvent], lasting: Sequence[PriorEvent]) -> PriorEvent | None:
-    return next(
-        (prior_event for prior_event in lasting if prior_event in prior_events),
-        prior_events[-1] if prior_events else None,
-    )
+def _decisive(kinds: Sequence[PriorEvent], lasting: Sequence[PriorEvent]) -> PriorEvent | None:
+    """The first of the `lasting` kinds that has occurred, or else the latest kind."""
+    return next((kind for kind in lasting if kind in kinds), kinds[-1] if kinds else None)
 
 
 def _has_recovered(world: World, epochs: Epochs, member: str, span: Span) -> bool:
@@ -94,10 +98,10 @@ def _has_recovered(world: World, epochs: Epochs, member: str, span: Span) -> boo
 
 
 def latest_prior_event(world: World, epochs: Epochs, at: float) -> PriorEvent | None:
-    """The latest fate of any member before a time."""
+    """The last event of any member before a time."""
     events = (event for member in world.by_member for event in _events(world, epochs, member) if event.at < at)
     latest = max(events, default=None)
-    return None if latest is None else latest.prior_event
+    return None if latest is None else latest.kind
 
 
 def _events(world: World, epochs: Epochs, member: str) -> Iterator[_Event]:
@@ -108,12 +112,12 @@ def _events(world: World, epochs: Epochs, member: str) -> Iterator[_Event]:
             is_leave = process.stopped_at < process.ended or process.has_left
             yield _Event(process.stopped_at, PriorEvent.LEAVE if is_leave else PriorEvent.CRASH)
     for before, process in pairwise(processes):
-        yield _Event(process.began, _return(world, before, process))
+        yield _Event(process.began, _kind_of_start(world, before, process))
     for earlier, epoch in zip([None, *epochs], epochs, strict=False):
         if _cut_off_from(epoch, member) - _cut_off_from(earlier, member):
             yield _Event(epoch.began, PriorEvent.CUT)
     yield from (
-        _Event(each.at, _prior_event_after(world, epochs, each)) for each in world.removals if each.member == member
+        _Event(each.at, _kind_of_removal(world, epochs, each)) for each in world.removals if each.member == member
     )
 
 
@@ -121,7 +125,7 @@ def _cut_off_from(epoch: Epoch | None, member: str) -> frozenset[str]:
     return frozenset() if epoch is None or member not in epoch.up else epoch.links.cuts(member).either_way
 
 
-def _return(world: World, before: Process, process: Process) -> PriorEvent:
+def _kind_of_start(world: World, before: Process, process: Process) -> PriorEvent:
     if process.address != before.address:
         return PriorEvent.MOVE
     down = Span(before.ended, process.began)
@@ -129,8 +133,8 @@ def _return(world: World, before: Process, process: Process) -> PriorEvent:
     return PriorEvent.REJOIN if before.has_left or was_removed else PriorEvent.RESTART
 
 
-def _prior_event_after(world: World, epochs: Epochs, removal: Removal) -> PriorEvent:
-    """A removal that gets lost in a fault has other causes than one that fails on a healthy network."""
+def _kind_of_removal(world: World, epochs: Epochs, removal: Removal) -> PriorEvent:
+    """A removal that a fault may have hidden gets its own kind, because it shows other bugs."""
     spreading = epochs.during(Span(removal.at, removal.at + SPREAD_TIME * world.time_factor))
     processes = world.by_member.get(removal.member, ())
     running = [each for each in processes if each.began <= removal.done_at and removal.at < each.stopped_at]
@@ -143,14 +147,14 @@ def _prior_event_after(world: World, epochs: Epochs, removal: Removal) -> PriorE
         return PriorEvent.MISSED_FORCE_LEAVE if is_missed else PriorEvent.FORCE_LEAVE
     if running:
         return PriorEvent.LIVE_PRUNE
-    keepers = [process for process in spreading[0].up.values() if _has_kept(world, process, removal)]
+    keepers = [process for process in spreading[0].up.values() if _never_unlisted(world, process, removal)]
     if any(process.agent == removal.sender for process in keepers):
         return PriorEvent.IGNORED_PRUNE
     is_missed = bool(keepers) and all(_may_not_hear(world, spreading, process, removal) for process in keepers)
     return PriorEvent.MISSED_PRUNE if is_missed else PriorEvent.PRUNE
 
 
-def _has_kept(world: World, observer: Process, prune: Removal) -> bool:
+def _never_unlisted(world: World, observer: Process, prune: Removal) -> bool:
     if observer.member == prune.member:
         return False
     afterwards = Span(prune.at, observer.ended)

@@ -1,7 +1,8 @@
-"""Finds the splits of a pool that no program could repair, because operations have removed every way back.
+"""Finds the splits of a pool that no program could repair.
 
-A member can contact only those that it reaches and whose current addresses it has learned, and it has no reason to
-contact one that has left. So a pool stays split if, for example, both sides of a partition force each other out.
+A member can contact another one only if the link works and it knows the current address. It also has no reason to
+contact one that has left. Suppose that during `partition 1,2 3,4`, each side force-leaves both members of the other.
+After the heal, no member tries to reconnect, so the pool stays split, and the program is not to blame.
 """
 
 from moot.lab.language.operations import Join
@@ -34,7 +35,7 @@ def sides_of(world: World, epoch: Epoch) -> Pools:
 
 
 def _is_removed(world: World, epoch: Epoch, observer: Process, member: str) -> bool:
-    """Whether a leave, a force-leave or a prune has happened by an epoch, and still stands for an observer."""
+    """Whether a member has left or been removed by an epoch, and has not returned; see `Epoch.is_still_removed`."""
     left = (each for each in world.by_member[member] if each.has_left or each.stopped_at < each.ended)
     times = [each.ended for each in left if each.stopped_at < epoch.ended]
     times += [each.done_at for each in world.removals if each.member == member and each.at < epoch.ended]

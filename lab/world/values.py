@@ -78,9 +78,10 @@ class CurrentValues:
         return {each.agent: each.values[name] for each in self._reporters if name in each.values}
 
     def followers(self) -> dict[str, list[str]]:
-        """The members that name each running member as their `leader`.
+        """For each running member that names itself as the `leader`, all members that name it.
 
-        It must be among them itself, because after a quick restart the others still name the process that has ended.
+        It must name itself, because after a quick restart of a leader, the others still name the process that has
+        ended.
         """
         found: dict[str, list[str]] = {}
         for follower, value in self.of(LEADER).items():

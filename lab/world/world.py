@@ -1,17 +1,19 @@
-"""The one truth about a run: what the lab did and saw itself, and what the members claimed.
+"""The model of a run: what the lab did and saw itself, and what the members claimed.
 
 `World.apply` is the only place that says what a record changes. The interpreter applies each record when it happens,
-and the checkers apply those of a history, so both arrive at the same world. It holds two kinds of knowledge:
+and the checkers apply those of a history, so both arrive at the same world. It has two kinds of knowledge:
 
 - **Facts**: which processes ran, paused, left and exited, at which addresses and in which pools, which faults were
   active, and which requests were sent. A fact is something that happened, never something that was only intended.
 - **Claims**: what each process reported, in its member list and in its values. A claim can be wrong.
 
+For example, "moot-3 was killed at 10 s" is a fact, and "moot-1 lists moot-3 as alive at 12 s" is a claim.
+
 Two more modules draw conclusions from the facts:
 
 - `epochs` divides the run at each disturbance. Nothing that the lab controls changes during an epoch, so each epoch
   has its awake members, its working links, and its majorities.
-- `excuses` finds the agents that have a reason to doubt a member. That excuses an accusation.
+- `excuses` finds the agents that have a good reason to suspect a running member, such as a cut link.
 
 Three modules compare the claims with the facts:
 
@@ -60,9 +62,9 @@ from moot.lab.world.processes import Process, Span
 from moot.lab.world.values import Reporter
 
 AFTERMATH: Final = 30.0
-"""For how many seconds something that is over can still have effects, at the pace 1."""
+"""For how many seconds a fault or an operation can have effects after its end, before `time_factor` is applied."""
 SHORTEST: Final = 1.0
-"""How many seconds a pause, a fault or a stall must last to have any effect, at the pace 1."""
+"""How many seconds a pause, a fault or a stall must last to have any effect, before `time_factor` is applied."""
 
 
 class Removal(NamedTuple):
@@ -96,7 +98,7 @@ class _Times(NamedTuple):
 class World:
     """The facts and claims of a run so far. `names` are the members with which the cluster began.
 
-    A cluster can run for weeks, so its own world does not keep the past of the claims; see `keeps_past`.
+    Without `keeps_past`, only the latest claims are stored. A live cluster needs that, because it can run for weeks.
     """
 
     def __init__(self, names: Sequence[str] = (), *, keeps_past: bool = True) -> None:
@@ -270,7 +272,7 @@ class World:
 
     @property
     def aftermath(self) -> float:
-        """`AFTERMATH` at the pace of the members."""
+        """`AFTERMATH`, multiplied by `time_factor`."""
         return AFTERMATH * self.time_factor
 
     @property
@@ -351,7 +353,7 @@ class World:
         return any(self.claims.first_time(process.agent, each, [Status.ALIVE], so_far) < until for each in others)
 
     def is_turned_away(self, process: Process, until: float) -> bool:
-        """Whether a process is alone because the lab has given up on adding it to the pool."""
+        """Whether a process is alone because it must be added to the pool by a peer, and its start has failed."""
         if not process.start.capabilities.needs_admission:
             return False
         for command in self.commands:
@@ -383,7 +385,7 @@ class World:
         return self.next_start(member, at) == at and all(self.is_in_touch(peer, member, at) for peer in peers)
 
     def as_shown(self, capabilities: Capabilities) -> Capabilities:
-        """A coverage that has the status `left` if the program has shown it, even if its recipe does not say so."""
+        """The capabilities, with `has_left` set if the program has ever listed a member as left."""
         is_new = not capabilities.has_left and capabilities.program in self._programs_with_left
         return replace(capabilities, has_left=True) if is_new else capabilities
 
@@ -395,7 +397,7 @@ class World:
         return Reporter(agent, process.pool_name, process.address, unread | values)
 
     def misplacement(self, seen: Seen, at: float) -> Claim | None:
-        """The wrong claim that the address in a running member's entry makes, or None if it is right."""
+        """OLD_ADDRESS or WRONG_ADDRESS if an entry has such an address for a running member, and otherwise None."""
         processes = self.by_member.get(seen.subject, ())
         if not seen.address or any(process.address == seen.address and process.covers(at) for process in processes):
             return None
@@ -406,14 +408,18 @@ class World:
         return Claim.WRONG_ADDRESS if ip and ip[0] not in hosts and seen.observer != seen.subject else None
 
     def overdue_at(self, suspicion: Seen, at: float) -> float:
-        """From when a suspicion has lasted too long for the member that runs at time `at` to count as alive."""
+        """When a suspicion becomes so old that the member no longer counts as alive. `inf` if it is down at `at`.
+
+        With the profile `lan`, a suspicion that began at 10 s is overdue at 40 s. If the member restarts at 25 s, it
+        is overdue at 55 s.
+        """
         started = [each for each in self.by_member.get(suspicion.subject, ()) if each.covers(at)]
         if not started:
             return inf
         return max(suspicion.at, started[-1].began) + SUSPICION_MAX * _Times.of(started[-1].start).time_factor
 
     def outdated(self, now: float) -> dict[tuple[str, str], Claim]:
-        """The entries of running members that say `alive`, but do not count as such, by observer and member."""
+        """The `alive` entries that have a wrong address or an overdue suspicion, by observer and member."""
         found = dict(self._misplaced(now))
         shortest = SUSPICION_MAX * min((times.time_factor for times in self._times), default=1.0)
         for pair, first in self.claims.open_suspicions.items():

@@ -66,7 +66,7 @@ class Agent:
         return {member["Name"]: member["Status"] for member in self.api.members()["Members"]}
 
     def wait_for_status(self, name: str, status: str | None) -> None:
-        """Wait until the agent sees a member with this status. None means that the member is not listed."""
+        """Wait until the agent lists a member with this status. None means that the member is not listed."""
         until(lambda: self.statuses().get(name) == status, f"{name} is {status}")
 
     def log_text(self) -> str:
@@ -114,7 +114,7 @@ def run_agent(
 
 
 def wait_until_joined(*agents: Agent) -> None:
-    """Wait until these agents see each other as alive, and no other members."""
+    """Wait until these agents list each other as alive, and no other members."""
     expected = {agent.started["name"]: "alive" for agent in agents}
     until(lambda: all(agent.statuses() == expected for agent in agents), f"all see {expected}")
 

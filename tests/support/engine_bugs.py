@@ -1,4 +1,4 @@
-"""Bugs that tests plant in the engine. Each has a built-in scenario, and the checkers that must notice it there."""
+"""Bugs that tests plant in the engine. Each has a built-in scenario, and the checks that must notice it there."""
 
 from collections.abc import Callable, Sequence
 

@@ -1,6 +1,6 @@
 """Plants lies in the histories of generated cases that pass, as mutation testing plants bugs in code.
 
-This module reads only facts and claims. It must know nothing of rumours, premises or any other excuse.
+This module reads only facts and claims. It must know nothing of excuses, preconditions or exemptions.
 """
 
 from collections.abc import Iterable, Iterator

@@ -21,12 +21,12 @@ from moot.lab.world.world import World
 
 NAMES = ("a", "b", "c")
 WITHIN = {"convergence": 60.0, "prune-removes-dead": 60.0, "left-stays-left": 30.0}
-"""Runs written by hand are too short for the default bounds."""
+"""Runs written by hand are too short for the default time limits."""
 POLLED = Capabilities("polled", (Observable.MEMBERS, Observable.VALUES), 0.5, is_exact=False)
 
 
 def pool(names: Sequence[str] = NAMES) -> list[Record]:
-    """Return records in which all members start at time 0 and see each other at time 1."""
+    """Return records in which all members start at time 0 and list each other at time 1."""
     records: list[Record] = [life(0.0, name, "started") for name in names]
     records += [saw(1.0, observer, subject, "alive") for observer in names for subject in names]
     return records

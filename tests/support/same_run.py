@@ -80,10 +80,10 @@ def with_blips(history: History, moments: list[float]) -> Iterator[History]:
 
 
 def verdict_of(scenario: Scenario, expect: Expect, history: History) -> Verdict:
-    """The verdict of one expectation. The other checkers are switched off, which saves time."""
+    """The verdict of one check. The others are switched off, which saves time."""
     others = (Expect(check=check, off=True) for check in IMPLICIT_CHECKS)
     verdicts = judge(replace(scenario, expects=(expect, *others)), history, checks_of_recipes).verdicts
-    return verdicts[0][1] if verdicts else inconclusive("a lenient checker had nothing to say")
+    return verdicts[0][1] if verdicts else inconclusive("a lenient check had nothing to say")
 
 
 def check_same_run(result: Result) -> None:

@@ -28,7 +28,7 @@ def joined(n: int, seed: int = 1, **options: Any) -> VirtualPool:
 
 
 def failures(cluster: VirtualPool) -> set[str]:
-    """The members that any other one has seen as failed."""
+    """The members that any other one has listed as failed."""
     events = cluster.events_of(MemberEvent)
     return {event.member.name for _, _, event in events if event.change is MemberChange.FAILED}
 

@@ -74,7 +74,7 @@ def _shortened_step(step: AnyStep) -> AnyStep:
 def seeds() -> list[bytes]:
     texts = [library.text(name) for name in library.names()] + [text for _, _, text in blocks("toml")]
     texts += [f'name = "operations"\n[cluster]\nkeys = ["first"]\n{_steps(row)}' for row in OPERATIONS]
-    return [inputs.join(0, LONG_DESCRIPTION.sub('"A story."', text).encode()) for text in texts]
+    return [inputs.join(0, LONG_DESCRIPTION.sub('"A description."', text).encode()) for text in texts]
 
 
 def prepend_steps(data: bytes, other: bytes, rng: Random) -> bytes:

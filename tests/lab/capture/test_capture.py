@@ -68,7 +68,7 @@ def traced(file: Path, *options: str) -> list[str]:
     return [" ".join(row.split()[1:]) for row in done.stdout.splitlines()[1:]]
 
 
-def test_datagrams_are_drawn_with_their_fate_and_other_traffic_is_counted(tmp_path: Path) -> None:
+def test_datagrams_are_drawn_with_their_outcome_and_other_traffic_is_counted(tmp_path: Path) -> None:
     packet = udp(PacketCodec(WIRE, None).encode(SUSPICION, crc=True))
     error = port_unreachable(packet, HeaderReader().read(packet))
     run = write_run(tmp_path, [packet, packet + LOST, error, udp(b"hello"), udp(b"name?", port=53)])

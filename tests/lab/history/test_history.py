@@ -44,7 +44,7 @@ def test_a_history_of_real_agents_is_written_as_it_was_read() -> None:
             for line in (
                 "",
                 "[" * 100_000,
-                '{"t": "rumour", "at": 1}',
+                '{"t": "nonsense", "at": 1}',
                 '{"t": "ended", "at": 1e999}',
                 '{"t": "ended", "at": 1, "more": 1}',
             )

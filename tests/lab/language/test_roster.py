@@ -36,7 +36,7 @@ def test_selectors_are_replaced_with_names(text: str, resolved: str) -> None:
 @pytest.mark.parametrize(
     ("text", "error"),
     [
-        ("partition 1,2 2-3", "m-2 is in two groups"),
+        ("partition 1,2 2-3", "m-2 is on two sides"),
         ("force-leave 9", "there is no member 9"),
         ("force-leave 1-2", "exactly one member"),
         ("slow m-client-1 1s", "there is no member m-client-1"),

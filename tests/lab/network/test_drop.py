@@ -65,5 +65,5 @@ def test_a_key_that_the_lab_does_not_know_is_an_error(tmp_path: Path) -> None:
             cluster.history()
         with pytest.raises(Refused, match="a key that the lab does not know"):
             cluster.do("drop alive")
-        with pytest.raises(Unsupported, match="a key that the lab does not know"):  # a lenient step would hide it
+        with pytest.raises(Unsupported, match="a key that the lab does not know"):  # `allow_failure` would hide it
             cluster.cluster.check_scenario(scenario_of(do("drop alive")))

@@ -2,7 +2,7 @@
 
 Each member sends its table of heartbeats to some peers over UDP, and the newest entry for a name wins. A heartbeat is
 a time on the machine's monotonic clock, so old news never looks new. `Member` is correct, and each subclass changes
-one thing. The times suit a recipe with the pace 0.25.
+one thing. The times suit a recipe with `time_factor = 0.25`.
 
 The API has `GET /members`, `POST /join/HOST`, `POST /force-leave/NAME` and `POST /prune/NAME`. SIGINT is a leave.
 Hundreds of these processes run at a time, so this file has no threads, and imports little.
@@ -132,7 +132,7 @@ class ListsOnlyLive(Member):
 
 
 class HasNoLeft(Member):
-    """This is a bug only if the recipe promises the status `left`."""
+    """This is a bug only if the recipe declares the status `left`."""
 
     def view(self) -> View:
         return swapped(super().view(), "left", "failed")

@@ -104,8 +104,8 @@ class Run(msgspec.Struct):
 
     @property
     def symptoms(self) -> set[str]:
-        violated = [verdict for verdict in self.checks if verdict.outcome is Outcome.FAILED]
-        return {found.symptom.name for verdict in violated for found in verdict.evidence if found.symptom}
+        failures = [verdict for verdict in self.checks if verdict.outcome is Outcome.FAILED]
+        return {found.symptom.name for verdict in failures for found in verdict.evidence if found.symptom}
 
 
 class Output(msgspec.Struct):

@@ -426,7 +426,7 @@ def test_the_list_shows_what_applies_to_a_service_without_udp(tmp_path: Path) ->
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("user_namespaces")
-def test_scenarios_that_do_not_apply_are_skipped_and_optional_steps_are_omitted(tmp_path: Path) -> None:
+def test_scenarios_that_do_not_apply_are_skipped_and_unsupported_steps_are_omitted(tmp_path: Path) -> None:
     head = 'cluster = { size = 2 }\nexpect = [{ check = "goals-reached" }]\n'
     (tmp_path / "a.toml").write_text(
         f'name = "a"\n{head}step = [{{ do = "event deploy", skip_if_unsupported = true }}]'

@@ -38,7 +38,7 @@ def test_neither_polling_nor_a_blip_turns_a_verdict_around(name: str) -> None:
     check_same_run(simulated(name, FIRST_SEED))
 
 
-def test_every_scenario_has_its_name_a_story_and_a_source_and_can_be_written() -> None:
+def test_every_scenario_has_its_name_a_description_and_references_and_can_be_written() -> None:
     assert len(library.names()) >= 20
     for name in library.names():
         scenario = library.scenario(name)
@@ -48,7 +48,7 @@ def test_every_scenario_has_its_name_a_story_and_a_source_and_can_be_written() -
         library.text("../secrets")
 
 
-def test_a_recipes_pace_stretches_only_a_built_in_scenario() -> None:
+def test_a_recipes_time_factor_stretches_only_a_built_in_scenario() -> None:
     original = library.scenario("dark-host")
     slow = library.for_program(original, "nomad", built_in=True)
     assert (*slow.cluster.programs, slow.settle, slow.start_within, slow.timeout) == ("nomad", 50.0, 600.0, 3000.0)

@@ -1,6 +1,6 @@
-"""A bug that is planted in the engine violates a scenario of the library, in the checkers that cover it.
+"""A bug that is planted in the engine fails the checks that cover it, in a scenario of the library.
 
-Without a bug none of them is violated: `test_library` plays the same scenarios with the same seeds.
+Without a bug none of them fails: `test_library` plays the same scenarios with the same seeds.
 """
 
 import pytest
@@ -17,32 +17,32 @@ from tests.support.simulated import do, scenario_of
 
 
 @pytest.mark.parametrize("bug", ENGINE_BUGS)
-def test_checkers_notice_a_planted_bug(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    plant, scenario, checkers = ENGINE_BUGS[bug]
+def test_checks_notice_a_planted_bug(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    plant, scenario, checks = ENGINE_BUGS[bug]
     plant(monkeypatch)
     for seed in SEEDS:
         result = run(library.scenario(scenario), seed)
         check_same_run(result)
-        violated = {expect.check for expect, verdict in result.verdicts if verdict.outcome is Outcome.FAILED}
-        if violated.issuperset(checkers):
+        failed_checks = {expect.check for expect, verdict in result.verdicts if verdict.outcome is Outcome.FAILED}
+        if failed_checks.issuperset(checks):
             return
-    pytest.fail(f"{scenario} violated {', '.join(checkers)} with none of the seeds")
+    pytest.fail(f"{scenario} failed {', '.join(checks)} with none of the seeds")
 
 
 @pytest.mark.parametrize(
-    ("name", "setting", "checker"),
+    ("name", "setting", "check"),
     [
         ("firewall-reload", {"crash_evidence_intervals": 0}, "goals-reached"),
         ("mtu-black-hole", {"packet_size_max": 1400}, "delivery"),
     ],
 )
 def test_a_scenario_notices_an_unsafe_setting(
-    name: str, setting: dict[str, int], checker: str, monkeypatch: pytest.MonkeyPatch
+    name: str, setting: dict[str, int], check: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(SETTING_TYPES, "crash_evidence_intervals", int)  # users cannot set it
     scenario = library.scenario(name)
     verdicts = run(replace(scenario, cluster=replace(scenario.cluster, settings=setting)), 1).verdicts
-    assert checker in {expect.check for expect, verdict in verdicts if verdict.outcome is Outcome.FAILED}
+    assert check in {expect.check for expect, verdict in verdicts if verdict.outcome is Outcome.FAILED}
 
 
 def test_convergence_notices_a_push_pull_that_ignores_the_dead(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""A simulated pool recovers from any sequence of operations, and the lab's checkers find no violation.
+"""A simulated pool recovers from any sequence of operations, and none of the lab's checks fails.
 
 A failure prints the scenario as a file, and the command that plays it. `make explore` tries many more examples.
 """
@@ -117,7 +117,7 @@ class PoolMachine(RuleBasedStateMachine):
         self.pause += seconds
 
     @invariant()
-    def a_running_member_never_sees_itself_as_gone(self) -> None:
+    def a_running_member_never_lists_itself_as_gone(self) -> None:
         if not self.begun:
             return
         lives = [life for life in self.lab.history().of(Life) if life.what in ("started", "leaving")]

@@ -1,4 +1,4 @@
-"""Our expectations of real programs in the built-in scenarios. `make findings` performs all of these runs."""
+"""The known outcomes of real programs in the built-in scenarios. `make findings` performs all of these runs."""
 
 import re
 from pathlib import Path

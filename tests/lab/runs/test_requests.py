@@ -43,5 +43,5 @@ def test_the_cause_of_an_error_is_shown_even_if_it_is_on_a_later_line() -> None:
     assert failed.error == "1 error occurred: * i/o timeout"
 
 
-def test_a_program_may_refuse_the_lenient_requests_of_built_in_scenarios() -> None:
+def test_a_program_may_refuse_the_requests_that_built_in_scenarios_allow_to_fail() -> None:
     assert not [name for name in library.names() if allows_all_failures(library.scenario(name))]

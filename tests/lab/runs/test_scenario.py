@@ -1,4 +1,4 @@
-"""Simulated runs of scenarios: random faults, steps and their undoing, and which expectations apply."""
+"""Simulated runs of scenarios: random faults, steps and their undoing, and which checks apply."""
 
 from collections import Counter
 
@@ -148,7 +148,7 @@ def test_clear_ends_all_faults() -> None:
     assert len(began) == 4
 
 
-def test_a_pool_that_was_never_ready_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_pool_that_was_never_ready_fails_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         GoalCheck, "_obstacles", lambda *_: iter([Obstacle("stuck", Symptom("", "", Truth.DEAD, Claim.MISSING))])
     )
@@ -170,7 +170,7 @@ def test_only_the_effects_of_an_operation_are_undone(steps: list[Step], expected
     assert {name: " ".join(lives(history, name)[1:]) for name in expected} == expected
 
 
-def test_expectations_of_the_other_driver_are_not_checked() -> None:
+def test_checks_for_the_other_backend_do_not_run() -> None:
     expects = (Expect(check="http-responds", backend="real"), Expect(check="accuracy"))
     result = run(scenario_of(expects=expects), 1)
     assert [expect.check for expect, _ in result.verdicts] == ["accuracy", "convergence"]
@@ -246,7 +246,7 @@ def outcomes(*steps: Step | Wait, checks: list[str], **cluster: object) -> list[
     return found[: len(checks)]
 
 
-def test_a_dark_host_that_is_pruned_before_it_is_suspected_stays_gone() -> None:
+def test_a_dark_host_that_is_pruned_before_it_is_suspected_stays_unlisted() -> None:
     steps = do("cut 3", "kill 3", "prune 3 by 1"), wait("3 unlisted")
     assert set(outcomes(*steps, checks=["prune-removes-dead", "convergence"], size=5, profile="wan")) == {
         Outcome.PASSED

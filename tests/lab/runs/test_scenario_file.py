@@ -160,7 +160,7 @@ def test_valid_steps_are_accepted(step: str) -> None:
         ('until = "3 failed"', 'until = "moot-3~2 alive"', "27: step.2.until: there is no member moot-3~2"),
         ('["kill", "cut"]', '["dance"]', "31: step.3.random: 'dance' is not a random fault"),
         ('members = "2-4"', 'members = "2-7"', "34: step.3.members: there is no member 2-7"),
-        ('check = "accuracy"', 'check = "beauty"', "37: expect.1.check: there is no checker 'beauty'"),
+        ('check = "accuracy"', 'check = "beauty"', "37: expect.1.check: there is no check 'beauty'"),
         (
             "max_false_failures = 2",
             "least = 2",

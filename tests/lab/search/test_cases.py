@@ -59,14 +59,14 @@ def test_cases_are_valid_files_that_end_by_undoing_their_faults() -> None:
 
 
 @pytest.mark.slow
-def test_the_outlook_predicts_the_fates_of_a_run() -> None:
+def test_the_predicted_state_matches_the_prior_events_of_a_run() -> None:
     target = Target().limited_to(["kill", "leave", "force-leave", "prune"])
     for seed in range(10):
         case = generate(target, seed)
         predicted = PredictedState(case.cluster.names)
         list(followed(case, predicted))
         context = CheckContext(run(case, seed).history)
-        if any(command.error for command in context.world.commands):  # an outlook assumes that each one succeeds
+        if any(command.error for command in context.world.commands):  # a prediction assumes that each one succeeds
             continue
         for member in filter(predicted.absence, predicted.members):
             assert prior_event_of(context.world, context.epochs, member, context.world.end) is predicted.absence(

@@ -141,7 +141,7 @@ def test_a_smaller_case_still_allows_the_exit_of_a_clone() -> None:
     assert finding.smallest.scenario.expects == (case.expects[0], exits)
 
 
-def test_a_missing_violation_is_not_shrunk() -> None:
+def test_a_check_that_must_fail_but_passes_is_not_shrunk() -> None:
     case = replace(long_case(), expects=(Expect(check="convergence", must_fail=True),))
     (finding,) = searched(lambda trial: result_of(trial, fails=False), case).findings
     assert (finding.name, finding.smallest.scenario) == ("convergence-passes", case)

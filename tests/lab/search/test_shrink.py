@@ -232,18 +232,18 @@ def test_a_removed_step_passes_its_time_on(background: bool, after: float) -> No
     assert (do("kill 3"), do("start 3", after=after)) in [each.steps for each in reductions(scenario, thorough=False)]
 
 
-def test_an_expected_violation_is_not_a_finding() -> None:
+def test_an_expected_failure_is_not_a_finding() -> None:
     scenario = scenario_of(do("kill 9"), expects=(Expect(check="operations-succeed", must_fail=True),))
     assert failures_of(run(scenario, 1)) == []
 
 
-def lenient(*operations: str) -> Scenario:
+def allowed_to_fail(*operations: str) -> Scenario:
     """A scenario like those that a search generates."""
     return scenario_of(*(replace(do(text, after=10.0), allow_failure=True) for text in operations), size=4)
 
 
 def test_a_generated_case_is_not_shrunk_to_one_that_the_generator_would_refuse() -> None:
-    case = lenient("kill 3", "partition 1", "start 3", "clear")
+    case = allowed_to_fail("kill 3", "partition 1", "start 3", "clear")
     smaller = {tuple(operations_of(each)) for each in reductions(case, thorough=False)}
     assert ("partition 1", "clear") in smaller
     assert all(("partition 1" in each) == ("clear" in each) for each in smaller)
@@ -251,7 +251,7 @@ def test_a_generated_case_is_not_shrunk_to_one_that_the_generator_would_refuse()
 
 
 def test_a_history_suggests_the_operations_on_the_subject_before_its_entry_went_wrong() -> None:
-    case = lenient("restart 2", "kill 3", "restart 1", "start 3", "restart 4")
+    case = allowed_to_fail("restart 2", "kill 3", "restart 1", "start 3", "restart 4")
     symptom = Symptom("moot-1", "moot-3", Truth.RUNNING, Claim.LEAVING)
     failure = Failure(symptom.name, "", (Evidence(200.0, "", symptom=symptom),), since=45.0)
     first, second, third = guesses(case, failure, formed_at=0.0)

@@ -1,4 +1,4 @@
-"""Small services of three designs, which the standing promises must tell from their planted bugs.
+"""Small services of three designs, which the default checks must tell from their planted bugs.
 
 Each script lists its bugs. To try one:
 

@@ -1,4 +1,4 @@
-"""The standing promises pass a correct service of each design, and fail it once a bug is planted."""
+"""The default checks pass a correct service of each design, and fail it once a bug is planted."""
 
 import platform
 import shutil
@@ -24,7 +24,7 @@ ATTEMPTS = 5
 """A stall of the machine can leave either run undecided."""
 HERE = Path(__file__).parent
 SCENARIO = """
-name = "standing"
+name = "default-checks"
 cluster = {{ size = 4, program = "{recipe}" }}
 step = [{{ at = "13s", do = "{operation}" }}]
 settle = "20s"

@@ -1,4 +1,4 @@
-"""Goals, and the definitions of agreement and groups that they use."""
+"""Goals, and the definitions of agreement and pools that they use."""
 
 import dataclasses
 
@@ -51,12 +51,12 @@ def test_an_invalid_goal_is_refused(text: str) -> None:
         ({"a": view("a"), "a~2": view("a")}, ["agreed", "pools 1", "c unlisted"]),
     ],
 )
-def test_a_goal_is_reached_if_it_holds_in_all_views(views: Views, reached: list[str]) -> None:
+def test_a_goal_is_reached_if_all_views_meet_it(views: Views, reached: list[str]) -> None:
     candidates = ["agreed", "pools 1", "pools 2", "c alive", "c failed", "c unlisted"]
     assert [text for text in candidates if state_of(views).is_reached(parse_goal(text))] == reached
 
 
-def test_observers_are_grouped_by_the_members_that_they_see_as_alive() -> None:
+def test_observers_are_grouped_by_the_members_that_they_list_as_alive() -> None:
     views = {"a": view("a"), "b": view("bc", a="failed"), "c": view("bc", a="left")}
     assert groups(views) == [["b", "c"], ["a"]]
 
@@ -79,7 +79,7 @@ def state_of(views: Views, *records: Record, capabilities: Capabilities = MOOT) 
     [
         ("agreed", {"a": view("abx"), "b": view("abx")}, []),
         ("pools 2", {"a": view("ax"), "b": view("b")}, []),
-        ("pools 2", {"a": view("ab"), "b": view("b")}, ["b is in another group, but a sees it as alive"]),
+        ("pools 2", {"a": view("ab"), "b": view("b")}, ["b is in another pool, but a sees it as alive"]),
         ("x,b alive", {"a": view("abx"), "b": view("abx")}, []),
         ("x unlisted", {"a": view("a")}, []),
         ("y unlisted", {"a": view("a")}, ["y is not a member of this cluster, and no view has ever listed it"]),
@@ -108,7 +108,7 @@ def state_of(views: Views, *records: Record, capabilities: Capabilities = MOOT) 
         (
             "pools 2",
             {"a": view("ab"), "b": view("ab")},
-            ["the members form 1 group, not 2: a, b"],
+            ["the members form 1 pool, not 2: a, b"],
         ),
     ],
 )
@@ -142,7 +142,7 @@ INEXACT = Capabilities("service", (Observable.MEMBERS,), is_exact=False)
         (replace(INEXACT, has_left=False, missing=Status.FAILED), "failed", ["failed", "left", "unlisted"]),
     ],
 )
-def test_a_goal_accepts_the_kinds_of_gone_that_a_program_has(
+def test_a_goal_accepts_the_statuses_that_mean_the_same_in_a_program(
     capabilities: Capabilities, shown: str, reached: list[str]
 ) -> None:
     state = state_of({"a": view("a", c=shown)}, capabilities=capabilities)
@@ -153,7 +153,7 @@ def partition(name: str) -> Record:
     return FaultBegan(5, Partition(((name,),)))
 
 
-def test_a_group_cannot_span_a_partition() -> None:
+def test_a_pool_cannot_span_a_partition() -> None:
     views = {"a": view("ab"), "b": view("ab"), "c": view("c")}
     assert state_of(views, partition("c")).is_reached(PoolCount(2))
     assert not state_of(views, partition("a")).is_reached(PoolCount(2))
