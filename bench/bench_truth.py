@@ -18,7 +18,7 @@ from moot.lab.history.history import History
 from moot.lab.history.records import FaultBegan, FaultEnded, Life, LifeEvent, Record, Seen, Waited
 from moot.lab.language.operations import Partition
 from moot.lab.language.scenario import Scenario
-from moot.lab.language.views import Status, Views, alive_in, groups
+from moot.lab.language.views import Status, Views, alive_in, observers_by_view
 from moot.lab.runs.real import RunOptions, run_on_agents
 from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulated import run
@@ -76,7 +76,7 @@ def rejoined(member: str) -> Callable[[Views], bool]:
 
 def is_split(views: Views) -> bool:
     """Whether the pool has split in two."""
-    pools = groups(views)
+    pools = observers_by_view(views)
     return len(pools) == 2 and all(see_each_other({name: views[name] for name in pool}) for pool in pools)
 
 

@@ -40,13 +40,13 @@ def alive_in(view: View) -> frozenset[str]:
     return frozenset(name for name, status in view.items() if status is Status.ALIVE)
 
 
-def groups(views: Views) -> list[list[str]]:
+def observers_by_view(views: Views) -> list[list[str]]:
     """Group the observers that list the same members as alive. The most common view comes first."""
     return group_by_alive({observer: alive_in(view) for observer, view in views.items()})
 
 
 def group_by_alive(alive: Mapping[str, frozenset[str]]) -> list[list[str]]:
-    """Like `groups`, for the members that each observer lists as alive."""
+    """Like `observers_by_view`, for the members that each observer lists as alive."""
     by_alive: dict[frozenset[str], list[str]] = {}
     for observer, members in alive.items():
         by_alive.setdefault(members, []).append(observer)

@@ -13,7 +13,7 @@ from moot.lab.history.history import History
 from moot.lab.history.records import FaultBegan, FaultEnded
 from moot.lab.language.operations import Fault, Links, Loss
 from moot.lab.language.syntax import format_operation
-from moot.lab.language.views import groups
+from moot.lab.language.views import observers_by_view
 from moot.lab.page.bundle import one_file
 from moot.lab.runs import library, simulated
 from moot.lab.world.world import World
@@ -87,7 +87,7 @@ def pool_at(world: World, names: list[str], at: float) -> dict[str, object]:
         "running": sorted(running),
         "stopped": sorted(stopped),
         "views": shown,
-        "groups": sorted(groups(views)),
+        "groups": sorted(observers_by_view(views)),
         "faults": sorted(faults),
         "counted": True,
     }

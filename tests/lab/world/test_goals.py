@@ -14,7 +14,7 @@ from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.goals import Agreed, Goal, PoolCount, format_goal, parse_goal
 from moot.lab.language.operations import Partition
 from moot.lab.language.selectors import original_of
-from moot.lab.language.views import Status, View, Views, groups
+from moot.lab.language.views import Status, View, Views, observers_by_view
 from moot.lab.world.goals import GoalCheck
 from tests.lab.language.strategies import goals
 from tests.support.runs import at_the_end, crash, history, saw, started
@@ -58,7 +58,7 @@ def test_a_goal_is_reached_if_all_views_meet_it(views: Views, reached: list[str]
 
 def test_observers_are_grouped_by_the_members_that_they_list_as_alive() -> None:
     views = {"a": view("a"), "b": view("bc", a="failed"), "c": view("bc", a="left")}
-    assert groups(views) == [["b", "c"], ["a"]]
+    assert observers_by_view(views) == [["b", "c"], ["a"]]
 
 
 def state_of(views: Views, *records: Record, capabilities: Capabilities = MOOT) -> GoalCheck:
