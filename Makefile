@@ -7,7 +7,7 @@
 #   make test-like-macos  on Linux, test the code for macOS in an imitation of it (PYTEST_ARGS)
 #   make dist       build the sdist, and from it the wheel, in dist/, and check their metadata
 #   make lint       check style, layers and types
-#   make validate   check the workflow and the compose file; needs actionlint and docker-compose
+#   make validate   check the page's JavaScript, the workflow and the compose file; needs biome, actionlint and docker-compose
 #   make site       build the documentation as a website, in build/site
 #   make lab        run all scenarios on real agents (LAB_ARGS)
 #   make lab-quick  run their quick versions, with two seeds each (QUICK_SEEDS)
@@ -137,6 +137,7 @@ lint: env
 	$(BIN)/mypy tests bench examples/cache examples/shards examples/workers docs/site
 
 validate:
+	biome lint --error-on-warnings
 	actionlint .github/workflows/*.yml
 	MOOT_ENCRYPT=key MOOT_TOKEN=token docker-compose --file deploy/container/compose.yaml config --quiet
 

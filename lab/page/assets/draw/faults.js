@@ -44,7 +44,7 @@ export function drawFaults(c, model, state, spots, areas) {
   const { text, soft } = colours();
   const style = { colour: text, background: soft };
   for (const { x, y, texts } of places.values()) drawTag(c, texts.join(", "), x, y, style);
-  captions.forEach((caption, index) => drawTag(c, caption, 0, (index + 0.5) * CAPTION_HEIGHT, style));
+  for (const [index, caption] of captions.entries()) drawTag(c, caption, 0, (index + 0.5) * CAPTION_HEIGHT, style);
 }
 
 // The circle that stands for one end of a fault: a member, or an area with exactly these members.

@@ -27,7 +27,7 @@ export class MatrixView {
     this.grid = this.layOut(c, model, rows, columns, width, height);
     if (!rows.length) return;
     if (this.grid.size < DOT) this.drawImage(c, state);
-    else rows.forEach((observer, row) => this.drawRow(c, state, observer, row));
+    else for (const [row, observer] of rows.entries()) this.drawRow(c, state, observer, row);
     if (groups.length > 1) this.drawGroups(c, groups);
     if (wrongCell) this.drawWrongCell(c, wrongCell);
     if (cell) this.drawCursor(c, cell);

@@ -27,9 +27,15 @@ export function colours() {
   };
   for (const name of ["text", "faint", "soft", "edge", "band", "card", "accent", "bad", "down"])
     palette[name] = colour(name);
-  const dots = (c) => [1.5, 4.5].forEach((at) => c.fillRect(at - 0.75, at - 0.75, 1.5, 1.5));
-  const rising = (c) => [-TILE, 0, TILE].forEach((x) => line(c, x, TILE, x + TILE, 0));
-  const falling = (c) => [-TILE, 0, TILE].forEach((x) => line(c, x, 0, x + TILE, TILE));
+  const dots = (c) => {
+    for (const at of [1.5, 4.5]) c.fillRect(at - 0.75, at - 0.75, 1.5, 1.5);
+  };
+  const rising = (c) => {
+    for (const x of [-TILE, 0, TILE]) line(c, x, TILE, x + TILE, 0);
+  };
+  const falling = (c) => {
+    for (const x of [-TILE, 0, TILE]) line(c, x, 0, x + TILE, TILE);
+  };
   const level = (c) => line(c, 0, TILE / 2, TILE, TILE / 2);
   const [none, alive, suspect, leaving, left, failed] = palette.fill;
   palette.pattern = [

@@ -106,7 +106,7 @@ export class TimelineView {
     this.rows = { top, height: row, agents };
     const thin = []; // bars that are higher than their rows, and so are drawn last
     c.globalAlpha = violation?.cell ? MUTED : 1;
-    agents.forEach((agent, index) => this.drawAgent(c, model, agent, end, top + index * row, thin));
+    for (const [index, agent] of agents.entries()) this.drawAgent(c, model, agent, end, top + index * row, thin);
     for (const [fill, ...box] of thin) {
       c.fillStyle = fill;
       c.fillRect(...box);

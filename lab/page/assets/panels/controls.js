@@ -51,12 +51,16 @@ export function operationButton(page, { label, operation, key = "", enabled = tr
   const unsupported = page.details[page.selected.at(-1)]?.unsupported?.[operation.split(" ")[0]];
   const title = unsupported ?? (enabled ? undefined : hint) ?? `${commandFor(operation)}${key && `   (${key})`}`;
   const click = (event) => (event.altKey ? page.edit(operation) : page.run(operation));
+  const edit = (event) => {
+    event.preventDefault();
+    page.edit(operation);
+  };
   return html`<button
     class="button ${main ? "main" : ""}"
     title=${title}
     ?disabled=${!enabled || Boolean(unsupported)}
     @click=${click}
-    @contextmenu=${(event) => (event.preventDefault(), page.edit(operation))}
+    @contextmenu=${edit}
   >
     ${underlined(label, key)}
   </button>`;
