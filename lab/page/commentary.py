@@ -1,6 +1,6 @@
 """Notes on a history, which tell the page what the records mean. The page itself only draws.
 
-Notes are lines of JSON, like records, but no history file has them. The lab's world supplies all of their content.
+Notes are lines of JSON, like records, but no history file has them. All of their content comes from `World`.
 """
 
 import json
@@ -26,7 +26,7 @@ from moot.lab.world.world import World
 MOMENT: Final = 0.01
 """Records that follow each other within this many seconds are applied together."""
 LOOK_INTERVAL: Final = 1.0
-"""Seconds between looks at a pool in which nothing changes, because a suspicion can become overdue."""
+"""Seconds between evaluations of a pool in which nothing changes, because a suspicion can become overdue."""
 LATE_MAX: Final = 3.0
 """How many seconds after its effects the record of a fault or a process can arrive."""
 
@@ -70,7 +70,11 @@ class Change(NamedTuple):
 class Effects(_Note, frozen=True, tag="effects"):
     """These changes have one trigger: at time `at`, the process of `agent` changed, or `operation` began or ended.
 
-    Both are empty if nothing explains the changes. A later note about a change replaces an earlier one.
+    For example, moot-3 is killed at 10s, and moot-1 lists it as failed at 12s. The note then has `at=10`,
+    `agent="moot-3"`, and the record from 12s among its `changes`.
+
+    `agent` and `operation` are both empty if nothing explains the changes. A later note about a change replaces an
+    earlier one.
     """
 
     at: float
@@ -123,7 +127,7 @@ class Commentary:
         return [json.dumps(to_builtins(note), separators=(",", ":")) for note in notes]
 
     def _look(self) -> Iterator[Note]:
-        """Yield a note for each way in which the present differs from the last look."""
+        """Yield a note for each change of the agreement, the leader or its name since the last call."""
         world = self._world
         state = CurrentState(world, self._epochs().last, world.end)
         at = self._looked_at = round(world.end, 6)

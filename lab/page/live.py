@@ -25,7 +25,7 @@ from moot.lab.runs.replay import scenario_of
 from moot.lab.runs.scenario_file import dump
 from moot.lab.supervisor.supervisor import Supervisor
 
-CAPABILITIES: Final = ("process", "faults", "agents", "logs")
+FEATURES: Final = ("process", "faults", "agents", "logs")
 BUTTONS: Final = (
     "partition {}",
     "loss 30% {}",
@@ -84,7 +84,7 @@ class LivePage:
         }
 
     def _header(self) -> dict[str, object]:
-        return {"scenario": self._supervisor.status().name, "can": CAPABILITIES}
+        return {"scenario": self._supervisor.status().name, "can": FEATURES}
 
     def _names(self) -> list[str]:
         return [agent.name for agent in self._supervisor.status().members]
@@ -125,7 +125,7 @@ class LivePage:
             )
 
     async def member(self, request: Request) -> Response:
-        """The tags of a member, how some of the moot agents see it, and why it does not support some operations."""
+        """The tags of a member, how some of the moot agents list it, and why it does not support some operations."""
         subject = self._agent(request.query)
         running = [agent for agent in self._supervisor.members if agent.is_running and agent is not subject]
         others = [agent for agent in running if kind_of_program(agent.program).is_native]

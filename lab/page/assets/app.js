@@ -49,7 +49,7 @@ class Page {
       hovered: null,
       drag: null,
       cell: null,
-      byGroup: false,
+      sortsByView: false,
       enlarged: null, // "pool" or "views"
       showsMetrics: false,
       undo: [],
@@ -219,8 +219,8 @@ class Page {
     this.seek(this.violation.since);
   }
 
-  sortByGroup() {
-    this.byGroup = !this.byGroup;
+  toggleSorting() {
+    this.sortsByView = !this.sortsByView;
     this.relayout();
   }
 

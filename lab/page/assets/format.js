@@ -68,7 +68,7 @@ export function someNames(model, members) {
   return join(names.length > 3 ? [...names.slice(0, 2), `${names.length - 2} more`] : names);
 }
 
-// List up to four members by name, and larger groups by number.
+// List up to four members by name, and more than that by number.
 export function allNames(model, members) {
   return members.length > 4
     ? `members ${ranges(model, members).replaceAll(",", ", ")}`

@@ -1,4 +1,4 @@
-"""The page lists each change of a view under the operation that can have caused it, and draws who told whom."""
+"""The page lists each change of a view under the operation that can have caused it, and draws the messages."""
 
 from collections.abc import Sequence
 from pathlib import Path

@@ -82,7 +82,7 @@ def test_the_page_learns_the_leader_and_the_agent_that_a_value_names() -> None:
         ([crash(10, "c"), saw(11, "a", "c", "failed"), saw(90, "a", "c", "none")], ["11 a c: 10 c", "90 a c: 10 c"]),
     ],
 )
-def test_a_change_belongs_to_the_cause_of_a_rumour(records: list[Record], expected: list[str]) -> None:
+def test_a_change_is_attributed_to_its_cause(records: list[Record], expected: list[str]) -> None:
     assert triggers(notes_on(history(records))) == expected
 
 
@@ -107,7 +107,7 @@ def test_a_request_that_is_recorded_after_its_effects_still_explains_them() -> N
         ),
     ],
 )
-def test_a_fault_is_named_if_it_gives_a_reason_to_doubt_the_member(text: str, is_named: bool) -> None:
+def test_a_fault_is_named_if_it_can_explain_a_suspicion_of_the_member(text: str, is_named: bool) -> None:
     assert faults_against_b(text) == [text] * is_named
 
 

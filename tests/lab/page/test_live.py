@@ -44,12 +44,12 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
 
     await shows(browser, ".verdict", "All 3 members agree")
     await browser.key("2")
-    await shows(browser, "#member", "all 2 others see it alive")
+    await shows(browser, "#member", "all 2 others list it as alive")
     await shows(browser, "#member", "region=global")
     await browser.key("k")
     await shows(browser, ".verdict", "2 alive, dash-2 failed")
     assert not is_running(status.agents[1].pid)
-    await shows(browser, "#member", "2 knew")
+    await shows(browser, "#member", "2 members knew")
     await browser.key("u")
     await shows(browser, ".verdict", "3 alive")
 

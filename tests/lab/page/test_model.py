@@ -37,13 +37,13 @@ return TIMES.map((time) => {
         observer !== subject && state.processes[observer] === 1 && state.status(observer, subject) === code).length);
     const isUp = (agent) => [1, 2].includes(state.processes[agent]);
     const running = model.agents.filter(isUp);
-    const seen = (observer) => Object.fromEntries(model.names.map(
+    const viewOf = (observer) => Object.fromEntries(model.names.map(
         (name, subject) => [name, isUp(observer) ? STATUSES[state.status(observer, subject)] : 'none']));
     return {
         running: running.map((agent) => model.names[agent]).sort(),
         stopped: running.filter((agent) => state.processes[agent] === 2).map((agent) => model.names[agent]).sort(),
-        views: Object.fromEntries(model.names.map((name, agent) => [name, seen(agent)])),
-        groups: state.groups().map((group) => group.map((agent) => model.names[agent]).sort()).sort(),
+        views: Object.fromEntries(model.names.map((name, agent) => [name, viewOf(agent)])),
+        groups: state.observersByView().map((agents) => agents.map((agent) => model.names[agent]).sort()).sort(),
         faults: state.faults.map(({ display }) => display.text).sort(),
         counted: model.agents.every((agent) => String(state.countsOf(agent)) === String(recount(agent))),
     };

@@ -63,14 +63,14 @@ async def test_a_report_is_one_file_and_keys_move_through_time(browser: Chromium
     await browser.run("location.hash = '#t=1.5'")
     await until(browser, "page.now === 1.5")
     await browser.key("End")
-    await shows(browser, "#member", "all 5 others see it alive")
+    await shows(browser, "#member", "all 5 others list it as alive")
     assert browser.events(ERROR_EVENTS) == []
     modules = asset_files(".js")  # the browser reports each data: URL as a request
     assert len(browser.events({"Network.requestWillBeSent"})) == 1 + len(modules)
     assert await browser.run("return performance.getEntriesByType('resource').length") == 0
 
 
-async def test_the_verdict_is_the_headline_even_if_the_members_agree(browser: Chromium, tmp_path: Path) -> None:
+async def test_the_outcome_is_the_headline_even_if_the_members_agree(browser: Chromium, tmp_path: Path) -> None:
     scenario = replace(
         library.scenario("partition-heals"), expects=(Expect(check="convergence", parameters={"within": 0.001}),)
     )
@@ -93,7 +93,7 @@ async def test_a_report_opens_where_the_entry_went_wrong(browser: Chromium, tmp_
     result = replace(result, history=replace(result.history, records=records))
     panes = "return [...document.querySelectorAll('main > section')].filter((s) => s.offsetHeight).map((s) => s.id)"
     await browser.open(write_report([result], tmp_path).as_uri())
-    await shows(browser, "#cell", "✗ b sees c as alive.")
+    await shows(browser, "#cell", "✗ b lists c as alive.")
     assert await browser.run("return [page.now, page.selected]") == [10, [1, 2]]
     assert await browser.run("return [page.violation.since, page.violation.at]") == [10, 40]
     assert await browser.run("return page.matrix.grid.names") == ["a (server)", "b (server)", "c (client)"]
@@ -186,7 +186,7 @@ async def test_a_split_has_the_statuses_of_the_views_and_news_its_delay(browser:
     async with recorded(browser, tmp_path, run=history(fault(10, 30, "partition c"), split, back)):
         await shows(browser, "#news", "2 of 2 know, after 18s to 19s")
         await browser.run("page.seek(20)")
-        await shows(browser, ".verdict", "each sees the other as failed or left")
+        await shows(browser, ".verdict", "each side lists the other as failed or left")
 
 
 @pytest.mark.slow
@@ -223,12 +223,12 @@ async def test_no_force_leave_is_advised_for_a_client_with_heartbeats(browser: C
     )
     async with recorded(browser, tmp_path, run=run):
         await browser.run("page.select(2)")
-        await shows(browser, "#member", "a, b and d see it as failed")
+        await shows(browser, "#member", "a, b and d list it as failed")
         assert "left" not in await text(browser, "#member")
 
 
 @pytest.mark.slow
-async def test_log_lines_follow_the_cursor_and_the_filter_and_appear_in_the_story(
+async def test_log_lines_follow_the_cursor_and_the_filter_and_appear_among_the_changes(
     browser: Chromium, tmp_path: Path
 ) -> None:
     log = "1970-01-01T00:00:21Z <img src=x> removing c\nno time\n1970-01-01T00:00:25Z compacting\n"
@@ -292,9 +292,9 @@ LEFT = [saw(90, observer, "c", "left") for observer in "abd"]
 
 
 SITUATIONS: dict[str, tuple[list[Record], str]] = {
-    "not noticed": ([crash(90, "c")], "a, b and d see it as alive"),
-    "failed": ([crash(90, "c"), *FAILED], "a noticed after 1.0s; 3 knew"),
-    "left": ([life(90, "c", "left"), *LEFT], "a, b and d see it as left"),
+    "not noticed": ([crash(90, "c")], "a, b and d list it as alive"),
+    "failed": ([crash(90, "c"), *FAILED], "a noticed after 1.0s; 1ms later, 3 members knew"),
+    "left": ([life(90, "c", "left"), *LEFT], "a, b and d list it as left"),
     "paused": ([life(90, "c", "paused")], "exists, but is not running"),
     "partitioned": ([began(80, "partition c"), *FAILED], "separates it from a, b and d"),
     "healed": ([*fault(80, 95, "partition c"), *FAILED], "The partition was healed"),
@@ -306,7 +306,7 @@ SITUATIONS: dict[str, tuple[list[Record], str]] = {
         [*(Refuted(at, "c", at, "b") for at in (60, 70, 80)), suspects("a", "c", 99)],
         "refuted 3 suspicions",
     ),
-    "split": ([*LEFT], "It is running, but a, b and d see it as left"),
+    "split": ([*LEFT], "It is running, but a, b and d list it as left"),
     "fault": ([began(80, "loss 30% c"), suspects("a", "c", 99)], "Active fault: loss 30% c"),
     "forced": (
         [
@@ -317,7 +317,7 @@ SITUATIONS: dict[str, tuple[list[Record], str]] = {
         ],
         "so it refuted a force-leave",
     ),
-    "alive": ([], "all 3 others see it alive"),
+    "alive": ([], "all 3 others list it as alive"),
 }
 
 
@@ -377,7 +377,7 @@ async def test_everything_has_a_name_for_screen_readers(browser: Chromium, tmp_p
         assert len(nodes) > 5
         assert [node for node in nodes if not node["name"]["value"]] == []
         (status,) = (node for node in tree if node.get("role", {}).get("value") == "status")
-        await shows(browser, "[role=status]", "2 groups disagree")
+        await shows(browser, "[role=status]", "The members disagree. 2 different views")
         await shows(browser, "body", "(cut c ended ")
         assert status["ignored"] is False
 

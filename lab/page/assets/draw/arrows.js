@@ -1,4 +1,4 @@
-// Who told whom: an arrow for each message that changed a view, and a ring where news has just arrived.
+// Draws an arrow for each message that changed a view, and a ring where news has just arrived.
 import { circle, colours, fillPath, polyline, strokePath } from "moot/draw/paint.js";
 
 const RING_SECONDS = 0.9;

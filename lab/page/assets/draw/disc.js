@@ -4,7 +4,7 @@ import { ALIVE, DOWN, DRAW_ORDER, NONE, RUNNING, PAUSED, sum } from "moot/model/
 
 export const NUMBERED_MIN = 9.5; // the smallest radius that has room for a number
 
-// The ring shows how the others see a member. A mark shows that its process is paused or not running.
+// The ring shows how the others list a member. A mark shows that its process is paused or not running.
 export function drawMember(c, { x, y, radius }, counts, process, number) {
   const palette = colours();
   const fills = radius < 16 ? palette.fill : palette.pattern;

@@ -6,19 +6,19 @@ import { endsOf, isPartition } from "moot/model/faults.js";
 const TAGGED_MAX = 3; // a fault that names more members is a caption
 const CAPTION_HEIGHT = 20;
 
-// The two ends of a fault between groups of members, followed by all other members. Null if there is no such fault.
-export function linkedGroups(model, state) {
+// The two ends of a fault such as `cut 1,2>3`, followed by all other members. Null if no fault has such ends.
+export function linkedEnds(model, state) {
   for (const fault of state.faults.filter(({ operation }) => operation.links)) {
     const [source, to] = endsOf(model, fault);
     if (!source?.length || !to?.length || source.length + to.length === 2) continue;
     if (source.some((agent) => to.includes(agent))) continue;
     const rest = model.agents.filter((agent) => !source.includes(agent) && !to.includes(agent));
-    return [source, to, rest].filter((group) => group.length);
+    return [source, to, rest].filter((agents) => agents.length);
   }
   return null;
 }
 
-// `areas` are the circles around groups of members, each with its `agents`.
+// `areas` are the circles around several members, each with its `agents`.
 export function drawFaults(c, model, state, spots, areas) {
   const places = new Map(); // faults in the same place share a tag
   const add = (key, place, text) => places.set(key, { ...place, texts: [...(places.get(key)?.texts ?? []), text] });

@@ -1,4 +1,4 @@
-// Positions of members: on a circle, or on a disc when there are many. Groups are laid out apart.
+// Positions of members: on a circle, or on a disc when there are many. Each side gets its own area.
 import { sum } from "moot/model/state.js";
 
 export const CIRCLE_MAX = 16; // members on a circle

@@ -1,4 +1,4 @@
-// Who sees whom: a row is an observer, a column a member.
+// The views as a matrix: each row shows how one observer lists the members in the columns.
 import { SYMBOLS, clear, colours, drawTag, drawText, fitText, labelStep, strokePath } from "moot/draw/paint.js";
 import { nameWithRole } from "moot/format.js";
 import { DOWN, PAUSED } from "moot/model/state.js";
@@ -16,19 +16,19 @@ export class MatrixView {
     this.drawn = "";
   }
 
-  draw({ model, state, selected, cell, wrongCell, byGroup, key }) {
+  draw({ model, state, selected, cell, wrongCell, sortsByView, key }) {
     const drawn = `${key} ${cell?.observer} ${cell?.subject} ${Boolean(wrongCell)}`;
     if (drawn === this.drawn) return;
     this.drawn = drawn;
     const { c, width, height } = clear(this.canvas);
-    const groups = state.groups();
-    const rows = byGroup ? sorted(model.observers, groups) : model.observers;
-    const columns = byGroup ? sorted(model.members, groups) : model.members;
+    const byView = state.observersByView();
+    const rows = sortsByView ? sorted(model.observers, byView) : model.observers;
+    const columns = sortsByView ? sorted(model.members, byView) : model.members;
     this.grid = this.layOut(c, model, rows, columns, width, height);
     if (!rows.length) return;
     if (this.grid.size < DOT) this.drawImage(c, state);
     else for (const [row, observer] of rows.entries()) this.drawRow(c, state, observer, row);
-    if (groups.length > 1) this.drawGroups(c, groups);
+    if (byView.length > 1) this.drawViewLetters(c, byView);
     if (wrongCell) this.drawWrongCell(c, wrongCell);
     if (cell) this.drawCursor(c, cell);
     const isAboutWrongCell = wrongCell && Object.values(wrongCell).every((member) => selected.includes(member));
@@ -130,16 +130,16 @@ export class MatrixView {
     }
   }
 
-  // Draw a letter after each row, or a coloured bar if the rows are too low. Agents that see the same members as
+  // Draw a letter after each row, or a coloured bar if the rows are too low. Agents that list the same members as
   // alive get the same one.
-  drawGroups(c, groups) {
+  drawViewLetters(c, byView) {
     const { font, sides } = colours();
     const { left, top, size, rows, columns } = this.grid;
     const x = left + size * columns.length + 6;
     c.font = font(11, 700);
-    groups.forEach((group, number) => {
+    byView.forEach((observers, number) => {
       c.fillStyle = sides[number % sides.length];
-      for (const agent of group) {
+      for (const agent of observers) {
         const y = top + size * rows.indexOf(agent);
         if (size >= 9) drawText(c, LETTERS[number] || "…", x, y + size / 2, c.fillStyle, { align: "left" });
         else if (number < sides.length) c.fillRect(x, y, 5, size + 0.3);
@@ -184,10 +184,10 @@ function numberOf(model, agent) {
   return String(model.agents.indexOf(agent) + 1);
 }
 
-// Sort by group, so that a partition appears as blocks.
-function sorted(members, groups) {
-  const grouped = groups.flat().filter((member) => members.includes(member));
-  return [...grouped, ...members.filter((member) => !grouped.includes(member))];
+// Sort by view, so that a partition appears as blocks.
+function sorted(members, byView) {
+  const observers = byView.flat().filter((member) => members.includes(member));
+  return [...observers, ...members.filter((member) => !observers.includes(member))];
 }
 
 function pixel(c, colour) {

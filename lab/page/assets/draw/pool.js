@@ -1,7 +1,7 @@
 // The pool: members on a circle, or on a disc when there are many. The sides of a partition drift apart.
 import { drawArrows, drawRings, messagesOf } from "moot/draw/arrows.js";
 import { NUMBERED_MIN, drawMember } from "moot/draw/disc.js";
-import { drawFaults, linkedGroups } from "moot/draw/faults.js";
+import { drawFaults, linkedEnds } from "moot/draw/faults.js";
 import { CIRCLE_MAX, ROLE_HEIGHT, arrange } from "moot/draw/layout.js";
 import {
   circle,
@@ -19,13 +19,13 @@ import { ALIVE, DOWN, NONE, PAUSED, RUNNING, SUSPECT } from "moot/model/state.js
 
 const DRIFT = 7; // higher values move members faster
 const TAGS_MAX = 6; // names that appear unasked where there is no room for all
-const [SIDE_GAP, LINK_GAP] = [10, 36]; // pixels between groups, without and with a fault's arrow
+const [SIDE_GAP, LINK_GAP] = [10, 36]; // pixels between areas, without and with a fault's arrow
 
 export class PoolView {
   constructor(canvas) {
     this.canvas = canvas;
     this.spots = new Map(); // by agent: x, y, radius
-    this.areas = []; // the sides of a partition that have running members, or the ends of a fault between groups
+    this.areas = []; // the sides of a partition that have running members, or the ends of a fault on links
     this.isMoving = false; // whether members or rings are moving
     this.drawn = "";
     this.drawnAt = 0;
@@ -62,14 +62,14 @@ export class PoolView {
   drawGround(c, model, state, width, height) {
     const { edge, soft, faint } = colours();
     const sides = model.sides(state);
-    const linked = linkedGroups(model, state);
-    const groups = sides.length > 1 ? sides : (linked ?? sides);
+    const linked = linkedEnds(model, state);
+    const parts = sides.length > 1 ? sides : (linked ?? sides);
     const gap = linked ? LINK_GAP : SIDE_GAP;
-    const { spots, areas, namesFit } = arrange(groups, width, height, { gap, hasRoles: model.roles.size > 1 });
+    const { spots, areas, namesFit } = arrange(parts, width, height, { gap, hasRoles: model.roles.size > 1 });
     const isPool = ({ agents }) => agents.some((agent) => state.processes[agent] === RUNNING);
     Object.assign(this, { areas: sides.length > 1 ? areas.filter(isPool) : areas, namesFit });
     this.move(spots, width, height);
-    if (groups.length > 1) {
+    if (parts.length > 1) {
       for (const { x, y, radius } of this.areas) {
         circle(c, x, y, radius);
         fillPath(c, soft);
@@ -133,7 +133,7 @@ export class PoolView {
     return this.spots.get(agent)?.radius < NUMBERED_MIN;
   }
 
-  // Draw a line from each observer that lists a member, coloured by how it sees the member. In a large pool, only
+  // Draw a line from each observer that lists a member, coloured by the status that it lists. In a large pool, only
   // from those that differ from the majority.
   drawObservers(c, state, model, agent) {
     const { line } = colours();

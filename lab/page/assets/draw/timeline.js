@@ -1,4 +1,4 @@
-// Time from left to right: faults, actions, the number of groups, and how the others saw each member.
+// Time from left to right: faults, actions, the number of different views, and how each member was listed.
 import { drawMetrics } from "moot/draw/metrics.js";
 import {
   circle,
@@ -194,7 +194,7 @@ export class TimelineView {
     }
   }
 
-  // Plot the number of groups. The line is at the bottom when all agents see the same members as alive.
+  // Plot the number of different views. The line is at the bottom when all agents list the same members as alive.
   drawViews(c, model, end, bottom) {
     const { accent } = colours();
     const counts = model.viewCounts;
@@ -232,7 +232,7 @@ export class TimelineView {
     if (life) this.drawLife(c, model.lives[agent], end, y + gap + height + (row > 18 ? 1 : 0), life);
   }
 
-  // How the others saw a member, as stacked bars. Changes within one pixel are drawn as one.
+  // How the others listed a member, as stacked bars. Changes within one pixel are drawn as one.
   drawSeen(c, series, end, y, height, fills, thin) {
     let x = -1;
     for (

@@ -1,7 +1,7 @@
 // The violation on the timeline: a flag at its time, and a lane with the view that was wrong.
 import { colours, drawTag, drawText, fitText } from "moot/draw/paint.js";
 import { clock } from "moot/format.js";
-import { NONE, STATUSES, lastBefore } from "moot/model/state.js";
+import { NONE, lastBefore, statusText } from "moot/model/state.js";
 
 export const MUTED = 0.3; // the opacity of the views that the violation is not about
 const FLAG = 20; // pixels
@@ -53,7 +53,7 @@ function drawWrongPeriod(c, timeline, model, { at, since, until, cell, changes }
   c.strokeStyle = bad;
   c.strokeRect(left, y, width, LANE);
   c.font = font(12, 650);
-  const words = `${model.label(cell.subject)}: ${code === NONE ? "not listed" : STATUSES[code]}`;
+  const words = `${model.label(cell.subject)}: ${statusText(code)}`;
   const needed = c.measureText(words).width + 12;
   const [inside, before, after] = [left + 4, left - needed - 4, left + width + 4];
   const isVisible = (x) => x > timeline.left && x + needed < timeline.width;

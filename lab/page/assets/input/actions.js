@@ -50,12 +50,12 @@ export function actionsFor(model, selected) {
   ];
 }
 
-// One agent joins the largest group that it is not connected to. Of several, the others join the last one.
+// A single agent joins the largest pool that it is not connected to. If several are selected, they join the last one.
 export function joinFor(model, selected) {
   const state = model.now;
   const [agent] = selected;
   const isApart = (other) => !isAlive(state.status(agent, other)) || !isAlive(state.status(other, agent));
-  const others = state.groups().flat().filter((other) => other !== agent);
+  const others = state.observersByView().flat().filter((other) => other !== agent);
   const target = selected.length > 1 ? selected.at(-1) : others.find(isApart);
   const joining = selected.filter((other) => other !== target);
   if (!joining.every((other) => state.processes[other] === RUNNING)) {

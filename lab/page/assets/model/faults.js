@@ -11,7 +11,7 @@ export function endsOf(model, { operation: { links } }) {
 
 // The sides of a partition, without empty ones.
 export function sidesOf(model, { operation }) {
-  const sides = operation.sides.map((group) => model.named(group));
+  const sides = operation.sides.map((side) => model.named(side));
   const rest = model.agents.filter((agent) => !sides.some((side) => side.includes(agent)));
   return [...sides, rest].filter((side) => side.length);
 }

@@ -45,7 +45,7 @@ export class Model {
     this.faults = []; // all faults so far, with the times at which they began and ended
     this.commands = [];
     this.overloads = []; // the failures of the lab itself
-    this.viewCounts = [{ at: 0, count: 0 }]; // the number of groups, over time
+    this.viewCounts = [{ at: 0, count: 0 }]; // the number of different views, over time
     this.viewers = new Map(); // by view: how many running agents have it
     this.roles = new Set();
     this.addresses = []; // by agent
@@ -123,7 +123,7 @@ export class Model {
     else for (const change of note.changes) this.effects.set(JSON.stringify(change), note);
   }
 
-  // Members that start with a list of each other see each other as alive. That is not news.
+  // Members that start with a list of each other list each other as alive. That is not news.
   introduce({ at, members }) {
     const agents = Object.keys(members).map((name) => this.number(name));
     for (const observer of agents) {
@@ -217,7 +217,7 @@ export class Model {
     if (role) this.roles.add(role);
     if (address) this.addresses[agent] = address;
     this.lives[agent].push({ at, what, role, command, process: this.now.processes[agent] });
-    this.viewers = new Map(this.now.groups().map((group) => [this.now.views[group[0]], group.length]));
+    this.viewers = new Map(this.now.observersByView().map((agents) => [this.now.views[agents[0]], agents.length]));
     this.noteViewCount(at);
     for (const member of this.names.keys()) this.noteSeen(member, at);
   }

@@ -1,4 +1,4 @@
-// News: every change of a view in time order, and the same changes grouped into items that spread through the pool.
+// News: every change of a view in time order, and the same changes combined into items that spread through the pool.
 import { ALIVE, NONE, lastBefore, sum } from "moot/model/state.js";
 
 export const FRESH = 4; // seconds during which news may still be spreading

@@ -36,7 +36,7 @@ export function sectionsOf(model) {
     if (!cause && !unexplained.has(period)) unexplained.set(period, { began: change.at, rows: [] });
     addChange(cause ? byCause.get(cause) : unexplained.get(period), change);
   }
-  // If an overload could explain a run's result, the checkers would not have decided it.
+  // If an overload could explain a run's outcome, the run would be inconclusive.
   const rows = [...unexplained.values()].flatMap((section) => section.rows);
   const overloads = overloadSections(model).filter((overload) => !model.isDecided || mayExplain(overload, rows));
   const sections = [...byCause.values(), ...unexplained.values(), ...overloads];

@@ -4,6 +4,11 @@
 export const STATUSES = ["none", "alive", "suspect", "leaving", "left", "failed"];
 export const [NONE, ALIVE, SUSPECT, LEAVING, LEFT, FAILED] = STATUSES.keys();
 
+// A status as the page writes it. Records keep Serf's `none` for an unlisted member.
+export function statusText(code) {
+  return code === NONE ? "unlisted" : STATUSES[code];
+}
+
 // The status code of a `seen` record.
 export function codeOf({ status, suspected }) {
   return status === "alive" && suspected ? SUSPECT : STATUSES.indexOf(status);
@@ -20,7 +25,7 @@ export const DRAW_ORDER = [ALIVE, LEAVING, LEFT, NONE, SUSPECT, FAILED];
 // Process states. UNKNOWN applies before an agent starts, and to members whose process is not observed.
 export const [UNKNOWN, RUNNING, PAUSED, DOWN] = [0, 1, 2, 3];
 
-// A number for each member. The XOR of the numbers of the members that an observer sees as alive identifies that
+// A number for each member. The XOR of the numbers of the members that an observer lists as alive identifies that
 // set, and costs O(1) to update (Zobrist hashing).
 function hash(member) {
   let x = Math.imul(member + 1, 0x9e3779b1);
@@ -36,7 +41,7 @@ export class PoolState {
     this.size = 0; // members
     this.capacity = 16; // rows and columns of `cells`
     this.cells = new Uint8Array(this.capacity ** 2); // status codes, by observer and subject
-    this.views = new Uint32Array(this.capacity); // by observer: a hash of the members that it sees as alive
+    this.views = new Uint32Array(this.capacity); // by observer: a hash of the members that it lists as alive
     this.processes = new Uint8Array(this.capacity);
     this.viewless = new Uint8Array(this.capacity); // by agent: 1 if its program reveals no view
     this.incarnations = new Float64Array(this.capacity);
@@ -75,7 +80,7 @@ export class PoolState {
     if (size <= this.size) return;
     this.size = size;
     if (size > this.capacity) this.resize(2 ** Math.ceil(Math.log2(size)));
-    this.recount(); // all observers see the new member as `none`
+    this.recount(); // the new member is unlisted in every view
   }
 
   resize(capacity) {
@@ -136,9 +141,9 @@ export class PoolState {
     }
   }
 
-  // Group the running agents that see the same members as alive, with the largest group first.
-  // The matrix draws their rows together. Whether they are right is not decided here.
-  groups() {
+  // The running agents, in one array for each different view, with the most common view first. Two views count as
+  // the same if they list the same members as alive. After `partition 1,2` of five, this is [[2, 3, 4], [0, 1]].
+  observersByView() {
     const byView = new Map();
     for (let observer = 0; observer < this.size; observer += 1) {
       if (!this.observes(observer)) continue;

@@ -55,7 +55,7 @@ export class Values {
 
 function noteCommon({ series, common }, at) {
   const values = series.map((changes) => changes.at(-1).value).filter((value) => value !== undefined);
-  const groups = [...Map.groupBy(values, (value) => value).values()];
-  const value = groups.sort((a, b) => b.length - a.length)[0]?.[0];
+  const byValue = [...Map.groupBy(values, (value) => value).values()];
+  const value = byValue.sort((a, b) => b.length - a.length)[0]?.[0];
   if (value !== common.at(-1)?.value) common.push({ at, value });
 }

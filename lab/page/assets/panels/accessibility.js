@@ -1,8 +1,8 @@
 // Text versions of the canvases, for screen readers.
 import { explainPool } from "moot/panels/status.js";
 import { html, render } from "moot/lit.js";
-import { STATUSES } from "moot/model/state.js";
-import { allNames, clock, nameWithRole } from "moot/format.js";
+import { STATUSES, statusText } from "moot/model/state.js";
+import { allNames, clock, count, nameWithRole } from "moot/format.js";
 
 const ROWS_MAX = 8;
 
@@ -24,7 +24,7 @@ function poolText({ model, state }) {
   const process = ["its process state is unknown", "it is running", "it is paused", "its process is down"];
   const item = (agent) => {
     const counts = [...state.countsOf(model.memberOf[agent])].map(
-      (count, code) => count && `seen as ${STATUSES[code]} by ${count}`,
+      (views, code) => views && `${statusText(code)} in ${count(views, "view")}`,
     );
     return html`<li>
       ${nameWithRole(model, agent)}: ${process[state.processes[agent]]};
@@ -40,18 +40,18 @@ function poolText({ model, state }) {
 function viewsText({ model, state }) {
   const members = model.members;
   const byRow = new Map();
-  for (const agent of state.groups().flat()) {
+  for (const agent of state.observersByView().flat()) {
     const row = members.map((member) => state.status(agent, member)).join();
     byRow.set(row, [...(byRow.get(row) ?? []), agent]);
   }
   const common = [...byRow.values()].sort((a, b) => b.length - a.length).slice(0, ROWS_MAX);
-  return common.map((group) => {
-    const lists = (code) => members.filter((member) => state.status(group[0], member) === code);
-    const seen = STATUSES.map(
-      (status, code) => code && lists(code).length && `${status}: ${allNames(model, lists(code))}`,
+  return common.map((observers) => {
+    const lists = (code) => members.filter((member) => state.status(observers[0], member) === code);
+    const parts = STATUSES.map(
+      (status, code) => code && lists(code).length && `${allNames(model, lists(code))} as ${status}`,
     );
     return html`<p>
-      ${allNames(model, group)} ${group.length === 1 ? "sees" : "see"} ${seen.filter(Boolean).join("; ")}.
+      ${allNames(model, observers)} ${observers.length === 1 ? "lists" : "list"} ${parts.filter(Boolean).join("; ")}.
     </p>`;
   });
 }

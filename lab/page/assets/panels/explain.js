@@ -35,7 +35,7 @@ export function explainMember(model, state, member, now) {
   let found;
   if (!life)
     found = {
-      sentences: [`${counts[ALIVE]} of ${others} members see it alive. Its own view is unknown.`],
+      sentences: [`${counts[ALIVE]} of ${others} members list it as alive. Its own view is unknown.`],
       offers: [],
     };
   else if (!model.observers.length) found = explainProcess(about, process);
@@ -67,20 +67,20 @@ function explainEnded({ model, state, member, name, now, counts, life }) {
   if (failure) {
     const known = failure.receipts.filter((receipt) => receipt.at <= now);
     const noticed = `${model.label(known[0].observer)} noticed after ${duration(failure.at - life.at)}`;
-    const spread = `${known.length} knew ${duration(known.at(-1).at - failure.at)} later`;
+    const spread = `${duration(known.at(-1).at - failure.at)} later, ${known.length} members knew`;
     sentences.push(known.length > 1 ? `${noticed}; ${spread}.` : `${noticed}.`);
   }
 
   const unaware = counts[ALIVE] + counts[SUSPECT];
   if (counts[LEFT] || counts[LEAVING]) {
-    sentences.push(`${opinions(model, state, member)}.`);
+    sentences.push(`${describeStatuses(model, state, member)}.`);
     return { sentences, offers: [start, { label: "Prune", ...removalOf(model, "prune", [member]) }] };
   }
   // a client that only sends heartbeats cannot be marked as left
   if (unaware || (counts[FAILED] && model.heartbeatClients.has(member))) {
-    sentences.push(`${opinions(model, state, member)}.`);
+    sentences.push(`${describeStatuses(model, state, member)}.`);
   } else if (counts[FAILED]) {
-    sentences.push(`${opinions(model, state, member)}.`, SITUATIONS.failed.advice);
+    sentences.push(`${describeStatuses(model, state, member)}.`, SITUATIONS.failed.advice);
     return { sentences, offers: [start, { label: "Force-leave", ...removalOf(model, "force-leave", [member]) }] };
   } else if (sum(counts)) sentences.push("The others do not list it.");
   return { sentences, offers: [start] };
@@ -88,7 +88,7 @@ function explainEnded({ model, state, member, name, now, counts, life }) {
 
 function explainPaused({ model, state, member, name, now, others, life }) {
   const sentences = [`It was paused ${ago(now - life.at)}: its process exists, but is not running.`];
-  if (others) sentences.push(`${opinions(model, state, member)}.`);
+  if (others) sentences.push(`${describeStatuses(model, state, member)}.`);
   return { sentences, offers: [{ label: "Resume", operation: `resume ${name}` }] };
 }
 
@@ -96,7 +96,7 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
   const isAccusing = (agent) =>
     agent !== member && state.processes[agent] === RUNNING && [SUSPECT, FAILED].includes(state.status(agent, member));
   const accusing = model.agents.filter(isAccusing);
-  const sentences = [`It is running, but ${opinions(model, state, member, NOT_ALIVE)}.`];
+  const sentences = [`It is running, but ${describeStatuses(model, state, member, NOT_ALIVE)}.`];
 
   const side = model.sides(state).find((agents) => agents.includes(member)) || [];
   if (accusing.every((agent) => !side.includes(agent))) {
@@ -133,13 +133,13 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
 function explainRunning({ model, state, member, name, now, counts, others, life }) {
   const sentences = [];
   const offers = [];
-  const gone = counts[LEFT] + counts[LEAVING];
+  const departed = counts[LEFT] + counts[LEAVING];
   if (life.what === "leaving") sentences.push("It was asked to leave, and is still running.");
-  else if (gone) {
-    sentences.push(`It is running, but ${opinions(model, state, member, NOT_ALIVE)}.`);
+  else if (departed) {
+    sentences.push(`It is running, but ${describeStatuses(model, state, member, NOT_ALIVE)}.`);
     const news = model.news.last(now, (item) => item.subject === member && item.code === LEFT);
-    const seesLeft = (agent) => state.processes[agent] === RUNNING && state.status(agent, member) === LEFT;
-    const other = model.agents.filter(seesLeft).slice(0, 1);
+    const listsAsLeft = (agent) => state.processes[agent] === RUNNING && state.status(agent, member) === LEFT;
+    const other = model.agents.filter(listsAsLeft).slice(0, 1);
     if (other.length && now - news?.last > FRESH) {
       sentences.push(SITUATIONS.split.advice);
       offers.push({ label: "Join now", operation: `join ${name} ${model.selector(other)}` });
@@ -147,11 +147,11 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
   } else if (!others) sentences.push("No other member with a member list is running.");
   else if (counts[ALIVE] < others) {
     if (counts[NONE] === others) sentences.push("It is running, but no other member lists it.");
-    else sentences.push(`It is running, but ${opinions(model, state, member, NOT_ALIVE)}.`);
+    else sentences.push(`It is running, but ${describeStatuses(model, state, member, NOT_ALIVE)}.`);
     if (!state.viewless[member]) offers.push({ label: "Join now", ...joinFor(model, [member]) });
-  } else if (model.heartbeatClients.has(member)) sentences.push("It is running, and its servers see it alive.");
-  else if (others === 1) sentences.push("It is running, and the other member sees it alive.");
-  else sentences.push(`It is running, and all ${others} others see it alive.`);
+  } else if (model.heartbeatClients.has(member)) sentences.push("It is running, and its servers list it as alive.");
+  else if (others === 1) sentences.push("It is running, and the other member lists it as alive.");
+  else sentences.push(`It is running, and all ${others} others list it as alive.`);
 
   const refuted = refutations(model, member, now).at(-1);
   const isReturn = ({ subject, before, code }) => subject === member && before === LEAVING && code === ALIVE;
@@ -161,14 +161,14 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
   return { sentences, offers };
 }
 
-// How the other running agents see a member, such as "a and b see it as failed; c does not list it".
-function opinions(model, state, member, codes = [...NOT_ALIVE, ALIVE]) {
+// How the other running agents list a member, such as "a and b list it as failed; c does not list it".
+function describeStatuses(model, state, member, codes = [...NOT_ALIVE, ALIVE]) {
   const others = model.agents.filter((agent) => agent !== member && state.observes(agent));
   const byStatus = Map.groupBy(others, (agent) => state.status(agent, member));
   const describe = (code) => {
     const agents = byStatus.get(code);
-    const [see, does] = agents.length === 1 ? ["sees", "does"] : ["see", "do"];
-    return `${allNames(model, agents)} ${code === NONE ? `${does} not list it` : `${see} it as ${STATUSES[code]}`}`;
+    const [lists, does] = agents.length === 1 ? ["lists", "does"] : ["list", "do"];
+    return `${allNames(model, agents)} ${code === NONE ? `${does} not list it` : `${lists} it as ${STATUSES[code]}`}`;
   };
   return codes.filter((code) => byStatus.has(code)).map(describe).join("; ");
 }

@@ -1,10 +1,10 @@
 // The legend for all pictures.
 import { html } from "moot/lit.js";
-import { ALIVE, FAILED, LEAVING, LEFT, NONE, STATUSES, SUSPECT } from "moot/model/state.js";
+import { ALIVE, FAILED, LEAVING, LEFT, NONE, SUSPECT, statusText } from "moot/model/state.js";
 import { badge } from "moot/panels/controls.js";
 
 export function legend({ model }) {
-  const status = (code) => html`<li>${badge(code)} ${code === NONE ? "not listed" : STATUSES[code]}</li>`;
+  const status = (code) => html`<li>${badge(code)} ${statusText(code)}</li>`;
   const arrow = (dashes) =>
     html`<svg viewBox="0 0 26 10" aria-hidden="true">
       <path d="M0 5H19" stroke="currentColor" stroke-width="2" stroke-dasharray=${dashes} />
@@ -16,7 +16,7 @@ export function legend({ model }) {
     <li><b class="process paused" aria-hidden="true"></b> paused</li>
   </ul>`;
   if (model.hasOnlyValues) return processes;
-  return html`<ul aria-label="How the others see a member: its ring, and the cells">
+  return html`<ul aria-label="How the others list a member: its ring, and the cells">
       <li>Rings and cells</li>
       ${[ALIVE, SUSPECT, FAILED, LEAVING, LEFT, NONE].map(status)}
     </ul>

@@ -108,10 +108,10 @@ function questions(page) {
 
 function recordedRun(page) {
   const { model, header } = page;
-  const source = header.backend === "simulator" ? "simulated members" : "members";
+  const members = header.backend === "simulator" ? "simulated members" : "members";
   return html`<h1>A recorded run</h1>
     <div class="sentences">
-      <p>${model.agents.length} ${source}, ${duration(model.end)}. Drag in the timeline to go to any time.</p>
+      <p>${model.agents.length} ${members}, ${duration(model.end)}. Drag in the timeline to go to any time.</p>
     </div>
     <div class="offers">
       <button class="button main" @click=${() => page.play()}>${page.player.isPlaying ? "Freeze" : "Play"}</button>

@@ -33,7 +33,7 @@ export function renderPanels(page) {
   for (const [id, panel] of Object.entries(panels)) render(panel(page), document.getElementById(id));
 }
 
-// A report's verdict; see `_lines` in report.py.
+// A report's outcome; see `_lines` in report.py.
 function headline({ mark, summary, details, link }) {
   const isWebLink = /^https?:\/\//.test(link); // a history file may come from anywhere
   const similar = html`<a href=${link} rel="noreferrer">Similar symptom</a>`;
@@ -125,8 +125,8 @@ function poolBar(page) {
 }
 
 function viewsBar(page) {
-  const sort = html`<button class="link" aria-pressed=${page.byGroup} @click=${() => page.sortByGroup()}>
-    ${page.byGroup ? "Sort by number" : "Sort by group"}
+  const sort = html`<button class="link" aria-pressed=${page.sortsByView} @click=${() => page.toggleSorting()}>
+    ${page.sortsByView ? "Sort by number" : "Sort by view"}
   </button>`;
   return html`<div class="bar">
     <h2 id="views-title">${viewsTitle(page.model)}</h2>
@@ -135,10 +135,10 @@ function viewsBar(page) {
 }
 
 function cellSentence({ model, state, cell, wrongCell }) {
-  if (model.hasOnlyValues) return "Each row shows what one member reports.";
+  if (model.hasOnlyValues) return "Each row shows what that member reports.";
   if (!model.observers.length && model.capabilities.length) return "No member reports a member list.";
   if (cell) return describeCell(model, state, cell);
-  const rows = "Each row shows what one member sees.";
+  const rows = "Each row shows how that member lists the others.";
   return wrongCell ? html`<b class="error">✗ ${describeCell(model, state, wrongCell)}</b> ${rows}` : rows;
 }
 
@@ -149,10 +149,10 @@ function describeCell(model, state, cell) {
   const subject = cell.observer === cell.subject ? "itself" : model.label(cell.subject);
   return code === NONE
     ? `${observer} does not list ${subject}.`
-    : `${observer} sees ${subject} as ${STATUSES[code]}.`;
+    : `${observer} lists ${subject} as ${STATUSES[code]}.`;
 }
 
-function describePace({ isPlaying, speed }) {
+function describeSpeed({ isPlaying, speed }) {
   if (!isPlaying || (speed > 0.7 && speed < 1.4)) return "";
   const times = Number((speed < 1 ? 1 / speed : speed).toPrecision(2));
   return `, ${times} times ${speed < 1 ? "slower" : "faster"}`;
@@ -162,12 +162,12 @@ function playerBar(page) {
   const { player, now } = page;
   const { from, to } = player.range;
   const decimals = Math.max(1, Math.min(4, Math.ceil(1.5 - Math.log10(to - from))));
-  const title = player.isAtEnd ? "Timeline" : `At ${clock(now, decimals)}${describePace(player)}`;
+  const title = player.isAtEnd ? "Timeline" : `At ${clock(now, decimals)}${describeSpeed(player)}`;
   const metrics = html`<button class="link" aria-pressed=${page.showsMetrics} @click=${() => page.toggleMetrics()}>
     Metrics
   </button>`;
   const toViolation = html`<button class="button" @click=${() => page.showViolation()}>
-    To where it went wrong
+    Go to the violation
   </button>`;
   const end = player.live ? (player.isAtEnd ? "Live" : "Back to live") : "To the end";
   return html`<div class="bar">

@@ -11,20 +11,21 @@ import {
   PAUSED,
   SUSPECT,
   isAlive,
+  statusText,
   sum,
 } from "moot/model/state.js";
 import { LEADER } from "moot/model/values.js";
 import { ago, allNames, count, describeChange, ranges, shortText } from "moot/format.js";
 
-const GROUPS_MAX = 3; // groups to list
+const VIEWS_MAX = 3; // different views to describe
 const CHANGES = { paused: "was paused", killed: "was killed", left: "left" };
 
 // Returns a mark ("good", "bad", or "open" while unsettled), a summary, details, and an optional remedy.
 // The summary says that agents agree only if the goal `agreed` is reached.
 export function explainPool(model, state, now) {
-  const groups = state.groups();
+  const byView = state.observersByView();
   const running = model.agents.filter((agent) => state.processes[agent] === RUNNING);
-  if (!groups.length && running.length) {
+  if (!byView.length && running.length) {
     const summary = `${running.length} of ${count(model.agents.length, "member")} running`;
     if (!model.values.byName.has(LEADER)) return { mark: "open", summary, details: "none reports a member list" };
     const leader = model.leaderAt(now);
@@ -34,32 +35,32 @@ export function explainPool(model, state, now) {
     const details = `named by ${votes} of ${count(running.length, "running member")}`;
     return { mark: votes === running.length ? "good" : "open", summary: `${model.label(leader)} leads`, details };
   }
-  if (!groups.length) {
+  if (!byView.length) {
     const offer = { label: "Start all", operation: "start all" };
     return { mark: "bad", summary: "No member is running", details: "", offer };
   }
   const pools = model.poolsAt(now);
-  if (pools === 1) return explainAgreement(model, state, groups.flat());
-  if (groups.length === 1) return explainSameView(model, state, now, groups[0]);
-  const arePools = pools === groups.length;
-  if (arePools && areStrangers(state, groups)) return explainSeparate(model, groups);
-  if (arePools && areSides(model, state, groups)) return explainSplit(model, state, groups);
-  return explainSpreading(model, state, now, groups.flat()) ?? explainDisagreement(model, now, groups);
+  if (pools === 1) return explainAgreement(model, state, byView.flat());
+  if (byView.length === 1) return explainSameView(model, state, now, byView[0]);
+  const arePools = pools === byView.length;
+  if (arePools && areSeparate(state, byView)) return explainSeparate(model, byView);
+  if (arePools && areSides(model, state, byView)) return explainSplit(model, state, byView);
+  return explainSpreading(model, state, now, byView.flat()) ?? explainDisagreement(model, now, byView);
 }
 
 function explainAgreement(model, state, running) {
   const summary = running.length === 1 ? "One member is responding" : `${allOf(running)} agree`;
-  const isDoubted = running.some((agent) => state.countsOf(agent)[SUSPECT]);
-  return { mark: isDoubted ? "open" : "good", summary, details: describeView(model, state, running) };
+  const hasSuspects = running.some((agent) => state.countsOf(agent)[SUSPECT]);
+  return { mark: hasSuspects ? "open" : "good", summary, details: describeView(model, state, running) };
 }
 
-// All running agents see the same members as alive, but these are not the members that are known to be running.
+// All running agents list the same members as alive, but that list is wrong, as it is just after a crash.
 function explainSameView(model, state, now, running) {
   const summary = running.length === 1 ? "One member is responding" : `${allOf(running)} have the same view`;
   const details = describeView(model, state, running);
-  const seesAlive = (member) => isAlive(state.status(running[0], member));
+  const isListedAlive = (member) => isAlive(state.status(running[0], member));
   const isOut = (member) => [DOWN, PAUSED].includes(state.processes[member]);
-  const late = model.members.find((member) => isOut(member) && seesAlive(member));
+  const late = model.members.find((member) => isOut(member) && isListedAlive(member));
   if (late === undefined) return { mark: "open", summary, details };
   const life = model.lifeAt(late, now);
   const change = `${model.label(late)} ${CHANGES[life.what] ?? "went down"} ${ago(now - life.at)}`;
@@ -70,8 +71,8 @@ function allOf(running) {
   return running.length === 2 ? "Both members" : `All ${running.length} members`;
 }
 
-// What one group sees, such as "4 alive, moot-2 suspect, moot-3 failed or left". Its agents may differ in whom they
-// suspect, and in why a member is not alive.
+// The view that these agents share, such as "4 alive, moot-2 suspect, moot-3 failed or left". They may differ in
+// which members they suspect, and in why a member is not alive.
 function describeView(model, state, running) {
   const alive = model.members.filter((member) => isAlive(state.status(running[0], member)));
   const byStatus = new Map();
@@ -84,41 +85,41 @@ function describeView(model, state, running) {
   return [`${alive.length} alive`, ...others].join(", ");
 }
 
-// Whether each group consists of the running agents on one side of a partition.
-function areSides(model, state, groups) {
+// Whether each pool consists of the running agents on one side of a partition.
+function areSides(model, state, pools) {
   const sides = model.sides(state).map((side) => side.filter((agent) => state.observes(agent)));
-  const isSide = (group) =>
-    sides.some((side) => side.length === group.length && side.every((agent) => group.includes(agent)));
-  return groups.every(isSide);
+  const isSide = (pool) =>
+    sides.some((side) => side.length === pool.length && side.every((agent) => pool.includes(agent)));
+  return pools.every(isSide);
 }
 
-// Whether no group lists a member of another.
-function areStrangers(state, groups) {
-  const lists = (group, other) => other.some((member) => state.status(group[0], member) !== NONE);
-  return groups.every((group) => groups.every((other) => other === group || !lists(group, other)));
+// Whether no pool lists a member of another.
+function areSeparate(state, pools) {
+  const lists = (pool, other) => other.some((member) => state.status(pool[0], member) !== NONE);
+  return pools.every((pool) => pools.every((other) => other === pool || !lists(pool, other)));
 }
 
-function explainSeparate(model, groups) {
-  const [[target], ...others] = groups;
+function explainSeparate(model, pools) {
+  const [[target], ...others] = pools;
   const joining = model.selector(others.map(([agent]) => agent));
   const offer = { label: "Join all", operation: `join ${joining} ${model.selector([target])}` };
-  if (groups[0].length === 1) {
-    return { mark: "open", summary: `${groups.length} separate members`, details: "none lists another", offer };
+  if (pools[0].length === 1) {
+    return { mark: "open", summary: `${pools.length} separate members`, details: "none lists another", offer };
   }
-  const pools = groups.toSorted(([a], [b]) => a - b).map((group) => ranges(model, group));
-  const details = `${pools.join(" | ")}: they do not list each other`;
-  return { mark: "open", summary: `${groups.length} separate pools`, details, offer };
+  const members = pools.toSorted(([a], [b]) => a - b).map((pool) => ranges(model, pool));
+  const details = `${members.join(" | ")}: they do not list each other`;
+  return { mark: "open", summary: `${pools.length} separate pools`, details, offer };
 }
 
-function explainSplit(model, state, groups) {
-  const sides = groups.toSorted(([a], [b]) => a - b).map((group) => ranges(model, group));
-  const other = groups.length === 2 ? "the other" : "the others";
-  const across = (group) => groups.filter((each) => each !== group).flatMap((each) => statusesOf(state, group, each));
-  const codes = new Set(groups.flatMap(across));
+function explainSplit(model, state, pools) {
+  const sides = pools.toSorted(([a], [b]) => a - b).map((pool) => ranges(model, pool));
+  const other = pools.length === 2 ? "the other" : "the others";
+  const across = (pool) => pools.filter((each) => each !== pool).flatMap((each) => statusesOf(state, pool, each));
+  const codes = new Set(pools.flatMap(across));
   const statuses = [FAILED, LEAVING, LEFT, NONE].filter((code) => codes.has(code));
-  const words = statuses.map((code) => (code === NONE ? "not listed" : STATUSES[code])).join(" or ");
-  const details = `${sides.join(" | ")}: each sees ${other} as ${words}`;
-  return { mark: "bad", summary: `Split into ${groups.length} pools`, details };
+  const words = statuses.map(statusText).join(" or ");
+  const details = `${sides.join(" | ")}: each side lists ${other} as ${words}`;
+  return { mark: "bad", summary: `Split into ${pools.length} pools`, details };
 }
 
 function statusesOf(state, observers, members) {
@@ -142,12 +143,13 @@ function explainSpreading(model, state, now, running) {
   return { mark: "open", summary: "News is spreading", details };
 }
 
-function explainDisagreement(model, now, groups) {
-  const listed = groups.slice(0, GROUPS_MAX).map((group) => allNames(model, group));
-  if (groups.length > GROUPS_MAX) listed.push("…");
+function explainDisagreement(model, now, byView) {
+  const listed = byView.slice(0, VIEWS_MAX).map((observers) => allNames(model, observers));
+  if (byView.length > VIEWS_MAX) listed.push("…");
   const fault = lastEndedFault(model, now);
   const ended = fault ? ` (${shortText(model, fault.display)} ended ${ago(now - fault.ended)})` : "";
-  return { mark: "bad", summary: `${groups.length} groups disagree`, details: listed.join(" | ") + ended };
+  const details = `${byView.length} different views: ${listed.join(" | ")}${ended}`;
+  return { mark: "bad", summary: "The members disagree", details };
 }
 
 // The fault that has ended last, unless the members have agreed since then.

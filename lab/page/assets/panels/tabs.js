@@ -2,10 +2,10 @@
 import { html, nothing } from "moot/lit.js";
 
 export function viewsTitle(model) {
-  return model.hasOnlyValues ? "Values" : "Who sees whom";
+  return model.hasOnlyValues ? "Values" : "Views";
 }
 
-// A run opens with the views, unless it has not passed for a reason that they do not show.
+// A report opens with the views. It opens with the checks if the run did not pass and the views do not show why.
 export function firstTab({ header, violation, model }) {
   const isInViews = violation?.cell || (violation && model.hasOnlyValues);
   const needsWords = header.headline?.mark !== "good" && !isInViews;
@@ -28,7 +28,7 @@ export function tabBar(page) {
     { id: "pool", title: "Pool" },
   ];
   if (page.source.logs.length) tabs.push({ id: "logs", title: "Logs" });
-  if (document.getElementById("verdicts")) tabs.push({ id: "verdicts", title: "Verdicts" });
+  if (document.getElementById("verdicts")) tabs.push({ id: "verdicts", title: "Checks" });
   const tab = ({ id, title }) =>
     html`<button role="tab" aria-controls=${id} aria-selected=${id === page.tab} @click=${() => page.showTab(id)}>
       ${title}

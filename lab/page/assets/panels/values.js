@@ -1,4 +1,4 @@
-// The table of values, which takes the place of "Who sees whom" if no agent reports a member list.
+// The table of values, which replaces the views if no agent reports a member list.
 import { nameWithRole, printable } from "moot/format.js";
 import { html, nothing } from "moot/lit.js";
 import { DOWN, PAUSED, UNKNOWN } from "moot/model/state.js";
