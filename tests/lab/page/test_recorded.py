@@ -11,7 +11,18 @@ from moot.http.client.nomad import Member
 from moot.http.situations import DESCRIPTIONS, Situation
 from moot.lab.history.capabilities import Capabilities, Observable
 from moot.lab.history.history import History
-from moot.lab.history.records import Command, FaultBegan, Life, LifeEvent, Overload, Record, Refuted, Seen, Value
+from moot.lab.history.records import (
+    Command,
+    FaultBegan,
+    Life,
+    LifeEvent,
+    Overload,
+    Record,
+    Refuted,
+    Sample,
+    Seen,
+    Value,
+)
 from moot.lab.language.operations import Fault, Responded
 from moot.lab.language.scenario import Expect
 from moot.lab.language.syntax import parse_operation
@@ -225,6 +236,18 @@ async def test_no_force_leave_is_advised_for_a_client_with_heartbeats(browser: C
         await browser.run("page.select(2)")
         await shows(browser, "#member", "a, b and d list it as failed")
         assert "left" not in await text(browser, "#member")
+
+
+@pytest.mark.slow
+async def test_a_member_that_is_down_has_no_health_score(browser: Chromium, tmp_path: Path) -> None:
+    async with recorded(
+        browser, tmp_path, run=history(Sample(80, "c", health=0), crash(90, "c"), FAILED, names=NAMES)
+    ):
+        await browser.run("page.select(2); page.seek(85)")
+        await shows(browser, "#member", "Health score")
+        await browser.run("page.toEnd()")
+        await shows(browser, "#member", "was killed")
+        assert "Health score" not in await text(browser, "#member")
 
 
 @pytest.mark.slow

@@ -51,7 +51,7 @@ function facts({ model, state, now, details, header }, member) {
     .map((view) => view.rtt?.measured)
     .filter(Boolean);
   const flaps = Math.max(0, ...Object.values(views).map((view) => view.flaps));
-  const health = model.healthAt(member, now);
+  const health = state.processes[member] === DOWN ? undefined : model.healthAt(member, now);
   const visibleTags = Object.entries(tags).filter(([key]) => !INTERNAL_TAGS.includes(key));
   const rows = [];
   const add = (name, value) =>
