@@ -51,7 +51,7 @@ function facts({ model, state, now, details, header }, member) {
     .map((view) => view.rtt?.measured)
     .filter(Boolean);
   const flaps = Math.max(0, ...Object.values(views).map((view) => view.flaps));
-  const health = model.healthAt(member, now);
+  const health = state.processes[member] === DOWN ? undefined : model.healthAt(member, now);
   const visibleTags = Object.entries(tags).filter(([key]) => !INTERNAL_TAGS.includes(key));
   const rows = [];
   const add = (name, value) =>
@@ -108,10 +108,10 @@ function questions(page) {
 
 function recordedRun(page) {
   const { model, header } = page;
-  const source = header.backend === "simulator" ? "simulated members" : "members";
+  const members = header.backend === "simulator" ? "simulated members" : "members";
   return html`<h1>A recorded run</h1>
     <div class="sentences">
-      <p>${model.agents.length} ${source}, ${duration(model.end)}. Drag in the timeline to go to any time.</p>
+      <p>${model.agents.length} ${members}, ${duration(model.end)}. Drag in the timeline to go to any time.</p>
     </div>
     <div class="offers">
       <button class="button main" @click=${() => page.play()}>${page.player.isPlaying ? "Freeze" : "Play"}</button>
