@@ -12,6 +12,7 @@ from moot.common.text import count
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import (
     BRIEF_GAP,
+    RETRY,
     all_in_gaps,
     describe_list_gaps,
     describe_overloads,
@@ -48,7 +49,7 @@ class Checker:
         known = self.parameter_types()
         if unknown := parameters.keys() - known.keys():
             raise TypeError(
-                f"{type(self).__name__} has no bound {min(unknown)}; it has: {', '.join(known) or 'none'}"
+                f"{type(self).__name__} has no parameter {min(unknown)}; it has: {', '.join(known) or 'none'}"
             )
         self.given = TomlValue(parameters).typed_table(known)
         """The bounds that the caller has set."""
@@ -80,9 +81,7 @@ class Checker:
             verdict = self._beyond_doubt(observed, verdict)
         if Observable.MEMBERS in self.needs():
             if verdict and context.is_lenient and context.epochs.last.noise:
-                verdict = end_not_judged(
-                    "the end of the run could not be judged, because the network was still noisy"
-                )
+                verdict = end_not_judged("noise in the network")
             verdict = doubted(verdict, unreadable_list(observed)).noting(describe_list_gaps(observed))
         unobserved = set(context.observers).difference(observed.observers)
         if ignored := sum(not context.world.capabilities[agent].sends_heartbeats for agent in unobserved):
@@ -98,14 +97,15 @@ class Checker:
             context = context.with_overloads_excused()
             excused = self.judge(context)
             if excused.outcome is not Outcome.FAILED:
-                return explained(violation, describe_overloads(context.overloads), excused.decided_at)
+                return explained(violation, describe_overloads(context.overloads), decided_at=excused.decided_at)
             violation = excused
         delays = {}
         serious = context.serious_overloads
         if stalls := [each for each in context.overloads if each not in serious]:
             delays[describe_overloads(stalls)] = sum(stall.seconds for stall in stalls)
+        polling = f"the lab polls only every {took(context.polling)}"
         if context.polling and not _POLLED.isdisjoint(self.needs()):
-            delays[f"the lab polls only every {took(context.polling)}"] = context.polling
+            delays[polling] = context.polling
             if all_in_gaps(context, violation.evidence):
                 delays["a poll timed out"] = 2 * BRIEF_GAP
         limits = {name: seconds for name, seconds in self.durations().items() if name in _LIMITS}
@@ -114,7 +114,10 @@ class Checker:
         cause = max(delays, key=delays.__getitem__)
         slack = sum(delays.values())
         lenient = self._with_durations({name: seconds + slack for name, seconds in limits.items()}).judge(context)
-        return violation if lenient.outcome is Outcome.FAILED else explained(violation, cause, lenient.decided_at)
+        if lenient.outcome is Outcome.FAILED:
+            return violation
+        advice = "Lower the recipe's `poll_interval`, or raise the limit." if cause == polling else RETRY
+        return explained(violation, cause, advice, decided_at=lenient.decided_at)
 
     def with_time_factor(self, time_factor: float) -> Self:
         """A copy in which the durations that the caller has not set are `time_factor` times as long."""

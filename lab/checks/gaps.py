@@ -21,6 +21,8 @@ BRIEF_GAP: Final = 3.0
 """For how many seconds, plus the polling interval, a list or value may be unreadable. One slow poll takes less."""
 START_ALLOWANCE: Final = 30.0
 """How many of the machine's seconds a new process gets to report its list or a value for the first time."""
+RETRY: Final = "Try again when the machine is less busy."
+_CHECK_RECIPE: Final = "Look at that member's log, and at how the recipe polls it."
 
 
 class _Reading(NamedTuple):
@@ -35,15 +37,15 @@ def doubted(verdict: Verdict, doubt: Verdict | None) -> Verdict:
     if verdict.outcome is Outcome.PASSED:
         return doubt.noting(f"apart from that, {verdict.summary}", *verdict.remarks)
     if verdict.outcome is Outcome.INCONCLUSIVE:
-        summary = f"{verdict.summary}; {doubt.summary}"
+        summary = f"{verdict.summary.removesuffix('.')}. Also, {doubt.summary}"
         return replace(verdict, summary=summary, is_vacuous=False, decided_at=verdict.decided_at or doubt.decided_at)
-    return verdict.noting(doubt.summary)
+    return verdict.noting(doubt.summary.removesuffix("."))
 
 
-def explained(violation: Verdict, cause: str, decided_at: float | None = None) -> Verdict:
+def explained(violation: Verdict, cause: str, advice: str = RETRY, *, decided_at: float | None = None) -> Verdict:
     """The unknown verdict for a violation that the lab may have caused."""
     problem = violation.evidence[0].text if violation.evidence else violation.summary
-    return too_early(f"{cause}, which may explain this: {problem}", decided_at, **violation.metrics)
+    return too_early(f"{cause}, which may explain this: {problem}. {advice}", decided_at, **violation.metrics)
 
 
 def describe_overloads(overloads: Sequence[Overload]) -> str:
@@ -134,7 +136,9 @@ def _no_answer(context: CheckContext, process: Process) -> Iterator[Verdict]:
     """A process that has never answered is in doubt, unless it was stopped while it could still be starting."""
     for gap in list_gaps(context, process, longer_than=-inf):
         error = process.listings[-1].error.partition("\n")[0]
-        summary = f"{process.agent} has not answered since its start at {process.began:.1f}s: {error}"
+        summary = (
+            f"{process.agent} has not answered since its start at {process.began:.1f}s: {error}. {_CHECK_RECIPE}"
+        )
         unexcused = [silence.span for silence in silences(context, process)]
         if gap.ended == context.world.end:
             yield too_early(summary, max([gap, *unexcused]).began + _start_time(context))
@@ -182,7 +186,9 @@ def unreadable_value(context: CheckContext, name: str, longer_than: float = BRIE
             if start.seconds > max(allowance, longer_than + context.polling):
                 return _unknown(subject, start)
             if not readings and start.ended == end:
-                undecided = too_early(f"{subject} has not been readable since its start", end + allowance)
+                undecided = too_early(
+                    f"{subject} has not been readable since its start. {_CHECK_RECIPE}", end + allowance
+                )
     return undecided
 
 
@@ -192,8 +198,8 @@ def only_default(context: CheckContext, name: str) -> Verdict | None:
     if not values or not all(value.is_default for value in values):
         return None
     return inconclusive(
-        f"`{name}` was never found on any member, so it always had its default; "
-        f"check the request, `path` and `pattern` of values.{name} in the recipe"
+        f"`{name}` was never found on any member, so it always had its default. "
+        f"Check the request, `path` and `pattern` of values.{name} in the recipe."
     )
 
 
@@ -202,7 +208,9 @@ def only_default(context: CheckContext, name: str) -> Verdict | None:
 
 def _unknown(subject: str, gap: Span, error: str = "") -> Verdict:
     summary = f"{subject} could not be read for {took(gap.seconds)}, from {gap.began:.1f}s"
-    return inconclusive(f"{summary}: {error.splitlines()[0]}" if error else summary)
+    if error:
+        summary += f": {error.splitlines()[0]}"
+    return inconclusive(f"{summary}. {_CHECK_RECIPE}")
 
 
 def _gaps(context: CheckContext, process: Process, readings: Sequence[_Reading]) -> Iterator[Span]:

@@ -94,10 +94,10 @@ def _early_goals(scenario: Scenario, history: History) -> Iterator[str]:
         if not isinstance(previous, Step) or not (disruption := _lasting_disruption(previous)):
             continue
         if was_met_before(waited, disruption, history):
-            change = "remove `background` from" if previous.background else 'add `for = "30s"` to'
+            change = "Remove `background` from" if previous.background else 'Add `for = "30s"` to'
             yield (
                 f"`{format_goal(step.until)}` was met before `{format_operation(disruption)}` could have an "
-                f'effect; {change} step {number - 1} to test the recovery, or add `after = "10s"` to step {number}'
+                f'effect. {change} step {number - 1} to test the recovery, or add `after = "10s"` to step {number}.'
             )
 
 
@@ -126,10 +126,10 @@ def _instant_faults(scenario: Scenario, history: History, world: World) -> Itera
         # A fault also has several spans if another one replaces it for a while.
         own = [had_time for trouble, had_time in troubles if _is_written_as(trouble, part, roster)]
         if not all(own) and sum(own) < written[part]:
-            advice = f'give it time, for example with `for = "30s"` in step {number}'
+            advice = f'Give it time, for example with `for = "30s"` in step {number}'
             if step.lasts:
-                advice = f"move the operation that ends or replaces it to a step that follows step {number}"
-            yield f"`{format_operation(part)}` was over as soon as it began; {advice}"
+                advice = f"Move the operation that ends or replaces it to a step that follows step {number}"
+            yield f"`{format_operation(part)}` was over as soon as it began. {advice}."
 
 
 def without_time(history: History) -> Trouble | None:

@@ -46,7 +46,7 @@ def judge(
         recipe_checks = read_recipe_checks(scenario)
     except ConfigError as error:  # a history can be judged on a machine that lacks the recipe
         recipe_checks = []
-        doubts.append((Expect(check="recipe"), inconclusive(f"its promises were not judged: {error}")))
+        doubts.append((Expect(check="recipe"), inconclusive(f"the recipe's checks were not run: {error}")))
     try:
         context = CheckContext(history)
     except Exception as error:  # this says nothing about the program
@@ -64,7 +64,7 @@ def judge(
         undecided=tuple(
             (selected.expect.name, each.decided_at) for selected, each in judged if each.decided_at is not None
         ),
-        unchecked_end=next((verdict.summary for _, verdict in judged if verdict.misses_end), ""),
+        unchecked_end=next((verdict.unchecked_end for _, verdict in judged if verdict.unchecked_end), ""),
     )
     has_found_nothing = result.outcome is RunOutcome.PASSED or result.worst_check_outcome is Outcome.SKIPPED
     if has_found_nothing and (advice := ineffective_step(scenario, history, context.world)):
@@ -83,16 +83,20 @@ def judge(
 def _doubts(scenario: Scenario, history: History) -> Iterator[tuple[Expect, Verdict]]:
     """Yield an unknown verdict for each way in which the run was not the experiment that its scenario describes."""
     if idle := ineffective_faults(scenario, history):
-        yield Expect(check="faults"), inconclusive("; ".join(idle))
+        yield (
+            Expect(check="faults"),
+            inconclusive(f"{'; '.join(idle)}. Choose a protocol and a port that are in use."),
+        )
     if unready := [command for command in history.of(Command) if command.is_unready]:
-        yield Expect(check="ready"), inconclusive(unready[0].error.partition("\n")[0])
+        error = unready[0].error.partition("\n")[0].removesuffix(".")
+        yield Expect(check="ready"), inconclusive(f"{error}. Look at that member's log, and at the recipe's `ready`.")
 
 
 def _verdict(selected: SelectedCheck, context: CheckContext, end: Ended, loaded: Loaded, *, trusted: bool) -> Verdict:
     expect = replace(selected.expect, parameters=selected.parameters)
     if expect.is_own:
         if not trusted:
-            return inconclusive(f"{expect.check} was not run, because it is code; name the scenario with --scenario")
+            return inconclusive(f"{expect.check} was not run, because it is code. Name the scenario with --scenario.")
         return run_checker(expect.check, expect.parameters, context.history, loaded)
     checker = checker_for(expect)
     try:
@@ -102,7 +106,8 @@ def _verdict(selected: SelectedCheck, context: CheckContext, end: Ended, loaded:
     except Exception as error:  # this says nothing about the program
         verdict = _bug(error)
     if end.is_cut_short and verdict.is_vacuous and verdict.decided_at is not None:
-        verdict = replace(verdict, summary=f"{verdict.summary}; increase the scenario's `timeout`", is_vacuous=False)
+        summary = f"{verdict.unchecked_end}. Increase the scenario's `timeout`."
+        verdict = replace(verdict, summary=summary, is_vacuous=False)
     return verdict.described_by(checker)
 
 

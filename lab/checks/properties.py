@@ -22,14 +22,13 @@ from itertools import groupby, pairwise
 from math import inf
 from typing import Any, Final, Generic, NamedTuple, TypeAlias, TypeVar
 
-from msgspec.structs import replace
-
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import list_gaps
 from moot.lab.checks.verdicts import (
     CAUSES_MAX,
     Evidence,
     Verdict,
+    WrongAnswer,
     end_not_judged,
     failed,
     not_yet_due,
@@ -98,7 +97,7 @@ class WrongSpan(NamedTuple):
     """
 
     span: Span
-    describe: Callable[[], Evidence]
+    describe: Callable[[], WrongAnswer]
     cause: Disturbance | None = None
 
 
@@ -164,8 +163,8 @@ class ViewProperty(Property[str]):
             if (claim := self.wrong_claim(seen, window)) is not None:
                 yield WrongSpan(span, partial(self.describe, seen, window, claim))
 
-    def describe(self, seen: Seen, window: CheckWindow, claim: Claim) -> Evidence:
-        return wrong_view(seen.at, seen, self.truth(window, seen.subject), claim=claim)
+    def describe(self, seen: Seen, window: CheckWindow, claim: Claim) -> WrongAnswer:
+        return wrong_view(seen, self.truth(window, seen.subject), claim=claim)
 
     def gaps(self, observer: Process) -> Sequence[Span]:
         return list_gaps(self.context, observer)
@@ -203,14 +202,17 @@ class Evaluation:
         if self.decided_at is None:
             self.decided_at = other.decided_at
 
-    def verdict(self, success: Verdict, *, failure: str, subject: str) -> Verdict:
-        """`failure` is the summary if an observer was late. `subject` is what they react to, such as `crash`."""
+    def verdict(self, success: Verdict, *, failure: str, subject: str, untested: str) -> Verdict:
+        """Choose the verdict. `subject` is what observers react to, such as `crash`.
+
+        The summary is `failure` if an observer was late, and `untested` if no window was judged.
+        """
         if self.late:
             verdict = failed(failure, self.late, **success.metrics)
         elif self.decided_at is not None:
             verdict = not_yet_due(f"the run ended too early after the last {subject}", self.decided_at)
         elif not self.met:
-            verdict = nothing_to_judge(f"there was no {subject} to judge")
+            verdict = nothing_to_judge(untested)
         else:
             verdict = success
         return verdict.noting(
@@ -220,9 +222,9 @@ class Evaluation:
     def agreement(self, success: Verdict, *, failure: str) -> Verdict:
         """Like `verdict`, for promises that concern the whole run. They do not hold unless its end was judged."""
         if not (self.late or self.reaches_end) and self.decided_at is None:
-            reason = f"because of {self.last_exemption}" if self.last_exemption else "because no observer was running"
-            return end_not_judged(f"the end of the run could not be judged, {reason}")
-        return self.verdict(success, failure=failure, subject="disturbance")
+            return end_not_judged(self.last_exemption or "a lack of running members")
+        untested = "no member could be judged. Start at least two members, or remove this check."
+        return self.verdict(success, failure=failure, subject="disturbance", untested=untested)
 
     @property
     def slowest(self) -> float:
@@ -330,7 +332,12 @@ def _judge(
     begun = (each for each in wrong_spans if each.span.began <= until)
     if overdue := [each for each in begun if min(each.span.ended, until) > deadline_of(each) + RESOLUTION]:
         longest = max(overdue, key=lambda wrong: (wrong.span.seconds, wrong.span.began))
-        evaluation.late.append(_evidence(longest, window, deadline_of(longest)))
+        answer, deadline = longest.describe(), deadline_of(longest)
+        span = _unbroken(longest, wrong_spans)
+        text = _describe_lateness(answer, span, longest.cause or window.disturbance, until, deadline, limit.within)
+        lasted = longest.span.seconds if longest.span.ended < inf else None
+        at = max(deadline, longest.span.began)
+        evaluation.late.append(Evidence(at, text, answer.record, answer.symptom, lasted))
         return
     if all(wrong.span.ended < inf for wrong in wrong_spans):
         evaluation.met += 1
@@ -341,12 +348,27 @@ def _judge(
         evaluation.decided_at = max(due_at, evaluation.decided_at or 0.0)
 
 
-def _evidence(wrong: WrongSpan, window: CheckWindow, deadline: float) -> Evidence:
-    evidence = wrong.describe()
-    at = max(deadline, wrong.span.began)
-    cause = wrong.cause or window.disturbance
-    text = f"{evidence.text}, {took(at - cause.at)} after {cause.text}"
-    if wrong.span.ended < inf:
-        text += f", and for {took(wrong.span.ended - at)} more"
-        evidence = replace(evidence, lasted=wrong.span.seconds)
-    return replace(evidence, at=at, text=text)
+def _unbroken(wrong: WrongSpan, wrong_spans: Sequence[WrongSpan]) -> Span:
+    """Extend a span by its neighbours with the same symptom. A suspected member is still listed as alive."""
+    symptom = wrong.describe().symptom
+    alike = sorted(each.span for each in wrong_spans if each.describe().symptom == symptom)
+    began, ended = wrong.span
+    for span in alike:
+        ended = span.ended if span.began == ended else ended
+    for span in reversed(alike):
+        began = span.began if span.ended == began else began
+    return Span(began, ended)
+
+
+def _describe_lateness(
+    answer: WrongAnswer, span: Span, cause: Disturbance, until: float, deadline: float, within: float
+) -> str:
+    """Such as `moot-1 listed moot-3 as alive for 792ms after it crashed (limit: 100ms)`."""
+    end = took(span.ended - cause.at) if span.ended < inf else f"at least {took(until - cause.at)}"
+    when = f"for {end}" if span.began <= cause.at + _ROUNDING else f"from {took(span.began - cause.at)} to {end}"
+    if cause.text.startswith("it "):  # "after it crashed" needs no "although moot-3 was dead"
+        answer = answer._replace(contrast="")
+    limit = took(deadline - cause.at)
+    if limit != took(within):
+        limit += f", extended from {took(within)}"
+    return f"{answer.sentence(f'{when} after {cause.text}')} (limit: {limit})"

@@ -131,4 +131,4 @@ def _wrong_entries(context: CheckContext, prop: ViewProperty) -> Iterator[tuple[
                 (each for each in prop.wrong_spans(window, member) if each.span.covers(context.world.end)), None
             )
             if wrong and (precondition := prop.precondition(epoch, observer, member)):
-                yield wrong.describe().text, precondition if isinstance(precondition, Exemption) else None
+                yield wrong.describe().sentence(), precondition if isinstance(precondition, Exemption) else None

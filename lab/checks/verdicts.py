@@ -5,6 +5,7 @@ import inspect
 from collections import Counter
 from collections.abc import Sequence
 from math import isfinite
+from typing import NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -18,6 +19,7 @@ from moot.lab.language.views import Status
 EVIDENCE_MAX = 20
 CAUSES_MAX = 3
 """How many causes a summary names."""
+NO_MEMBERS = "no member was started. Start one, or remove this check."
 
 
 class Outcome(enum.StrEnum):
@@ -46,6 +48,24 @@ class Evidence(Struct, frozen=True):
     """For how many seconds the problem lasted, if it is known to have ended."""
 
 
+class WrongAnswer(NamedTuple):
+    """Evidence that does not say yet when an observer was wrong, or for how long."""
+
+    what: str
+    """Such as `moot-1 listed moot-3 as failed`."""
+    contrast: str
+    """Why that is wrong, such as `although moot-3 was running`. It is empty if that is obvious."""
+    record: Record | None
+    symptom: Symptom
+
+    def sentence(self, when: str = "") -> str:
+        """`when` is such as `for 2s`."""
+        return ", ".join(filter(None, [f"{self.what} {when}".rstrip(), self.contrast]))
+
+    def evidence(self, at: float, when: str = "") -> Evidence:
+        return Evidence(at, self.sentence(when), self.record, self.symptom)
+
+
 class Verdict(Struct, frozen=True):
     """A checker's result: a summary, the earliest evidence, and named measurements in seconds or counts.
 
@@ -66,8 +86,8 @@ class Verdict(Struct, frozen=True):
     """The first paragraph of the checker's docstring."""
     remarks: tuple[str, ...] = ()
     """What was excused or left out."""
-    misses_end: bool = False
-    """Whether the checker could not judge the end of the run. The summary then says why."""
+    unchecked_end: str = ""
+    """Why the check could not judge the end of the run, if it could not. Unlike the summary, this gives no advice."""
 
     def __bool__(self) -> bool:
         return self.outcome is Outcome.PASSED
@@ -79,7 +99,7 @@ class Verdict(Struct, frozen=True):
     @property
     def in_full(self) -> str:
         """The summary and the remarks, as one line."""
-        return "; ".join([self.summary, *self.remarks])
+        return "; ".join([self.summary.removesuffix("."), *self.remarks]) if self.remarks else self.summary
 
     def described_by(self, checker: object) -> "Verdict":
         """A copy whose description is the first paragraph of a checker's docstring."""
@@ -109,14 +129,17 @@ def nothing_to_judge(summary: str) -> Verdict:
     return Verdict(Outcome.INCONCLUSIVE, summary, is_vacuous=True)
 
 
-def end_not_judged(summary: str) -> Verdict:
-    """Like `nothing_to_judge`, for a promise about the whole run whose premise did not hold at the end."""
-    return replace(nothing_to_judge(summary), misses_end=True)
+def end_not_judged(cause: str) -> Verdict:
+    """Like `nothing_to_judge`, for a check that must judge the end of the run, but cannot because of `cause`."""
+    reason = f"the end of the run could not be judged, because of {cause}"
+    summary = f"{reason}. End all faults, and resume or restart the members, before the run ends."
+    return replace(nothing_to_judge(summary), unchecked_end=reason)
 
 
-def not_yet_due(summary: str, decided_at: float, **metrics: float) -> Verdict:
-    """Like `too_early`, for a run that has ended before a deadline."""
-    return replace(too_early(summary, decided_at, **metrics), is_vacuous=True, misses_end=True)
+def not_yet_due(reason: str, decided_at: float, **metrics: float) -> Verdict:
+    """Like `too_early`, for a run that ended before a deadline."""
+    summary = f"{reason}. Let the run continue until {decided_at:.1f}s."
+    return replace(too_early(summary, decided_at, **metrics), is_vacuous=True, unchecked_end=reason)
 
 
 def too_early(summary: str, decided_at: float | None, **metrics: float) -> Verdict:
@@ -148,9 +171,11 @@ def describe(seen: Seen) -> str:
     return "suspect" if seen.suspected and seen.status is Status.ALIVE else seen.status.value
 
 
-def wrong_view(at: float, seen: Seen, truth: Truth, when: str = "", *, claim: Claim | None = None) -> Evidence:
-    """Evidence such as `a sees b as failed although it is running`. `when` replaces the part with `although`."""
+def wrong_view(seen: Seen, truth: Truth, *, claim: Claim | None = None, contrast: str | None = None) -> WrongAnswer:
+    """Describe a wrong entry, as in `moot-1 listed moot-3 as failed, although moot-3 was running`."""
     if claim is None:
         claim = Claim.SUSPECT if seen.suspected and seen.status is Status.ALIVE else Claim.of(seen.status)
-    text = f"{claim.sentence(seen.observer, seen.subject)} {when or f'although it {truth.predicate}'}"
-    return Evidence(at, text, seen, Symptom(seen.observer, seen.subject, truth, claim))
+    if contrast is None:
+        contrast = f"although {seen.subject} {truth.past_predicate}"
+    what = claim.sentence(seen.observer, seen.subject, past=True)
+    return WrongAnswer(what, contrast, seen, Symptom(seen.observer, seen.subject, truth, claim))

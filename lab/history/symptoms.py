@@ -35,6 +35,12 @@ class Truth(enum.StrEnum):
         special = {Truth.LEFT: "has left", Truth.PRUNED: "was pruned", Truth.NONEXISTENT: "never existed"}
         return special.get(self, f"is {self}")
 
+    @property
+    def past_predicate(self) -> str:
+        """Like `predicate`, in the past tense: `had left`."""
+        special = {Truth.LEFT: "had left", Truth.PRUNED: "had been pruned", Truth.NONEXISTENT: "never existed"}
+        return special.get(self, f"was {self}")
+
 
 class Claim(enum.StrEnum):
     """An observer's statement or behaviour."""
@@ -70,18 +76,18 @@ class Claim(enum.StrEnum):
         """The claim of a view that gives a member this status."""
         return cls.UNLISTED if status is Status.NONE else cls(status.value)
 
-    def sentence(self, observers: str, subject: str, *, plural: bool = False) -> str:
-        """A sentence about a member, such as `moot-1 sees moot-3 as failed`."""
-        ending = "" if plural else "s"
+    def sentence(self, observers: str, subject: str, *, plural: bool = False, past: bool = False) -> str:
+        """A sentence about a member, such as `moot-1 lists moot-3 as failed`."""
+        ending = "ed" if past else "" if plural else "s"
         if self is Claim.UNLISTED:
-            return f"{observers} {'do' if plural else 'does'} not list {subject}"
+            return f"{observers} {'did' if past else 'do' if plural else 'does'} not list {subject}"
         if self is Claim.SUSPECT:
             return f"{observers} suspect{ending} {subject}"
         if self is Claim.OLD_ADDRESS:
             return f"{observers} list{ending} {subject} at an old address"
         if self is Claim.WRONG_ADDRESS:
             return f"{observers} list{ending} {subject} at a wrong address"
-        return f"{observers} see{ending} {subject} as {self}"
+        return f"{observers} list{ending} {subject} as {self}"
 
 
 class Symptom(Struct, frozen=True):

@@ -74,7 +74,9 @@ class Accuracy(Checker):
         world = context.world
         watched = _count_views(context)
         if not watched:
-            return nothing_to_judge("no member observed another one")
+            return nothing_to_judge(
+                "no member listed another one. Let at least two members join, or remove this check."
+            )
         failures = self._sort(context, _failures(context))
         suspicions = self._sort(context, _suspicions(context))
         phantoms = list(_phantoms(context))
@@ -93,9 +95,9 @@ class Accuracy(Checker):
             parts.append(count(len(suspicions.false), "false suspicion"))
         if phantoms:
             parts.append(f"{count(len(phantoms), 'view')} of a member that never existed")
-        too_many = self._too_many(failures.false, suspicions.false)
+        too_many = list(self._too_many(failures.false, suspicions.false))
         refutations = context.history.of(Refuted) if too_many else []
-        evidence = [*(_evidence(world, seen, refutations) for seen in too_many), *phantoms]
+        evidence = [*(_evidence(world, seen, refutations, excess) for seen, excess in too_many), *phantoms]
         summary = ", ".join(parts)
         calm_at = self._calm_at(failures)
         if evidence:
@@ -138,13 +140,19 @@ class Accuracy(Checker):
         repeated = [times for times in failures.after_cause.values() if len(times) > 1]
         return max((times[-1] + min(self.grace, 2 * (times[-1] - times[-2])) for times in repeated), default=0.0)
 
-    def _too_many(self, failures: list[Seen], suspicions: list[Seen]) -> list[Seen]:
-        """The false accusations that exceed a bound."""
+    def _too_many(self, failures: list[Seen], suspicions: list[Seen]) -> Iterator[tuple[Seen, str]]:
+        """Yield the false accusations that exceed a limit, each with a text such as `2 false failures, limit: 0`."""
         has_total = self.max_per_view is None or "max_false_failures" in self.given
-        if not (has_total and exceeds(len(failures), self.max_false_failures)):
-            by_view = Counter((seen.observer, seen.subject) for seen in failures)
-            failures = [seen for seen in failures if exceeds(by_view[seen.observer, seen.subject], self.max_per_view)]
-        return failures + suspicions if exceeds(len(suspicions), self.max_false_suspicions) else failures
+        by_view = Counter((seen.observer, seen.subject) for seen in failures)
+        for seen in failures:
+            in_view = by_view[seen.observer, seen.subject]
+            if has_total and exceeds(len(failures), self.max_false_failures):
+                yield seen, f"{count(len(failures), 'false failure')}, limit: {self.max_false_failures}"
+            elif exceeds(in_view, self.max_per_view):
+                yield seen, f"{count(in_view, 'false failure')} in this view, limit: {self.max_per_view}"
+        if exceeds(len(suspicions), self.max_false_suspicions):
+            for seen in suspicions:
+                yield seen, f"{count(len(suspicions), 'false suspicion')}, limit: {self.max_false_suspicions}"
 
     def _remarks(self, context: CheckContext, failures: _Accusations, suspicions: _Accusations) -> Iterator[str]:
         yield from excused_by(failures.excused, "false failure")
@@ -214,7 +222,7 @@ def _phantoms(context: CheckContext) -> Iterator[Evidence]:
     ):
         for observer in context.observers:
             if alive := [seen for seen in world.claims.changes(observer, member) if seen.status is Status.ALIVE]:
-                yield wrong_view(alive[0].at, alive[0], Truth.NONEXISTENT)
+                yield wrong_view(alive[0], Truth.NONEXISTENT).evidence(alive[0].at)
 
 
 def _lasted(world: World, accusation: Seen) -> float:
@@ -224,9 +232,9 @@ def _lasted(world: World, accusation: Seen) -> float:
     return next(cleared, inf) - accusation.at
 
 
-def _evidence(world: World, seen: Seen, refutations: Iterable[Refuted]) -> Evidence:
-    evidence = wrong_view(seen.at, seen, Truth.RUNNING)
-    parts = [evidence.text]
+def _evidence(world: World, seen: Seen, refutations: Iterable[Refuted], excess: str) -> Evidence:
+    evidence = wrong_view(seen, Truth.RUNNING).evidence(seen.at)
+    parts = []
     if seen.accuser:
         parts.append(f"accused by {seen.accuser}")
     if seen.confirmed:
@@ -242,5 +250,5 @@ def _evidence(world: World, seen: Seen, refutations: Iterable[Refuted]) -> Evide
         parts.append(f"refuted after {took(refuted_at[0] - seen.at)}")
     elif lasted == inf and capabilities is not None and Observable.INCARNATIONS in capabilities.observables:
         parts.append("never refuted")
-    parts.append(f"alive again after {took(lasted)}" if lasted < inf else "never alive again")
-    return replace(evidence, text=", ".join(parts))
+    parts.append(f"listed as alive again after {took(lasted)}" if lasted < inf else "never listed as alive again")
+    return replace(evidence, text=f"{evidence.text} ({excess}); {', '.join(parts)}")

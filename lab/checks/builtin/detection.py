@@ -56,12 +56,15 @@ class Detection(Checker):
         for latencies in _latencies(prop, evaluation.reactions):
             metrics = {name: max(metrics[name], value) for name, value in _statistics(latencies).items()}
         success = passed(f"detected after {took(metrics['first'])}, by all after {took(metrics['last'])}", **metrics)
+        untested = "no member crashed. Add a step such as `kill 3`, or remove this check."
+        if any(prop.subjects(observer) for observer in context.observers):
+            untested = "no view had to notice a lost member. Keep one down for longer, or remove this check."
         if not evaluation.reactions:  # a view that never listed the member is right, but proves nothing
-            success = nothing_to_judge("there was no crash to judge")
+            success = nothing_to_judge(untested)
         failure = (
             f"{count(len(evaluation.late), 'view')} did not show within {took(self.within)} that a member was lost"
         )
-        return evaluation.verdict(success, failure=failure, subject="crash")
+        return evaluation.verdict(success, failure=failure, subject="crash", untested=untested)
 
 
 def _probing_slowdown(world: World, epoch: Epoch) -> float:
@@ -150,7 +153,7 @@ class LossIsNoticed(MarkedAsGone):
 
     def _find_loss(self, epoch: Epoch, member: str) -> Disturbance | None:
         if last := epoch.last_exit(member):
-            return None if last.has_left else Disturbance(last.ended, "the crash")
+            return None if last.has_left else Disturbance(last.ended, "it crashed")
         return epoch.silence_of(member)
 
     def wrong_spans(self, window: CheckWindow, subject: str) -> Iterator[WrongSpan]:
@@ -164,7 +167,7 @@ def timed_from_returns(
     comeback, wrong_until = None, window.span.began
     for wrong in wrong_spans:
         if max(wrong_until, window.disturbance.at) < wrong.span.began < until:
-            comeback = Disturbance(wrong.span.began, "it came back to that list")
+            comeback = Disturbance(wrong.span.began, "its return to that list")
         wrong_until = wrong.span.ended
         yield wrong._replace(cause=comeback)
 

@@ -11,7 +11,7 @@ from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.news import News
 from moot.lab.checks.properties import CheckWindow, Exemption, Precondition, Property, TimeLimit, WrongSpan, evaluate
-from moot.lab.checks.verdicts import Evidence, Verdict, passed, took
+from moot.lab.checks.verdicts import Evidence, Verdict, WrongAnswer, passed, took
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import (
     EventDelivered,
@@ -49,7 +49,8 @@ class Delivery(Checker):
         evaluation.late += repeats
         success = passed(f"every event was delivered within {took(self.within)}", judged=evaluation.met)
         failure = f"events were missing, late or repeated {count(len(evaluation.late), 'time')}"
-        return evaluation.verdict(success, failure=failure, subject="event")
+        untested = "no event could be judged. Add a step such as `event deploy`, or remove this check."
+        return evaluation.verdict(success, failure=failure, subject="event", untested=untested)
 
     def _matched(
         self, sends: Sequence[EventSent], deliveries: Sequence[EventDelivered]
@@ -114,7 +115,9 @@ class EventArrives(Property[_Due]):
         if delivered_at > window.span.began:
             agent = window.observer.agent
             symptom = Symptom(agent, sent.name, Truth.SENT, Claim.LATE if delivery else Claim.MISSING)
-            describe = partial(Evidence, sent.at, f"{agent} lacks {sent.name}", delivery or sent, symptom)
+            describe = partial(
+                WrongAnswer, f"{agent} did not receive the event `{sent.name}`", "", delivery or sent, symptom
+            )
             yield WrongSpan(Span(sent.at, delivered_at if delivered_at < window.span.ended else inf), describe)
 
 
@@ -141,5 +144,7 @@ def _repeats(
         for number, delivery in enumerate(own, 1):
             if number > bisect_right(sent_at, delivery.at):
                 symptom = Symptom(agent, delivery.name, Truth.SENT, Claim.REPEATED)
-                yield Evidence(delivery.at, f"{agent} got {delivery.name} {len(own)} times", delivery, symptom)
+                allowed = bisect_right(sent_at, delivery.at)
+                text = f"{agent} received the event `{delivery.name}` {count(number, 'time')} (limit: {allowed})"
+                yield Evidence(delivery.at, text, delivery, symptom)
                 break

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count
 from moot.lab.checks.context import CheckContext
-from moot.lab.checks.verdicts import Evidence, Verdict, failed, nothing_to_judge, passed
+from moot.lab.checks.verdicts import NO_MEMBERS, Evidence, Verdict, failed, nothing_to_judge, passed
 from moot.lab.history.records import (
     Life,
     LifeEvent,
@@ -36,7 +36,7 @@ class NoUnexpectedExits(Checker):
     def judge(self, context: CheckContext) -> Verdict:
         world = context.world
         if not world.processes:
-            return nothing_to_judge("no member was started")
+            return nothing_to_judge(NO_MEMBERS)
         exits = [life for life in context.history.of(Life) if life.what is LifeEvent.ENDED or life.is_unasked]
         evidence = []
         allowed = []
@@ -48,6 +48,9 @@ class NoUnexpectedExits(Checker):
                 evidence.append(Evidence(life.at, _describe_exit(life), life, symptom))
         summary = count(len(exits), "unexpected exit")
         if len(evidence) > self.max_exits:
+            if self.max_exits:
+                excess = f"{count(len(evidence), 'exit')}, limit: {self.max_exits}"
+                evidence = [replace(piece, text=f"{piece.text} ({excess})") for piece in evidence]
             return failed(summary, evidence, exits=len(exits))
         if not exits:
             return replace(passed(summary, exits=0), is_vacuous=True)

@@ -30,15 +30,19 @@ class HttpResponds(Checker):
         sent = [probe for probe in context.history.of(HttpProbe) if probe.agent in context.observers]
         probes = [probe for probe in sent if not self._was_held_up(context, probe)]
         if not probes:
-            return inconclusive("no HTTP response times were measured")
+            return inconclusive(
+                "no HTTP response times were measured. Let the agents run for longer, or remove this check."
+            )
         late = []
         for probe in probes:
             if probe.seconds is None:
                 symptom = Symptom("", probe.agent, Truth.RUNNING, Claim.MISSING)
-                late.append(Evidence(probe.at, f"{probe.agent} did not answer", probe, symptom))
+                text = f"{probe.agent} did not answer an HTTP request (limit: {took(self.within)})"
+                late.append(Evidence(probe.at, text, probe, symptom))
             elif probe.seconds > self.within:
                 symptom = Symptom("", probe.agent, Truth.RUNNING, Claim.LATE)
-                late.append(Evidence(probe.at, f"{probe.agent} answered after {took(probe.seconds)}", probe, symptom))
+                text = f"{probe.agent} took {took(probe.seconds)} to answer an HTTP request"
+                late.append(Evidence(probe.at, f"{text} (limit: {took(self.within)})", probe, symptom))
         slowest = max((probe.seconds for probe in probes if probe.seconds is not None), default=0.0)
         metrics = {"slowest": slowest, "asked": len(probes)}
         if late:

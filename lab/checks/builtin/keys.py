@@ -27,7 +27,7 @@ class SameKeys(Checker):
         last = {state.agent: state for state in context.history.of(KeyState)}
         states = [last[agent] for agent in context.observers if agent in last and agent in context.epochs.last.up]
         if not states:
-            return inconclusive("no member reported its keys")
+            return inconclusive("no member reported its keys. Turn on encryption, or remove this check.")
         by_agent = {state.agent: state for state in states}
         others = []
         keyrings = []
@@ -35,7 +35,7 @@ class SameKeys(Checker):
             [(common, same)] = Counter(_keyring(by_agent[agent]) for agent in pool).most_common(1)
             keyrings.append(f"{count(same, 'member')} with {_listed(common)}")
             for state in (by_agent[agent] for agent in pool if _keyring(by_agent[agent]) != common):
-                text = f"{state.agent} has {_listed(state.keys)}; most members have {_listed(common)}"
+                text = f"{state.agent} ended with {_listed(state.keys)}, but most members had {_listed(common)}"
                 symptom = Symptom(state.agent, "keys", Truth.CONNECTED, Claim.DIFFERENT)
                 others.append(Evidence(state.at, text, state, symptom))
         metrics = {"same": len(states) - len(others), "agents": len(states)}
@@ -50,4 +50,4 @@ def _keyring(state: KeyState) -> tuple[str, ...]:
 
 
 def _listed(keys: Sequence[str]) -> str:
-    return ", ".join(keys) or "no key"
+    return f"the keyring [{', '.join(keys)}]"

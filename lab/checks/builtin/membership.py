@@ -3,18 +3,26 @@
 from collections.abc import Iterator
 from itertools import product
 from math import inf
+from typing import Final
 
 from moot.common.text import count
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.returns import Returns, absences
-from moot.lab.checks.verdicts import Evidence, Verdict, excused_by, failed, nothing_to_judge, passed, wrong_view
+from moot.lab.checks.verdicts import Evidence, Verdict, excused_by, failed, nothing_to_judge, passed, took, wrong_view
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import Life, LifeEvent, Refuted, Sample, Seen
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.amounts import Seconds
 from moot.lab.language.views import GONE, RUNNING, Status
 from moot.lab.world.processes import Span
+
+_LOSSES: Final = {
+    Truth.DEAD: "went down",
+    Truth.LEFT: "left",
+    Truth.PAUSED: "was paused",
+    Truth.UNREACHABLE: "was cut off",
+}
 
 
 class NoResurrection(Checker):
@@ -36,16 +44,18 @@ class NoResurrection(Checker):
         evidence = []
         for absence, observer in product(absences(context), context.processes):
             if back := returns.first_wrong(observer, absence.process.member, absence.span, GONE, absence):
-                truth = absence.truth
-                evidence.append(wrong_view(back.at, back, truth, f"again although it {truth.predicate}"))
+                when = f"again {took(back.at - absence.span.began)} after it {_LOSSES[absence.truth]}"
+                evidence.append(wrong_view(back, absence.truth, contrast="").evidence(back.at, when))
         if evidence:
-            summary = f"{count(len(evidence), 'view')} showed a lost member as running"
+            summary = f"{count(len(evidence), 'view')} listed a lost member as running again"
             verdict = failed(summary, evidence, views=len(evidence))
         elif returns.judged:
-            verdict = passed(f"{count(returns.judged, 'view')} kept a lost member gone", views=returns.judged)
+            verdict = passed(f"{count(returns.judged, 'view')} never took a lost member back", views=returns.judged)
         else:
-            verdict = nothing_to_judge("no view showed a lost member as gone")
-        return verdict.noting(*excused_by(returns.excused, "revival"))
+            verdict = nothing_to_judge(
+                "no member was listed as gone. Add a step such as `kill 3` and wait, or remove this check."
+            )
+        return verdict.noting(*excused_by(returns.excused, "return"))
 
 
 class MonotonicIncarnations(Checker):
@@ -66,10 +76,10 @@ class MonotonicIncarnations(Checker):
             judged += 1
             symptom = Symptom(seen.observer, seen.subject, Truth.RUNNING, Claim.OLDER)
             if (text := _describe_step_back(before, seen)) and self._still_counts(context, before, seen.at):
-                evidence.append(Evidence(seen.at, f"{seen.observer}: {text}", seen, symptom))
+                evidence.append(Evidence(seen.at, f"in the view of {seen.observer}, {text}", seen, symptom))
             if _fell(before.ltime, seen.ltime):
-                text = f"Lamport time of {seen.subject} fell from {before.ltime} to {seen.ltime}"
-                evidence.append(Evidence(seen.at, f"{seen.observer}: {text}", seen, symptom))
+                text = f"the Lamport time of {seen.subject} fell from {before.ltime} to {seen.ltime}"
+                evidence.append(Evidence(seen.at, f"in the view of {seen.observer}, {text}", seen, symptom))
         for earlier, sample in _comparable_samples(context):
             judged += 1
             if _fell(earlier.ltime, sample.ltime):
@@ -78,10 +88,12 @@ class MonotonicIncarnations(Checker):
                 evidence.append(Evidence(sample.at, text, sample, symptom))
         if evidence:
             return failed(
-                f"old news overrode newer news {count(len(evidence), 'time')}", evidence, steps=len(evidence)
+                f"an old message overrode a newer one {count(len(evidence), 'time')}", evidence, steps=len(evidence)
             )
         if not judged:
-            return nothing_to_judge("no incarnations or Lamport times to compare")
+            return nothing_to_judge(
+                "no counters could be compared. Add a step such as `leave 3`, or remove this check."
+            )
         return passed(f"no counter decreased in {count(judged, 'comparison')}", judged=judged)
 
     def _still_counts(self, context: CheckContext, old: Seen, at: float) -> bool:
@@ -100,10 +112,10 @@ def _fell(before: int | None, after: int | None) -> bool:
 def _describe_step_back(before: Seen, seen: Seen) -> str | None:
     """A sentence about the outdated incarnation of a changed entry, or None if the change can be news."""
     if _fell(before.incarnation, seen.incarnation):
-        return f"incarnation of {seen.subject} fell from {before.incarnation} to {seen.incarnation}"
+        return f"the incarnation of {seen.subject} fell from {before.incarnation} to {seen.incarnation}"
     is_back = before.status in GONE and seen.status in RUNNING
     if is_back and seen.incarnation is not None and seen.incarnation == before.incarnation:
-        return f"{seen.subject} returned with incarnation {seen.incarnation}, with which it was {before.status}"
+        return f"{seen.subject} returned with the incarnation {seen.incarnation} that it had as `{before.status}`"
     return None
 
 

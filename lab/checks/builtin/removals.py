@@ -40,17 +40,17 @@ class PruneRemovesDead(Checker):
         return [Observable.MEMBERS]
 
     def judge(self, context: CheckContext) -> Verdict:
-        return self._judge_prunes(context, PrunedIsUnlisted(context), "prune of a dead member")
+        untested = "no prune of a dead member could be judged. Add `kill 3` and then `prune 3`, or remove this check."
+        return self._judge_prunes(context, PrunedIsUnlisted(context), untested)
 
-    def _judge_prunes(self, context: CheckContext, prop: "PrunedIsUnlisted", subject: str) -> Verdict:
+    def _judge_prunes(self, context: CheckContext, prop: "PrunedIsUnlisted", untested: str) -> Verdict:
         evaluation = evaluate(context, [prop], self.time_limit(partial(reconnect_slowdown, context)))
         returns = list(prop.returns())
         returned = {piece.record for piece in returns}
         evaluation.late = [*returns, *(piece for piece in evaluation.late if piece.record not in returned)]
         success = passed("all views removed a pruned member for good", judged=evaluation.met)
-        verdict = evaluation.verdict(
-            success, failure=f"{count(len(evaluation.late), 'view')} listed a pruned member", subject=subject
-        )
+        failure = f"{count(len(evaluation.late), 'view')} listed a pruned member"
+        verdict = evaluation.verdict(success, failure=failure, subject="prune", untested=untested)
         if any(context.world.capabilities[observer].missing is not Status.NONE for observer in context.observers):
             return verdict.noting("the recipe's `missing` hides whether a list still has a member that is gone")
         return verdict
@@ -67,7 +67,8 @@ class PruneIsFinal(PruneRemovesDead):
 
     def judge(self, context: CheckContext) -> Verdict:
         prop = PrunedStaysOut(context)
-        verdict = self._judge_prunes(context, prop, "prune")
+        untested = "no prune could be judged. Add a step such as `prune 3`, or remove this check."
+        verdict = self._judge_prunes(context, prop, untested)
         if verdict:  # a program may let the member back in only after a while
             observed = min(min(ban.span.ended, context.world.end) - ban.span.began for ban in prop.bans)
             return verdict.noting(f"observed for {took(observed)} or more")
@@ -96,7 +97,8 @@ class LeftStaysLeft(Checker):
         by_agent = [world.as_shown(world.capabilities[observer]) for observer in context.observers]
         without_left = sorted({capabilities.program for capabilities in by_agent if not capabilities.has_left})
         remarks = [f"`failed` counts as `left`, which {program} never showed" for program in without_left]
-        return evaluation.verdict(success, failure=failure, subject="leave").noting(*remarks)
+        untested = "no leave could be judged. Add a step such as `leave 3`, or remove this check."
+        return evaluation.verdict(success, failure=failure, subject="leave", untested=untested).noting(*remarks)
 
 
 class _Ban(NamedTuple):
@@ -149,7 +151,7 @@ class _RemovalIsShown(ViewProperty):
     def _news_of(self, removal: Removal) -> News:
         return News(
             self.context,
-            Disturbance(removal.at, "the prune" if removal.is_prune else "the force-leave"),
+            Disturbance(removal.at, "it was pruned" if removal.is_prune else "it was forced to leave"),
             self._sources_of(removal),
             shown_after(self.world, removal.member, self.shows, removal.at),
             MessageKind.LEAVE_INTENT if removal.is_prune else None,  # no push/pull carries a prune
@@ -205,7 +207,8 @@ class PrunedIsUnlisted(_RemovalIsShown):
             absence = None if exited is None else Absence.after(self.world, exited)
             for observer in (process for process in self.context.processes if process.covers(removal.at)):
                 if back := returns.first_wrong(observer, removal.member, span, self.shows(observer), absence):
-                    found[back] = wrong_view(back.at, back, Truth.PRUNED, "again after it was pruned")
+                    when = f"again {took(back.at - removal.at)} after it was pruned"
+                    found[back] = wrong_view(back, Truth.PRUNED, contrast="").evidence(back.at, when)
         yield from found.values()
 
 
@@ -331,4 +334,4 @@ class LeaveIsShown(LeftIsGone):
 
 
 def _departure(left: Process) -> Disturbance:
-    return Disturbance(left.ended, "its exit")
+    return Disturbance(left.ended, "it left")

@@ -8,6 +8,7 @@ from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import BRIEF_GAP
 from moot.lab.checks.silence import SILENCE_MAX, Silence, silences
 from moot.lab.checks.verdicts import (
+    NO_MEMBERS,
     Evidence,
     NotApplicable,
     Verdict,
@@ -39,7 +40,7 @@ class Responsiveness(Checker):
 
     def judge(self, context: CheckContext) -> Verdict:
         if not context.processes:
-            return nothing_to_judge("no member was started")
+            return nothing_to_judge(NO_MEMBERS)
         if not context.polling:
             raise NotApplicable("no member list is polled; use `http-responds` for moot's own agents")
         # A poll is no quicker on a faster clock, so the default allows for two slow ones.
@@ -65,8 +66,8 @@ class Responsiveness(Checker):
 def _evidence(context: CheckContext, process: Process, silence: Silence, limit: float) -> Evidence:
     agent, span = process.agent, silence.span
     text = (
-        f"{agent} is running, but did not answer for {took(round(span.seconds, 1))} "
-        f"(last answer at {silence.last_answer_at:.1f}s): {silence.poll.error}"
+        f"{agent} was running, but did not answer for {took(round(span.seconds, 1))} "
+        f"(limit: {took(limit)}, last answer at {silence.last_answer_at:.1f}s): {silence.poll.error}"
     )
     if process.start.timing is None:  # it has a recipe
         if not context.epochs.at(span.began).has_quorum(agent):

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from moot.common.text import count
-from moot.lab.checks.checker import Checker, Count, exceeds
+from moot.lab.checks.checker import Checker, Count
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import doubted, list_gaps, unreadable_list
 from moot.lab.checks.verdicts import Evidence, Verdict, failed, inconclusive, passed, too_early, took
@@ -34,7 +34,7 @@ class OperationsSucceed(Checker):
     def judge(self, context: CheckContext) -> Verdict:
         commands = context.history.of(Command)
         if not commands:
-            return inconclusive("no command was run")
+            return inconclusive("no operation was run. Add one, or remove this check.")
         commands = [command for command in commands if not context.blames_lab(command.began, command.at)]
         failures = [
             command
@@ -42,26 +42,28 @@ class OperationsSucceed(Checker):
             if command.error and not (self.ignore_allowed_failures and command.is_excused)
         ]
         excused = sum(bool(command.error) for command in commands) - len(failures)
+        excess = f" ({count(len(failures), 'failure')}, limit: {self.max_failures})" if self.max_failures else ""
         evidence = []
         for command in commands:
-            text = format_operation(command.operation)
+            text = f"`{format_operation(command.operation)}`"
             if len(failures) > self.max_failures and command in failures:
                 symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.FAILED)
-                evidence.append(Evidence(command.at, f"{text}: {command.error}", command, symptom))
+                evidence.append(Evidence(command.at, f"{text} failed{excess}: {command.error}", command, symptom))
             # a process starts no sooner on a faster clock, so its start counts in the machine's seconds
             speed = context.history.speed if isinstance(command.operation, StartOperation | Add) else 1.0
-            if exceeds(command.seconds / speed, self.within):
+            if self.within is not None and command.seconds / speed > self.within:
                 symptom = Symptom("", command.operation.verb, Truth.SENT, Claim.LATE)
-                evidence.append(Evidence(command.at, f"{text} took {took(command.seconds)}", command, symptom))
+                text += f" took {took(command.seconds)} (limit: {took(self.within * speed)})"
+                evidence.append(Evidence(command.at, text, command, symptom))
         slowest = max((command.seconds for command in commands), default=0.0)
         metrics = {"failed": len(failures), "slowest": slowest}
         if evidence:
-            verdict = failed(f"{count(len(evidence), 'command')} failed or took too long", evidence, **metrics)
+            verdict = failed(f"{count(len(evidence), 'operation')} failed or took too long", evidence, **metrics)
         else:
-            verdict = passed(f"{count(len(commands), 'command')} within {took(slowest)}", **metrics)
+            verdict = passed(f"{count(len(commands), 'operation')} within {took(slowest)}", **metrics)
         return verdict.noting(
             f"{len(failures)} failed, as allowed" if 0 < len(failures) <= self.max_failures else "",
-            f"{count(excused, 'failure')} excused by a lenient step or an exit" if excused else "",
+            f"{count(excused, 'failure')} excused by `allow_failure` or an exit" if excused else "",
         )
 
 
@@ -71,7 +73,7 @@ class GoalsReached(Checker):
     def judge(self, context: CheckContext) -> Verdict:
         waits = context.history.of(Waited)
         if not waits:
-            return inconclusive("no step waited for a goal")
+            return inconclusive("no step waited for a goal. Add an `until`, or remove this check.")
         missed = [wait for wait in waits if not wait.reached]
         evidence = [piece for wait in missed for piece in _reasons(context, wait)]
         longest = max(wait.seconds for wait in waits)
@@ -80,7 +82,7 @@ class GoalsReached(Checker):
             verdict = failed(summary, evidence, waits=len(waits))
         elif missed:
             next_poll = missed[-1].at + context.polling
-            verdict = too_early(f"{summary}, but the views may have been out of date", next_poll)
+            verdict = too_early(f"{summary}, but the views may have been out of date. Allow more time.", next_poll)
         else:
             summary = f"{count(len(waits), 'goal')} reached within {took(longest)}"
             verdict = passed(summary, waits=len(waits), longest=longest)
@@ -105,5 +107,5 @@ def _reasons(context: CheckContext, wait: Waited) -> Iterator[Evidence]:
             value.name == symptom.subject and symptom.observer in ("", value.agent) for value in later_values
         )
         if not (is_unreadable or has_changed or symptom.claim is Claim.UNREADABLE):
-            text = f"{obstacle}, after {took(round(wait.seconds, 1))} of waiting for `{goal}`"
+            text = f"`{goal}` was not reached within {took(round(wait.seconds, 1))}: {obstacle}"
             yield Evidence(wait.at, text, wait, symptom)

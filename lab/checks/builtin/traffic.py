@@ -9,6 +9,7 @@ from msgspec import Meta
 
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
+from moot.lab.checks.gaps import RETRY
 from moot.lab.checks.verdicts import (
     Evidence,
     Outcome,
@@ -51,7 +52,9 @@ class TrafficSettles(Checker):
     def judge(self, context: CheckContext) -> Verdict:
         disturbances = _disturbances(context)
         if not disturbances:
-            return nothing_to_judge("there was no disturbance")
+            return nothing_to_judge(
+                "nothing disturbed the cluster. Add a step such as `kill 3`, or remove this check."
+            )
         if disturbances[0] - self.window >= (context.world.formed_at or 0.0):
             return self._judge_from(context, disturbances)
         # A later lull may be a storm that never ended. So it can expose a worse one, but cannot prove the promise.
@@ -61,7 +64,9 @@ class TrafficSettles(Checker):
         return self._without_idle_rate()
 
     def _without_idle_rate(self) -> Verdict:
-        return nothing_to_judge(f"the idle rate is unknown; begin the first step after more than {took(self.window)}")
+        return nothing_to_judge(
+            f"the idle rate is unknown. Wait more than {took(self.window)} before the first operation."
+        )
 
     def _after_first_lull(self, context: CheckContext, disturbances: list[float]) -> list[float]:
         lull = (
@@ -97,33 +102,39 @@ class TrafficSettles(Checker):
             if not epoch.is_calm:
                 continue
             growth = max(1.0, (len(epoch.up) - 1) / idle_peers)  # some programs send to every peer
+            limit = self.factor * growth * max(idle, IDLE_MIN)
             deadline = at + self.within + self.window
             for end in sorted({min(deadline, until), until}):
                 # an overload makes members suspect each other, often just before the lab notices it
                 is_judged = end - self.window >= at and not context.blames_lab(end - self.window, end)
                 rate = traffic.rate(end - self.window, end) if is_judged else None
-                if rate is not None and rate <= self.factor * growth * max(idle, IDLE_MIN):
+                if rate is not None and rate <= limit:
                     rates.append(rate)
                 elif rate is not None and end >= deadline:
                     rates.append(rate)
                     since = end - self.window
-                    text = f"{rate:.1f} {traffic.counter}/s per member, {took(since - at)} after a disturbance"
+                    text = (
+                        f"the average member still sent {rate:.1f} {traffic.counter}/s {took(since - at)} after "
+                        f"the disturbance at {at:.1f}s (limit: {limit:.1f}/s, idle rate: {idle:.1f}/s)"
+                    )
                     loud.append(Evidence(since, text, symptom=Symptom("", traffic.counter, Truth.IDLE, Claim.BUSY)))
                 elif following == inf and end < deadline:
                     decided_at = deadline
             if deadline <= until and traffic.is_missing(until - self.window, until):
-                reason = f"the traffic could not be measured {took(until - at)} after a disturbance"
+                reason = f"the traffic could not be measured {took(until - at)} after a disturbance. {RETRY}"
                 unmeasured = unmeasured or too_early(reason, until + self.window if following == inf else None)
         highest = max(rates, default=0.0)
         if loud:
             summary = f"traffic stayed at {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
             return failed(summary, loud, idle=idle, rate=highest)
         if decided_at is not None:
-            return not_yet_due("the run ended too early after the last disturbance; increase `settle`", decided_at)
+            return not_yet_due("the run ended too early after the last disturbance", decided_at)
         if unmeasured is not None and (not rates or unmeasured.decided_at is not None):
             return unmeasured
         if not rates:
-            return nothing_to_judge("faults and disturbances left no time to calm down")
+            return nothing_to_judge(
+                "traffic had no time to settle. End all faults, and wait longer between operations."
+            )
         summary = f"traffic returned to {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
         return passed(summary, idle=idle, rate=highest)
 

@@ -8,14 +8,12 @@ from math import inf
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
 from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import doubted, only_default, reporters, unreadable_value, value_gaps, while_running
 from moot.lab.checks.properties import CheckWindow, Exemption, Precondition, Property, TimeLimit, WrongSpan, evaluate
-from moot.lab.checks.verdicts import Evidence, Verdict, failed, inconclusive, not_yet_due, passed, took
+from moot.lab.checks.verdicts import Evidence, Verdict, WrongAnswer, failed, inconclusive, not_yet_due, passed, took
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import Value
 from moot.lab.history.symptoms import Claim, Symptom, Truth
@@ -53,7 +51,9 @@ class SameValue(Checker):
         values = [record.text for record in context.history.of(Value) if record.name == self.name and record.text]
         if not values:
             known = ", ".join(context.value_names) or "none"
-            return inconclusive(f"no member reported a value for `{self.name}`; the values are: {known}")
+            return inconclusive(
+                f"no member reported a value for `{self.name}`; the values are: {known}. Check the recipe."
+            )
         evaluation = evaluate(context, [MajorityAgrees(context, self)], TimeLimit(self.within))
         subject = f"values of {self.name}"
         remark = "" if self.equals or named_by(values[-1], context.world.processes) else ", which names no member"
@@ -128,8 +128,8 @@ class _Vote:
         """The times at which each voter kept the majority from agreeing."""
         found: dict[str, list[WrongSpan]] = {}
         for span, values in self._states():
-            for agent, evidence in () if self._has_majority(values) else self._dissenters(span.began, values):
-                found.setdefault(agent, []).append(WrongSpan(span, partial(replace, evidence)))
+            for agent, answer in () if self._has_majority(values) else self._dissenters(values):
+                found.setdefault(agent, []).append(WrongSpan(span, partial(WrongAnswer, *answer)))
         return found
 
     def _states(self) -> Iterator[tuple[Span, Mapping[str, Value]]]:
@@ -158,7 +158,7 @@ class _Vote:
                     return True
         return False
 
-    def _dissenters(self, at: float, values: Mapping[str, Value]) -> Iterator[tuple[str, Evidence]]:
+    def _dissenters(self, values: Mapping[str, Value]) -> Iterator[tuple[str, WrongAnswer]]:
         name = self._checker.name
         agents = sorted(self._electorate.majority - self._unreadable)
         texts = {agent: values[agent].text if agent in values else None for agent in agents}
@@ -167,21 +167,24 @@ class _Vote:
         for agent, text in texts.items():
             symptom = Symptom(agent, name, Truth.CONNECTED, Claim.DIFFERENT)
             if not text:
-                problem = f"{agent} has no {name}"
+                contrast = ""
                 symptom = Symptom(agent, name, Truth.CONNECTED, Claim.EMPTY)
             elif wrong_value := self._wrong_value(text):
-                problem = f"{agent} has the {name} {abbreviated(text)!r}, {wrong_value.reason}"
+                contrast = wrong_value.reason
                 symptom = Symptom(agent, wrong_value.subject, wrong_value.truth, wrong_value.claim)
             elif text != usual:
-                problem = f"{agent} has the {name} {abbreviated(text)!r}, but others have {abbreviated(usual)!r}"
+                contrast = f"but others reported {abbreviated(usual)!r}"
             else:
                 continue
-            yield agent, Evidence(at, problem, values.get(agent), symptom)
+            what = f"{agent} reported the {name} {abbreviated(text)!r}" if text else f"{agent} reported no {name}"
+            yield agent, WrongAnswer(what, contrast, values.get(agent), symptom)
 
     def _find_wrong_value(self, value: str) -> _WrongValue | None:
         """Why a value is wrong even if all members report it."""
         if self._checker.equals not in (None, value):
-            return _WrongValue(f"not {self._checker.equals!r}", self._checker.name, Truth.CONNECTED, Claim.DIFFERENT)
+            return _WrongValue(
+                f"but it should be {self._checker.equals!r}", self._checker.name, Truth.CONNECTED, Claim.DIFFERENT
+            )
         named = named_by(value, self._world.processes)
         if not named:
             return None
@@ -189,13 +192,13 @@ class _Vote:
         truth = self._epoch.truth(member)
         current = [process.agent for process in named if process.covers(self._epoch.began)]
         if truth is Truth.RUNNING and not current:
-            return _WrongValue(f"an address that {member} has left", member, truth, Claim.OLD_ADDRESS)
+            return _WrongValue(f"although {member} had left that address", member, truth, Claim.OLD_ADDRESS)
         if truth is Truth.RUNNING:
             majority = self._electorate.majority
             if any(majority - self._epoch.links.cuts(agent).either_way for agent in current):
                 return None
             truth = Truth.UNREACHABLE
-        return _WrongValue(f"although {member} {truth.predicate}", member, truth, Claim.NAMED)
+        return _WrongValue(f"although {member} {truth.past_predicate}", member, truth, Claim.NAMED)
 
 
 class AtMost(Checker):
@@ -219,7 +222,7 @@ class AtMost(Checker):
             return doubt
         held = [(process, span) for process in reporters(context, self.name) for span in self._held(context, process)]
         if not held and (self.max_members or self.name not in context.value_names):
-            return inconclusive(f"no member ever had the {self.name} {self.equals!r}")
+            return inconclusive(f"no member ever had the {self.name} {self.equals!r}. Check `name` and `equals`.")
         excesses = self._excesses(context, held)
         excesses = [(span, processes) for span, processes in excesses if _has_unique_names(context.world, span)]
         evidence = [
@@ -279,7 +282,8 @@ class AtMost(Checker):
             if any(gap.overlaps(span.ended, span.ended) for gap in value_gaps(context, process, self.name, -inf))
         ]
         symptom = Symptom((unsure or processes)[-1].agent, self.name, Truth.RUNNING, Claim.REPEATED)
-        text = f"{agents} had the {self.name} {self.equals!r}, for {took(span.seconds)}"
+        text = f"{agents} had the {self.name} {self.equals!r} for {took(span.seconds)}"
+        text += f" (limit: {count(self.max_members, 'member')}, or more for {took(self.grace)})"
         lasted = span.seconds if span.ended < context.world.end else None
         return Evidence(span.began, text, symptom=symptom, lasted=lasted)
 

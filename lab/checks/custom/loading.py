@@ -134,7 +134,7 @@ def _check_verdict(verdict: object) -> None:
     if not isinstance(verdict.summary, str):
         raise TypeError("a verdict's summary must be a string")
     if not all(isinstance(metric, int | float) for metric in verdict.metrics.values()):
-        raise TypeError("a verdict's figures must be numbers")
+        raise TypeError("a verdict's metrics must be numbers")
     for piece in verdict.evidence:
         if not (isinstance(piece, Evidence) and isinstance(piece.at, int | float) and isinstance(piece.text, str)):
             raise TypeError("evidence must be a list of Evidence(time, text)")

@@ -20,7 +20,17 @@ from moot.lab.checks.gaps import (
     unreadable_list,
     unreadable_value,
 )
-from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, failed, inconclusive, passed, too_early, took
+from moot.lab.checks.verdicts import (
+    NO_MEMBERS,
+    Evidence,
+    Outcome,
+    Verdict,
+    failed,
+    inconclusive,
+    passed,
+    too_early,
+    took,
+)
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import FaultBegan, FaultEnded, Introduced, Life, Listing, Seen, Value
@@ -189,11 +199,11 @@ class Run:
         """
         longer_than = Seconds(longer_than)
         if not self.members:
-            return inconclusive("no member was started")
+            return inconclusive(NO_MEMBERS)
         spans = self.spans(problem)
         longest = max((span.seconds for span in spans), default=0.0)
         evidence = [
-            Evidence(span.began, f"{problem(span.state)}, for {took(span.seconds)}")
+            Evidence(span.began, f"{problem(span.state)}, for {took(span.seconds)} (limit: {took(longer_than)})")
             for span in spans
             if span.seconds - self.polling > longer_than
         ]
@@ -209,12 +219,17 @@ class Run:
             return self.qualify(passed("the problem never occurred", longest=longest))
         if spans[-1].ended == self.end and problem(self.at(self.end)):
             decided_at = spans[-1].began + longer_than + self.polling
-            return too_early(f"the run ended while {problem(spans[-1].state)}", decided_at, longest=longest)
+            summary = f"the run ended while {problem(spans[-1].state)}. Let the run continue until {decided_at:.1f}s."
+            return too_early(summary, decided_at, longest=longest)
         if longest + self.polling > longer_than:
-            summary = f"the problem lasted {took(longest)}, give or take the polling interval of {took(self.polling)}"
+            text = problem(max(spans, key=attrgetter("seconds")).state)
+            summary = (
+                f'"{text}" lasted {took(longest)}, too close to the {took(longer_than)} limit to tell. '
+                f"Lower `poll_interval` ({took(self.polling)})."
+            )
             return inconclusive(summary, longest=longest)
         summary = f"the problem occurred {count(len(spans), 'time')}, for at most {took(longest)}"
-        return self.qualify(passed(f"{summary}; {took(longer_than)} is allowed", longest=longest))
+        return self.qualify(passed(f"{summary} (limit: {took(longer_than)})", longest=longest))
 
     def _stalled_for(self, span: StateSpan) -> float:
         overlaps = (min(span.ended, each.at) - max(span.began, each.began) for each in self._context.overloads)

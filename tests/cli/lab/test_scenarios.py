@@ -114,12 +114,15 @@ def test_expected_results_exit_with_0() -> None:
     assert (answer["as_expected"], answer["runs"][0]["checks"][0]["outcome"]) == (True, "passed")
 
 
+NO_CRASH = "no member crashed. Add a step such as `kill 3`, or remove this check."
+
+
 @pytest.mark.parametrize(
     ("name", "code", "expected"),
     [
         ("failed", 1, "failed\n  goals-reached holds, but the scenario expects a violation\n"),
-        ("unknown", 2, "inconclusive\n  there was no crash to judge (detection)\n"),
-        ("idle", 2, "inconclusive\n  there was no crash to judge (detection)\n"),
+        ("unknown", 2, f"inconclusive\n  {NO_CRASH} (detection)\n"),
+        ("idle", 2, f"inconclusive\n  {NO_CRASH} (detection)\n"),
     ],
 )
 def test_unexpected_results_exit_with_1_and_missing_ones_with_2(name: str, code: int, expected: str) -> None:
@@ -428,7 +431,7 @@ def test_more_time_is_no_cure_once_all_seeds_have_run(monkeypatch: pytest.Monkey
 
 def test_an_exploration_with_inconclusive_runs_does_not_succeed() -> None:
     printed = lab_prints(2, "explore", "idle.toml", "--seeds", "2", "--jobs", "1")
-    assert "first inconclusive run: idle (seed 1): there was no crash to judge" in printed
+    assert "first inconclusive run: idle (seed 1): no member crashed" in printed
 
 
 @pytest.mark.parametrize(

@@ -155,7 +155,10 @@ def test_deadlines_begin_when_a_member_is_ready() -> None:
 
 def test_a_member_that_never_gets_ready_passes_no_run_even_in_a_lenient_step() -> None:
     run = slow_start(joined_at=30, error="c is not ready after 180 s", is_excused=True, is_unready=True)
-    assert str(headline_of(judged(run))) == "inconclusive: c is not ready after 180 s (ready)"
+    assert (
+        str(headline_of(judged(run)))
+        == "inconclusive: c is not ready after 180 s. Look at that member's log, and at the recipe's `ready`. (ready)"
+    )
 
 
 @pytest.mark.parametrize(("resigned_at", "expected"), [(50.5, []), (60, ["at-most"])])
@@ -220,15 +223,16 @@ def test_a_leader_needs_a_majority_of_all_servers_until_a_repair(down: str, call
         ([life(10, "c", "paused"), *others_saw(15, "failed")], ""),
         (
             [fault(10, FOR_GOOD, "cut b>c")[0], saw(15, "a", "c", "failed")],
-            "in the end a sees c as failed although it is running; that was not judged, because of cut b>c",
+            "in the end a listed c as failed, although c was running; that was not judged, because of cut b>c",
         ),
         (
             [crash(99, "c")],
-            "in the end a sees c as alive although it is dead; that was not judged, because the run ended too early",
+            "in the end a listed c as alive, although c was dead; "
+            "that was not judged, because the run ended too early",
         ),
         (
             [life(10, "c", "leaving"), life(11, "c", "left"), *others_saw(15, "failed")],
-            "in the end a sees c as failed although it has left; "
+            "in the end a listed c as failed, although c had left; "
             "that was not judged, because `left-stays-left` was not checked",
         ),
     ],
@@ -244,4 +248,4 @@ def test_in_a_lasting_partition_only_a_view_with_the_other_side_alive_is_wrong()
         saw(15, one, other, "failed") for one, other in map(tuple, ("ac", "ad", "bc", "bd", "ca", "cb", "da", "db"))
     ]
     assert judged(history(partition, noticed, names="abcd")).unchecked_end == ""
-    assert "a sees c as alive although it is unreachable" in judged(history(partition, names="abcd")).unchecked_end
+    assert "a listed c as alive, although c was unreachable" in judged(history(partition, names="abcd")).unchecked_end

@@ -27,7 +27,7 @@ def complaint(result: Result) -> str:
     ("steps", "expected"),
     [
         ('{do = "partition 1"}, {until = "agreed"}', "`agreed` was met before `partition 1` could have an effect"),
-        ('{do = "cut 1", for = 9, background = true}, {until = "agreed"}', "remove `background` from step 1"),
+        ('{do = "cut 1", for = 9, background = true}, {until = "agreed"}', "Remove `background` from step 1"),
         ('{do = ["cut 3", "kill 3"]}, {until = "3 alive"}', "before `kill 3`"),
         ('{do = "pause 3"}, {until = "3 alive"}', 'add `after = "10s"` to step 2'),
         ('{do = "loss 90%"}', "`loss 90%` was over as soon as it began"),

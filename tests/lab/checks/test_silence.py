@@ -69,7 +69,8 @@ def test_the_deadline_starts_again_when_an_excuse_ends(excuse: str) -> None:
     assert headline(95).startswith("passed")
     assert "c was not judged while it did not answer" in headline(95)
     assert headline(105) == (
-        "failed: c is running, but did not answer for 35s (last answer at 11.5s): the poll's error (responsiveness)"
+        "failed: c was running, but did not answer for 35s (limit: 30s, last answer at 11.5s): "
+        "the poll's error (responsiveness)"
     )
 
 

@@ -270,9 +270,7 @@ def test_members_that_were_told_to_join_are_one_pool() -> None:
 def test_true_news_of_a_start_may_arrive_after_the_next_crash() -> None:
     records: list[Record] = [crash(10, "c"), saw(12, "a", "c", "failed"), started(25, "c"), crash(25.5, "c")]
     late = [saw(25.6, "a", "c", "alive"), saw(28, "a", "c", "failed")]
-    assert verdict(history(records, late), "no-resurrection").in_full.endswith(
-        "1 revival excused by the restart of c"
-    )
+    assert verdict(history(records, late), "no-resurrection").in_full.endswith("1 return excused by the restart of c")
     assert outcome(history(records, late, saw(30, "a", "c", "alive")), "no-resurrection") == "failed"
     assert outcome(history(records, saw(80, "a", "c", "alive")), "no-resurrection") == "failed"
 
@@ -386,7 +384,7 @@ def test_no_prune_is_due_across_a_split_that_nobody_can_repair() -> None:
 # the lab's own failures
 
 STALL = Overload(43, 25, "machine")
-MISSED = Obstacle("c has exited, but a sees it as alive", Symptom("a", "c", Truth.DEAD, Claim.ALIVE))
+MISSED = Obstacle("c has exited, but a lists it as alive", Symptom("a", "c", Truth.DEAD, Claim.ALIVE))
 SLOW_DETECTION = [crash(17, "c"), saw(44, "a", "c", "failed"), saw(44, "b", "c", "failed")]
 
 

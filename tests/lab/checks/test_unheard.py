@@ -48,7 +48,7 @@ def test_a_run_waits_for_the_deadline_only_until_its_timeout() -> None:
     lasting.records[-1] = Ended(100.0, is_cut_short=True)
     result = judge(scenario_of(), lasting, lambda _: ())
     assert result.as_expected
-    assert "a sees c as alive although it is unreachable" in result.unchecked_end
+    assert "a listed c as alive, although c was unreachable" in result.unchecked_end
 
 
 def test_a_list_that_needs_a_majority_may_stay_as_it_is() -> None:
@@ -88,7 +88,7 @@ def test_an_explicit_detection_check_judges_only_the_larger_side() -> None:
 
 def test_an_overload_leaves_the_names_and_the_duration_in_the_sentence() -> None:
     summary = verdict(partitioned([Overload(20, 5, "machine")], majority_at=30), "detection", within=15).summary
-    assert "may explain this: c sees a as alive although it is unreachable, 15s after" in summary
+    assert "may explain this: c listed a as alive for 20s after" in summary
 
 
 def test_a_result_names_a_partition_that_no_view_has_shown() -> None:

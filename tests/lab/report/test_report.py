@@ -116,7 +116,7 @@ def test_the_summary_says_when_the_wrong_view_began(tmp_path: Path) -> None:
     run = history(*fault(5, 15, "cut c"), saw(12, "a", "c", "failed"), saw(13, "b", "c", "failed"), *later)
     write_report([ran(run, Expect(check="convergence", parameters={"within": 30.0}))], tmp_path)
     lines = re.findall(r"1[2-9]\.0 s  (a .*)", (tmp_path / "summary.md").read_text())
-    assert lines == ["a sees c as failed", "a sees c as leaving"]
+    assert lines == ["a lists c as failed", "a lists c as leaving"]
 
 
 @pytest.mark.parametrize(
@@ -188,7 +188,7 @@ def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> No
         ("accuracy", "passed"),
         ("no-resurrection", "passed"),
     ]
-    assert '<a href="#t=40.000000">0:40.0</a> b sees c as alive although it is dead, 30s after the crash' in verdicts
+    assert '<a href="#t=40.000000">0:40.0</a> b listed c as alive for at least 90s after it crashed' in verdicts
     assert "<small>within 30s</small>" in verdicts
     assert "and &lt;b&gt;no&lt;/b&gt; `more`" in verdicts
 
@@ -226,7 +226,7 @@ def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Pa
         "no-resurrection": ["system-out"],
     }
     failure = next(root.iter("failure")).text or ""
-    assert "40s: b sees c as alive although it is dead, 30s after the crash" in failure
+    assert "40s: b listed c as alive for at least 90s after it crashed" in failure
     assert f"replay: moot lab run {tmp_path}/by-hand-real-1.toml --seed 1" in failure
     assert page.name == "index.html"
     assert "0 passed, 2 failed, 1 inconclusive, 0 skipped" in page.read_text()

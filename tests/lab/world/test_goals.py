@@ -79,7 +79,7 @@ def state_of(views: Views, *records: Record, capabilities: Capabilities = MOOT) 
     [
         ("agreed", {"a": view("abx"), "b": view("abx")}, []),
         ("pools 2", {"a": view("ax"), "b": view("b")}, []),
-        ("pools 2", {"a": view("ab"), "b": view("b")}, ["b is in another group, but a sees it as alive"]),
+        ("pools 2", {"a": view("ab"), "b": view("b")}, ["b is in another group, but a lists it as alive"]),
         ("x,b alive", {"a": view("abx"), "b": view("abx")}, []),
         ("x unlisted", {"a": view("a")}, []),
         ("y unlisted", {"a": view("a")}, ["y is not a member of this cluster, and no view has ever listed it"]),
@@ -87,24 +87,28 @@ def state_of(views: Views, *records: Record, capabilities: Capabilities = MOOT) 
         (
             "agreed",
             {"a": view("abx"), "b": view("ab", x="left")},
-            ["x was not started by this cluster, and the members disagree: a sees it as alive; b sees it as left"],
+            ["x was not started by this cluster, and the members disagree: a lists it as alive; b lists it as left"],
         ),
         (
             "agreed",
             {"a": view("abc"), "b": view("bc")},
-            ["c has exited, but a, b see it as alive", "a is running, but b does not list it"],
+            ["c has exited, but a, b list it as alive", "a is running, but b does not list it"],
         ),
-        ("agreed", {"a": view("a", **{"ghost-1": "alive"})}, ["ghost-1 is a forged member, but a sees it as alive"]),
+        ("agreed", {"a": view("a", **{"ghost-1": "alive"})}, ["ghost-1 is a forged member, but a lists it as alive"]),
         (
             "agreed",
             {"a": view("az"), "b": view("bz")},
             [
                 "b is running, but a does not list it",
-                "z never existed, but a, b see it as alive",
+                "z never existed, but a, b list it as alive",
                 "a is running, but b does not list it",
             ],
         ),
-        ("c left", {"a": view("a", c="failed"), "b": view("b", c="left")}, ["c has exited, and a sees it as failed"]),
+        (
+            "c left",
+            {"a": view("a", c="failed"), "b": view("b", c="left")},
+            ["c has exited, and a lists it as failed"],
+        ),
         (
             "pools 2",
             {"a": view("ab"), "b": view("ab")},

@@ -88,7 +88,7 @@ def test_all_running_members_must_see_a_crash_in_time() -> None:
     assert outcome(run, "detection", within=4.9) is FAILED
     missed = [crash(10, "c"), *all_saw(15, "c", "failed", by="a")]
     [evidence] = verdict(history(missed), "detection").evidence
-    assert evidence.text == "b sees c as alive although it is dead, 45s after the crash"
+    assert evidence.text == "b listed c as alive for at least 90s after it crashed (limit: 45s)"
     assert evidence.symptom == Symptom("b", "c", Truth.DEAD, Claim.ALIVE)
 
 
@@ -179,8 +179,9 @@ def test_the_failure_of_a_running_member_is_false_and_has_a_source() -> None:
     found = verdict(run, "accuracy")
     assert found.outcome is FAILED
     assert found.evidence[0].text == (
-        "a sees c as failed although it is running, accused by b, confirmed by 2 others, "
-        "refuted after 1s, alive again after 2s"
+        "a listed c as failed, although c was running (1 false failure, limit: 0); "
+        "accused by b, confirmed by 2 others, "
+        "refuted after 1s, listed as alive again after 2s"
     )
     assert outcome(run, "accuracy", max_false_failures=1) is PASSED
     assert outcome(run, "accuracy", max_false_failures=1, max_per_view=0) is FAILED
@@ -194,7 +195,7 @@ def test_false_suspicions_are_reported_and_count_on_request() -> None:
     assert (found.outcome, found.metrics["false_suspicions"]) == (PASSED, 1)
     assert found.in_full.endswith(", 1 false suspicion")
     strict = verdict(run, "accuracy", max_false_suspicions=0)
-    assert strict.evidence[0].text.startswith("a suspects c although it is running, accused by b")
+    assert strict.evidence[0].text.startswith("a suspected c, although c was running (1 false suspicion, limit: 0)")
     caused = history(crash(39, "c"), saw(40, "a", "c", "suspect", accuser="b"))
     assert outcome(caused, "accuracy", max_false_suspicions=0) is PASSED
 
@@ -270,7 +271,7 @@ def test_views_converge_if_they_agree_after_the_fault_and_do_not_diverge_again()
     assert outcome(run, "convergence", within=7.9) is FAILED
     split = healed(*back(25, "ac bc ca cb"), saw(50, "a", "c", "failed"))
     assert verdict(split, "convergence", within=10.0).evidence[0].text == (
-        "a sees c as failed although it is running, 30s after `partition c` ended"
+        "a listed c as failed from 30s to at least 80s after `partition c` ended, although c was running (limit: 10s)"
     )
 
 
@@ -346,9 +347,9 @@ def test_a_pruned_member_is_removed_and_does_not_return() -> None:
     removed = [*pruned, saw(21, "b", "c", "none")]
     assert outcome(history(removed), "prune-removes-dead") is PASSED
     again = verdict(history(removed, saw(50, "b", "c", "failed")), "prune-removes-dead")
-    assert again.evidence[0].text == "b sees c as failed again after it was pruned"
+    assert again.evidence[0].text == "b listed c as failed again 30s after it was pruned"
     assert (
-        "b sees c as failed although it was pruned, 60s after the prune"
+        "b listed c as failed for at least 80s after it was pruned (limit: 60s)"
         in verdict(history(pruned), "prune-removes-dead", within=60.0).evidence[0].text
     )
     late = history(pruned, saw(90, "b", "c", "none"))
@@ -384,7 +385,7 @@ def test_an_observer_that_has_not_met_a_dead_member_may_believe_old_news_only_on
 def test_a_failed_member_must_not_be_seen_alive() -> None:
     assert outcome(history(DETECTED), "no-resurrection") is PASSED
     found = verdict(history(DETECTED, saw(50, "b", "c", "alive")), "no-resurrection")
-    assert found.evidence[0].text == "b sees c as alive again although it is dead"
+    assert found.evidence[0].text == "b listed c as alive again 40s after it went down"
 
 
 def test_a_member_that_left_stays_left_or_is_forgotten() -> None:
@@ -392,7 +393,7 @@ def test_a_member_that_left_stays_left_or_is_forgotten() -> None:
     assert outcome(history(LEFT, saw(50, "a", "c", "none")), "left-stays-left") is PASSED
     assert outcome(history(LEFT, saw(50, "a", "c", "failed")), "left-stays-left") is FAILED
     never = history(LEFT[:2], saw(13, "a", "c", "left"))
-    assert "b sees c as alive" in verdict(never, "left-stays-left").evidence[0].text
+    assert "b listed c as alive" in verdict(never, "left-stays-left").evidence[0].text
 
 
 # incarnations and Lamport times
@@ -406,8 +407,8 @@ def test_incarnations_and_lamport_times_never_fall_without_a_restart() -> None:
     )
     found = verdict(history(before, saw(20, "a", "b", "suspect", incarnation=2, ltime=4)), "monotonic-incarnations")
     assert [piece.text for piece in found.evidence] == [
-        "a: incarnation of b fell from 3 to 2",
-        "a: Lamport time of b fell from 5 to 4",
+        "in the view of a, the incarnation of b fell from 3 to 2",
+        "in the view of a, the Lamport time of b fell from 5 to 4",
     ]
     assert outcome(history(Sample(10, "a", ltime=7), Sample(11, "a", ltime=6)), "monotonic-incarnations") is FAILED
     restarted = [crash(20, "b"), life(21, "b", "started"), saw(22, "a", "b", "alive", incarnation=1, ltime=5)]
@@ -459,11 +460,14 @@ SENT = EventSent(10, "a", "deploy", "v")
     ("records", "evidence"),
     [
         ([SENT, *delivered(11, "abc")], []),
-        ([SENT, *delivered(11, "abcc")], ["c got deploy 2 times"]),
-        ([SENT, *delivered(11, "ab")], ["c lacks deploy, 30s after it was sent"]),
+        ([SENT, *delivered(11, "abcc")], ["c received the event `deploy` 2 times (limit: 1)"]),
+        (
+            [SENT, *delivered(11, "ab")],
+            ["c did not receive the event `deploy` for at least 90s after it was sent (limit: 30s)"],
+        ),
         (
             [SENT, *delivered(11, "ab"), *delivered(45, "c")],
-            ["c lacks deploy, 30s after it was sent, and for 5s more"],
+            ["c did not receive the event `deploy` for 35s after it was sent (limit: 30s)"],
         ),
         ([SENT, *delivered(11, "ab"), crash(12, "c")], []),
         # the same event sent twice
@@ -471,9 +475,12 @@ SENT = EventSent(10, "a", "deploy", "v")
         ([SENT, EventSent(10.05, "a", "deploy", "v"), *delivered(10.01, "a"), *delivered(10.1, "abbcc")], []),
         (
             [SENT, EventSent(10.05, "a", "deploy", "v"), *delivered(11, "aabbc")],
-            ["c lacks deploy, 30s after it was sent"],
+            ["c did not receive the event `deploy` for at least 89.95s after it was sent (limit: 30s)"],
         ),
-        ([SENT, EventSent(10.05, "a", "deploy", "v"), *delivered(11, "aabbccc")], ["c got deploy 3 times"]),
+        (
+            [SENT, EventSent(10.05, "a", "deploy", "v"), *delivered(11, "aabbccc")],
+            ["c received the event `deploy` 3 times (limit: 2)"],
+        ),
     ],
 )
 def test_each_event_is_delivered_to_each_member_once(records: list[Record], evidence: list[str]) -> None:
@@ -489,7 +496,7 @@ def test_all_running_members_have_the_same_keys_at_the_end() -> None:
     reordered = KeyState(5, "a", ("k1", "k2", "k3")), KeyState(5, "b", ("k1", "k3", "k2"))
     assert outcome(history(*reordered), "same-keys") is PASSED
     other = verdict(history(same, KeyState(50, "b", ("k2", "k1"))), "same-keys")
-    assert other.evidence[0].text == "b has k2, k1; most members have k1"
+    assert other.evidence[0].text == "b ended with the keyring [k2, k1], but most members had the keyring [k1]"
     assert outcome(history(same, KeyState(50, "b", ("k2",)), crash(60, "b")), "same-keys") is PASSED
 
 
@@ -500,19 +507,25 @@ def test_http_answers_commands_and_waits_end_in_time() -> None:
     sample = history(HttpProbe(10, "a", 0.2))
     assert outcome(sample, "http-responds", within=0.2) is PASSED
     assert outcome(sample, "http-responds", within=0.1) is FAILED
-    assert verdict(history(HttpProbe(10, "a")), "http-responds").evidence[0].text == "a did not answer"
+    assert (
+        verdict(history(HttpProbe(10, "a")), "http-responds").evidence[0].text
+        == "a did not answer an HTTP request (limit: 1s)"
+    )
     done = Command(10, Leave(("a",)), seconds=1.5)
     failed = Command(12, Join(("a",), ("b",)), seconds=0.5, error="connection refused")
     assert outcome(history(done), "operations-succeed", within=1.5) is PASSED
     assert outcome(history(done), "operations-succeed", within=1.4) is FAILED
-    assert verdict(history(done, failed), "operations-succeed").evidence[0].text == "join a b: connection refused"
+    assert (
+        verdict(history(done, failed), "operations-succeed").evidence[0].text
+        == "`join a b` failed: connection refused"
+    )
     assert outcome(history(done, failed), "operations-succeed", max_failures=1) is PASSED
     assert outcome(history(Waited(10, Agreed(), 5.0, True)), "goals-reached") is PASSED
-    obstacle = Obstacle("c has exited, but a sees it as alive", Symptom("a", "c", Truth.DEAD, Claim.ALIVE))
+    obstacle = Obstacle("c has exited, but a lists it as alive", Symptom("a", "c", Truth.DEAD, Claim.ALIVE))
     missed = verdict(history(Waited(70, Agreed(), 60.0, False, obstacles=(obstacle,))), "goals-reached")
     assert (missed.outcome, missed.in_full) == (FAILED, "1 goal not reached in time")
     assert [(piece.text, piece.symptom) for piece in missed.evidence] == [
-        ("c has exited, but a sees it as alive, after 60s of waiting for `agreed`", obstacle.symptom)
+        ("`agreed` was not reached within 60s: c has exited, but a lists it as alive", obstacle.symptom)
     ]
 
 

@@ -139,7 +139,10 @@ def test_only_members_of_one_program_and_location_are_compared() -> None:
 def test_the_verdict_shows_the_value_and_can_require_one() -> None:
     run = covered(history(leader(1, "fail"), lasting("delay 1ms")), POLLED)
     assert verdict(run, "same-value").in_full.endswith("the last one was 'fail', which names no member")
-    assert "a has the leader 'fail', not 'ok'" in verdict(run, "same-value", equals="ok").evidence[0].text
+    assert (
+        "a reported the leader 'fail' for at least 90s after `delay 1ms` began, but it should be 'ok' (limit: 60s)"
+        in verdict(run, "same-value", equals="ok").evidence[0].text
+    )
     assert "the values are: leader" in verdict(run, "same-value", name="laeder").in_full
 
 

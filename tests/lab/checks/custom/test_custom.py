@@ -50,7 +50,7 @@ def test_the_time_that_a_problem_may_last_can_be_text(allowed: str, expected: st
 
 def test_a_problem_at_the_end_asks_for_more_time() -> None:
     assert one_leader(Run(two_leaders(50, end=12)), overlap=5).decided_at == 15.5
-    assert one_leader(two_leaders(50, end=20), overlap=5).summary == "a and b lead, for 10s"
+    assert one_leader(two_leaders(50, end=20), overlap=5).summary == "a and b lead, for 10s (limit: 5s)"
 
 
 def test_a_checker_is_not_applicable_without_what_it_needs() -> None:
