@@ -1,5 +1,5 @@
-"""Decides what is promised, by when, and which promises apply to a run.
+"""Decides which checks apply to a run, and whether each of them passes.
 
-Checkers turn a history into verdicts, and ask `moot.lab.world` what was true. Start with `judge`, the one function
-that judges a run, and go on to `properties`.
+A check tests one thing about a run, such as how quickly crashes are detected. A checker is the code behind a check.
+It reads the history, and asks `moot.lab.world` what really happened. Start with `judge`, and go on to `properties`.
 """

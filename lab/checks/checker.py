@@ -16,9 +16,9 @@ from moot.lab.checks.gaps import (
     all_in_gaps,
     describe_list_gaps,
     describe_overloads,
-    doubted,
     explained,
     unreadable_list,
+    with_caveat,
 )
 from moot.lab.checks.properties import Slowdown, TimeLimit
 from moot.lab.checks.verdicts import NotApplicable, Outcome, Verdict, end_not_judged, took
@@ -30,36 +30,37 @@ from moot.lab.language.toml import TomlValue
 Count: TypeAlias = Annotated[int, Meta(ge=0)]
 _POLLED: Final = frozenset({Observable.MEMBERS, Observable.VALUES})
 _LIMITS: Final = ("within", "grace")
-"""The bounds that are more lenient if they are longer."""
+"""The parameters that are time limits, so that a higher value is easier to meet."""
 
 
 @dataclass_transform(kw_only_default=True, eq_default=False)
 class Checker:
-    """Tests one property of a simulated or real run.
+    """Tests one thing about a simulated or real run.
 
-    The fields of a subclass are its bounds, such as a `Count` or `Seconds`, each with a default. None means no limit.
-    Scenario files spell the class and its fields with hyphens, such as `left-stays-left` and `healthy_only`. Reports
-    show the first paragraph of the subclass's docstring.
+    The fields of a subclass are the check's parameters, such as a `Count` or `Seconds`. Each has a default, and None
+    means no limit. A scenario writes `LeftStaysLeft(within=20)` as `{ check = "left-stays-left", within = "20s" }`.
+    Reports show the first paragraph of the subclass's docstring.
 
-    A bound that the caller sets is exact. One that it leaves out follows the program's recipe and its pace.
+    If you set a duration, moot uses it unchanged. Only defaults are multiplied by the recipe's `time_factor`. With a
+    factor of 2, `Detection()` allows 90 s instead of 45 s, but `Detection(within=10)` still allows 10 s.
     """
 
     def __init__(self, **parameters: object) -> None:
-        """Raises ConfigError for a value that a scenario could not have either."""
+        """Raises TypeError for an unknown parameter, and ConfigError for an invalid value."""
         known = self.parameter_types()
         if unknown := parameters.keys() - known.keys():
             raise TypeError(
                 f"{type(self).__name__} has no parameter {min(unknown)}; it has: {', '.join(known) or 'none'}"
             )
         self.given = TomlValue(parameters).typed_table(known)
-        """The bounds that the caller has set."""
+        """The parameters that the caller has set."""
         vars(self).update(self.given)
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({', '.join(f'{name}={value!r}' for name, value in self.given.items())})"
 
     def needs(self) -> list[Observable]:
-        """The observables that an agent must supply in order to be one of the `observers` that `judge` gets."""
+        """The data that this check reads. Members that do not supply all of it are not used as observers."""
         return []
 
     def judge(self, context: CheckContext) -> Verdict:
@@ -67,10 +68,11 @@ class Checker:
         raise NotImplementedError
 
     def verdict(self, context: CheckContext) -> Verdict:
-        """Judge a run by the agents that supply what this checker needs, and allow for the lab's own limits.
+        """Judge a run, without blaming the program for the lab's own limits.
 
-        A violation that polling, a stall or lost packets could explain is unknown. So is a success while a member
-        list was unreadable without an excuse.
+        A failure becomes inconclusive if polling, a stall of the machine or packets that the lab lost could explain
+        it. For example, moot-1 shows a crash after 5.1 s, the limit is 5 s, and the lab polls every 200 ms. A pass
+        becomes inconclusive if a member list was unreadable without an excuse.
         """
         try:
             observed = context.observed_by(self.needs())
@@ -78,11 +80,11 @@ class Checker:
         except NotApplicable as reason:
             return reason.verdict
         if verdict.outcome is Outcome.FAILED:
-            verdict = self._beyond_doubt(observed, verdict)
+            verdict = self._confirm(observed, verdict)
         if Observable.MEMBERS in self.needs():
             if verdict and context.is_lenient and context.epochs.last.noise:
                 verdict = end_not_judged("noise in the network")
-            verdict = doubted(verdict, unreadable_list(observed)).noting(describe_list_gaps(observed))
+            verdict = with_caveat(verdict, unreadable_list(observed)).noting(describe_list_gaps(observed))
         unobserved = set(context.observers).difference(observed.observers)
         if ignored := sum(not context.world.capabilities[agent].sends_heartbeats for agent in unobserved):
             needs = " and ".join(need.noun for need in self.needs())
@@ -91,8 +93,8 @@ class Checker:
             verdict = verdict.noting(describe_overloads(context.serious_overloads))
         return verdict
 
-    def _beyond_doubt(self, context: CheckContext, violation: Verdict) -> Verdict:
-        """Judge a run again in the program's favour, and return the violation only if it remains."""
+    def _confirm(self, context: CheckContext, violation: Verdict) -> Verdict:
+        """Judge a failed run again with the lab's delays excused. Unless it fails again, it is inconclusive."""
         if context.overloads:
             context = context.with_overloads_excused()
             excused = self.judge(context)
@@ -127,12 +129,12 @@ class Checker:
         )
 
     def time_limit(self, slowdown: Slowdown) -> TimeLimit:
-        """The bound `within`. Unless the caller has set it, a deadline gets extra time while the pool is slow."""
+        """The limit `within`. Unless the caller has set it, it is extended while `slowdown` is above 1."""
         within = self.durations()["within"]
         return TimeLimit(within) if "within" in self.given else TimeLimit(within, cache(slowdown))
 
     def durations(self) -> dict[str, float]:
-        """The bounds that are durations, in seconds, including those that have their default values."""
+        """The parameters that are durations, in seconds, including those that have their default values."""
         names = (name for name, kind in self.parameter_types().items() if Seconds in (kind, *get_args(kind)))
         return {name: getattr(self, name) for name in names if getattr(self, name) is not None}
 
@@ -143,15 +145,15 @@ class Checker:
 
     @classmethod
     def check_name(cls) -> str:
-        """The checker's name in scenario files."""
+        """The check's name in scenario files, such as `no-resurrection`."""
         return re.sub("(?<!^)(?=[A-Z])", "-", cls.__name__).lower()
 
     @classmethod
     def parameter_types(cls) -> dict[str, Any]:
-        """The type of each bound, keyed as in scenario files."""
+        """The type of each parameter, by its name."""
         return get_type_hints(cls, include_extras=True)
 
 
 def exceeds(amount: float, limit: float | None) -> bool:
-    """Whether an amount is above a bound. None means no limit."""
+    """Whether an amount is above a limit. None means no limit."""
     return limit is not None and amount > limit

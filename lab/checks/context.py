@@ -1,4 +1,4 @@
-"""A run as one checker sees it: whose claims count, and what counts as an excuse."""
+"""What a checker gets to work with: the run, the members whose views it judges, and the excuses that apply."""
 
 from collections.abc import Callable, Collection, Sequence
 from copy import copy
@@ -20,28 +20,28 @@ from moot.lab.world.world import World
 
 
 class CheckContext:
-    """The world of a history, whose records must be in chronological order.
+    """A history, whose records must be in chronological order, and the `World` that was built from it.
 
-    The methods that return a CheckContext make a copy that shares the world, so all checkers of a run read it only
-    once.
+    The methods that return a CheckContext make a copy that shares the world, so a history is read only once for all
+    checks.
     """
 
     def __init__(self, history: History) -> None:
         self.history = history
         self.world = World.of(history)
         self.observers = list(self.world.by_agent)
-        """The agents whose claims count."""
+        """The agents whose views and values are judged."""
         self.is_lenient = False
         """Whether noise, a split that no member can repair, and a name conflict count as excuses."""
         self.excuses_overloads = False
-        """Whether overloads count as excuses. They do only in a second look at a violation, which never passes."""
+        """Whether overloads count as excuses. This is only set to see if a failure becomes inconclusive."""
         self.shortest = self.world.shortest
         """A pause, fault or stall that lasts fewer seconds than this excuses nothing."""
         self.overloads = _merged(self.world.overloads)
         self.serious_overloads = [
             each for each in self.overloads if each.dropped or each.clock_jump or each.seconds >= self.shortest
         ]
-        """The failures of the lab that can have misled the members."""
+        """The lab's own stalls, clock jumps and lost packets that may have misled the members."""
         self.sides: Callable[[Epoch], Pools] = cache(partial(sides_of, self.world))
         """The sets of agents that can still find each other at the end of an epoch."""
         self._epochs: Callable[[float], Epochs] = cache(lambda shortest: Epochs(self.world, shortest))
@@ -80,7 +80,11 @@ class CheckContext:
         return changed
 
     def overloads_behind(self, since: float, until: float) -> list[Overload]:
-        """The overloads that can explain what happened in an interval: those during it, or an aftermath before."""
+        """The overloads that can explain what happened in an interval.
+
+        The effects of an overload last for `World.aftermath`. If that is 30 s, a stall that ended at 10 s can explain
+        a false failure at 35 s, but not one at 45 s.
+        """
         earliest = since - self.world.aftermath
         return [each for each in self.serious_overloads if each.began <= until and earliest <= each.at]
 
@@ -90,7 +94,7 @@ class CheckContext:
 
     @property
     def excusing_overloads(self) -> list[Span]:
-        """The times after which each deadline starts again."""
+        """The overloads that count as excuses. Each deadline starts again after one of them."""
         return [Span(each.began, each.at) for each in self.serious_overloads if self.excuses_overloads]
 
     # observers
@@ -132,7 +136,10 @@ class CheckContext:
 
 
 def _merged(overloads: Sequence[Overload]) -> list[Overload]:
-    """Join each series of stalls in which the lab stood still for longer than it ran."""
+    """Merge each stall with the previous one if the break between them was shorter than the stall.
+
+    For example, stalls from 10 s to 10.6 s and from 10.8 s to 11.4 s become one of 1.4 s.
+    """
     merged = [overload for overload in overloads if overload.dropped or overload.clock_jump]
     stalls: list[Overload] = []
     for stall in sorted((each for each in overloads if each not in merged), key=attrgetter("began")):

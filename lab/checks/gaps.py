@@ -1,6 +1,8 @@
-"""The limits of the lab: times at which it could not observe a running member, or failed itself.
+"""Finds the gaps in what the lab observed, and makes the verdicts that depend on them inconclusive.
 
-A checker that missed something does not hold, and a violation that the lab may have caused is not one.
+A gap is a time in which the lab could not read a running member's list or value. If the list of moot-2 is unreadable
+from 10 s to 20 s, it may have been wrong meanwhile, so `accuracy` cannot pass. In the same way, a check does not fail
+because of something that the lab itself may have caused.
 """
 
 from collections.abc import Iterator, Sequence
@@ -30,20 +32,20 @@ class _Reading(NamedTuple):
     is_readable: bool
 
 
-def doubted(verdict: Verdict, doubt: Verdict | None) -> Verdict:
-    """Let a doubt replace a verdict that holds, and add it to any other."""
-    if doubt is None:
+def with_caveat(verdict: Verdict, caveat: Verdict | None) -> Verdict:
+    """Apply an inconclusive `caveat`, if there is one. It replaces a pass, and is added to any other verdict."""
+    if caveat is None:
         return verdict
     if verdict.outcome is Outcome.PASSED:
-        return doubt.noting(f"apart from that, {verdict.summary}", *verdict.remarks)
+        return caveat.noting(f"apart from that, {verdict.summary}", *verdict.remarks)
     if verdict.outcome is Outcome.INCONCLUSIVE:
-        summary = f"{verdict.summary.removesuffix('.')}. Also, {doubt.summary}"
-        return replace(verdict, summary=summary, is_vacuous=False, decided_at=verdict.decided_at or doubt.decided_at)
-    return verdict.noting(doubt.summary.removesuffix("."))
+        summary = f"{verdict.summary.removesuffix('.')}. Also, {caveat.summary}"
+        return replace(verdict, summary=summary, is_vacuous=False, decided_at=verdict.decided_at or caveat.decided_at)
+    return verdict.noting(caveat.summary.removesuffix("."))
 
 
 def explained(violation: Verdict, cause: str, advice: str = RETRY, *, decided_at: float | None = None) -> Verdict:
-    """The unknown verdict for a violation that the lab may have caused."""
+    """The inconclusive verdict that replaces a failure which the lab may have caused."""
     problem = violation.evidence[0].text if violation.evidence else violation.summary
     return too_early(f"{cause}, which may explain this: {problem}. {advice}", decided_at, **violation.metrics)
 
@@ -100,26 +102,26 @@ def describe_list_gaps(context: CheckContext) -> str:
 
 
 def unreadable_list(context: CheckContext) -> Verdict | None:
-    """An unknown verdict if an observer's member list was unreadable without an excuse, and otherwise None."""
-    doubts = [doubt for process in context.processes for doubt in _doubts_about_list(context, process)]
-    return min(doubts, key=lambda doubt: doubt.decided_at is not None, default=None)  # prefer one that is final
+    """An inconclusive verdict if an observer's member list was unreadable without an excuse, and otherwise None."""
+    caveats = [caveat for process in context.processes for caveat in _list_caveats(context, process)]
+    return min(caveats, key=lambda caveat: caveat.decided_at is not None, default=None)  # prefer one that is final
 
 
-def _doubts_about_list(context: CheckContext, process: Process) -> Iterator[Verdict]:
+def _list_caveats(context: CheckContext, process: Process) -> Iterator[Verdict]:
     yield from _useless_answers(context, process)
     if process.first_answer_at == inf:
         yield from _no_answer(context, process)
         return
     for span, poll, last_answer_at, follows_excuse in silences(context, process):
-        doubt = _unknown(f"the member list of {process.agent}", span, poll.error)
+        caveat = _unreadable(f"the member list of {process.agent}", span, poll.error)
         if last_answer_at is None:
             if span.seconds > _start_time(context):
-                yield doubt
+                yield caveat
         elif follows_excuse:
             if span.ended == context.world.end:
-                yield replace(doubt, decided_at=span.began + SILENCE_MAX * context.world.time_factor)
+                yield replace(caveat, decided_at=span.began + SILENCE_MAX * context.world.time_factor)
         elif span.seconds > BRIEF_GAP + context.polling:
-            yield doubt
+            yield caveat
 
 
 def _useless_answers(context: CheckContext, process: Process) -> Iterator[Verdict]:
@@ -129,11 +131,11 @@ def _useless_answers(context: CheckContext, process: Process) -> Iterator[Verdic
         inside = [(span, polls[0]) for span, polls in useless if span.overlaps(*gap)]
         seconds = sum(min(span.ended, gap.ended) - max(span.began, gap.began) for span, _ in inside)
         if seconds > BRIEF_GAP + context.polling:
-            yield _unknown(f"the member list of {process.agent}", gap, inside[0][1].error)
+            yield _unreadable(f"the member list of {process.agent}", gap, inside[0][1].error)
 
 
 def _no_answer(context: CheckContext, process: Process) -> Iterator[Verdict]:
-    """A process that has never answered is in doubt, unless it was stopped while it could still be starting."""
+    """Yield a caveat for a process that never answered, unless it was stopped while it could still be starting."""
     for gap in list_gaps(context, process, longer_than=-inf):
         error = process.listings[-1].error.partition("\n")[0]
         summary = (
@@ -172,19 +174,19 @@ def _value_readings(process: Process, name: str) -> list[_Reading]:
 
 
 def unreadable_value(context: CheckContext, name: str, longer_than: float = BRIEF_GAP) -> Verdict | None:
-    """An unknown verdict if a problem of `longer_than` seconds could hide in a gap of a value, and otherwise None."""
+    """An inconclusive verdict if a value was unreadable for more than `longer_than` seconds, and otherwise None."""
     end = context.world.end
     allowance = START_ALLOWANCE * context.history.speed
     undecided = None
     for process in reporters(context, name):
         subject = f"`{name}` of {process.agent}"
         for gap in value_gaps(context, process, name, longer_than):
-            return _unknown(subject, gap)
+            return _unreadable(subject, gap)
         readings = _value_readings(process, name)
         first_read_at = readings[0].at if readings else inf
         for start in while_running(context, process, Span(process.startup.ended, first_read_at)):
             if start.seconds > max(allowance, longer_than + context.polling):
-                return _unknown(subject, start)
+                return _unreadable(subject, start)
             if not readings and start.ended == end:
                 undecided = too_early(
                     f"{subject} has not been readable since its start. {_CHECK_RECIPE}", end + allowance
@@ -193,7 +195,7 @@ def unreadable_value(context: CheckContext, name: str, longer_than: float = BRIE
 
 
 def only_default(context: CheckContext, name: str) -> Verdict | None:
-    """An unknown verdict if a value was never anything but its recipe's `default`, and otherwise None."""
+    """An inconclusive verdict if a value was never anything but its recipe's `default`, and otherwise None."""
     values = [value for value in context.history.of(Value) if value.name == name and value.text is not None]
     if not values or not all(value.is_default for value in values):
         return None
@@ -203,10 +205,10 @@ def only_default(context: CheckContext, name: str) -> Verdict | None:
     )
 
 
-# both
+# lists and values
 
 
-def _unknown(subject: str, gap: Span, error: str = "") -> Verdict:
+def _unreadable(subject: str, gap: Span, error: str = "") -> Verdict:
     summary = f"{subject} could not be read for {took(gap.seconds)}, from {gap.began:.1f}s"
     if error:
         summary += f": {error.splitlines()[0]}"

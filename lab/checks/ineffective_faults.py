@@ -1,6 +1,7 @@
 """Finds the faults that could not take effect, because the program never uses their protocol or their port.
 
-The whole run counts, and all links. A short `cut 3 tcp` may fall between two push/pulls, and is still a valid test.
+For example, `cut 3 udp` tests nothing if the members only speak TCP. The packets of the whole run and of all links
+count, because a short `cut 3 tcp` may fall between two push/pulls and still be a valid test.
 """
 
 from moot.lab.history.history import History
@@ -11,9 +12,10 @@ from moot.lab.language.syntax import format_operation
 
 
 def ineffective_faults(scenario: Scenario, history: History) -> list[str]:
-    """A sentence for each such fault. Those of lenient and optional steps, and so all random ones, are exempt.
+    """A sentence for each such fault.
 
-    The list is empty unless the network has recorded what it carried, which only namespaces do.
+    Steps with `allow_failure` or `skip_if_unsupported` are exempt, and so are all random faults. The list is empty
+    unless the network has recorded what it carried, which only namespaces do.
     """
     records = history.of(Carried)
     if not records:

@@ -1,7 +1,8 @@
 """Finds the steps that tested nothing, like the health checks of Hypothesis.
 
-Members need time to notice a fault. So a goal that is met in the instant in which a fault begins says nothing about
-that fault, and neither does a run that ends it in that instant. Lenient steps, and so all generated ones, are exempt.
+Members need time to notice a fault. If `cut 3` is followed at once by `until = "agreed"`, the goal is met before any
+member has missed moot-3, so it says nothing about the cut. Nor does a `cut 3` that is followed at once by `heal`.
+Steps with `allow_failure`, which include all generated ones, are exempt.
 """
 
 from collections import Counter
@@ -39,7 +40,7 @@ def ineffective_step(scenario: Scenario, history: History, world: World) -> str:
 
 
 def _instant(history: History) -> float:
-    """The most seconds between two actions that follow each other at once."""
+    """The longest time between two actions that still counts as "at once", in seconds."""
     return ROUNDING if history.backend == "simulator" else STALL_MIN * history.speed
 
 
@@ -102,7 +103,7 @@ def _early_goals(scenario: Scenario, history: History) -> Iterator[str]:
 
 
 def _lasting_disruption(step: Step) -> op.Operation | None:
-    """The disruption with which a strict step ends, apart from requests, if it outlasts the step."""
+    """A step's last operation apart from requests, if it is a disruption that outlasts the step and must succeed."""
     if step.allow_failure or not (step.lasts is None or step.background):
         return None
     last = next((each for each in reversed(step.do) if not isinstance(each, op.Request)), None)

@@ -29,9 +29,9 @@ def judge(
     trusted: bool = True,
     loaded: Loaded | None = None,
 ) -> Result:
-    """Judge a run by its scenario's expectations and its program's standing promises; see `selection`.
+    """Judge a run by its scenario's checks and by the default checks; see `selection`.
 
-    The run may have been aborted, or may still be going on. The result says which checkers would need more time.
+    The run may have been aborted, or may still be going on. The result says which checks need more time.
 
     `read_recipe_checks` returns the `[[expect]]` tables of the scenario's recipes, or raises ConfigError.
     Pass `trusted=False` for a scenario that the user has not named. Its own checkers are then not imported.
@@ -41,12 +41,12 @@ def judge(
     result = Result(scenario, history, error=end.abort_reason)
     if end.abort_reason and not end.unobservable:
         return result  # a checker could blame the program for the state in which a timeout or Ctrl-C has left it
-    doubts = list(_doubts(scenario, history))
+    setup_problems = list(_setup_problems(scenario, history))
     try:
         recipe_checks = read_recipe_checks(scenario)
     except ConfigError as error:  # a history can be judged on a machine that lacks the recipe
         recipe_checks = []
-        doubts.append((Expect(check="recipe"), inconclusive(f"the recipe's checks were not run: {error}")))
+        setup_problems.append((Expect(check="recipe"), inconclusive(f"the recipe's checks were not run: {error}")))
     try:
         context = CheckContext(history)
     except Exception as error:  # this says nothing about the program
@@ -59,7 +59,7 @@ def judge(
         result,
         verdicts=(
             *((selected.expect, verdict) for selected, verdict in judged if _counts(selected, verdict)),
-            *doubts,
+            *setup_problems,
         ),
         undecided=tuple(
             (selected.expect.name, each.decided_at) for selected, each in judged if each.decided_at is not None
@@ -80,12 +80,12 @@ def judge(
     return result
 
 
-def _doubts(scenario: Scenario, history: History) -> Iterator[tuple[Expect, Verdict]]:
-    """Yield an unknown verdict for each way in which the run was not the experiment that its scenario describes."""
-    if idle := ineffective_faults(scenario, history):
+def _setup_problems(scenario: Scenario, history: History) -> Iterator[tuple[Expect, Verdict]]:
+    """Yield an inconclusive verdict if a fault had no effect, or a member never became ready."""
+    if faults := ineffective_faults(scenario, history):
         yield (
             Expect(check="faults"),
-            inconclusive(f"{'; '.join(idle)}. Choose a protocol and a port that are in use."),
+            inconclusive(f"{'; '.join(faults)}. Choose a protocol and a port that are in use."),
         )
     if unready := [command for command in history.of(Command) if command.is_unready]:
         error = unready[0].error.partition("\n")[0].removesuffix(".")
@@ -112,7 +112,7 @@ def _verdict(selected: SelectedCheck, context: CheckContext, end: Ended, loaded:
 
 
 def _counts(selected: SelectedCheck, verdict: Verdict) -> bool:
-    """A lenient checker is left out if it does not apply to the program, or had nothing to judge."""
+    """Whether to report a verdict. That of a lenient check is left out if it was skipped, or had nothing to judge."""
     return not selected.expect.lenient or not (verdict.is_vacuous or verdict.outcome is Outcome.SKIPPED)
 
 

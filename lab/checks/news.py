@@ -2,6 +2,9 @@
 
 Members detect a crash by themselves, but they learn of these only from each other. So an observer is blamed only for
 news that a running process still has, and that has a path to it.
+
+For example, moot-1 sends an event at 10 s, while moot-3 is cut off until 40 s. The time that moot-3 has to receive it
+starts at 40 s. If all members that had the event are killed at 30 s, moot-3 need not receive it at all.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -21,9 +24,10 @@ from moot.lab.world.world import World
 
 
 class News:
-    """At least one of the `sources` has had the news from the start. `shown_at` says when others showed that they do.
+    """One piece of news, and the processes that have it.
 
-    If the news travels only in one `kind` of gossip message, a drop of that kind blocks it.
+    At least one of the `sources` has had it from the start. `shown_at` says when each other process showed that it
+    has it. If the news travels only in one `kind` of gossip message, a `drop` of that kind blocks it.
     """
 
     def __init__(
@@ -63,7 +67,7 @@ class News:
         return found
 
     def _reached_from(self, holder: str, epoch: Epoch) -> set[str]:
-        """No news crosses a split that nobody can repair."""
+        """The agents to which `holder` can pass the news. It does not cross a split that no member can repair."""
         connected = epoch.links_for(self._kind).connected_to([holder], epoch.gossiping)
         return connected.intersection(self._context.sides(epoch).of(holder))
 

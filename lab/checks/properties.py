@@ -1,17 +1,21 @@
-"""Promises, and the one function that judges whether they were kept in time.
+"""Properties with a deadline, and `evaluate`, which tests whether each observer met it.
 
-A promise says: while this premise holds, an observer is right about a subject after at most `within` seconds, and
-stays right. `evaluate` follows each pair of an observer and a subject through the epochs. A *term* is a time in which
-the premise holds without a change, and in which the observer is ready, awake and readable. Each has its own deadline:
+A property says: while a precondition is true, an observer must be right about a subject after at most `within`
+seconds, and must stay right. A *window* is a time in which the precondition does not change, and the observer is
+ready, not paused and readable. Each window has its own deadline.
 
-| the observer is             | the term                          | result                                     |
-| --------------------------- | --------------------------------- | ------------------------------------------ |
-| wrong after the deadline    |                                   | violated                                   |
-| right when the term ends    |                                   | kept                                       |
-| wrong when the term ends    | ends before its deadline          | not judged                                 |
-| wrong when the run ends     | has not reached its deadline yet  | undecided; a real run continues until then |
+For example, moot-3 crashes at 10 s, and `detection` allows 45 s. A window opens for the observer moot-1 and the
+subject moot-3, with a deadline at 55 s:
 
-A false alarm is corrected in a premise, or in `moot.lab.world.excuses`, but never here or in a checker.
+| moot-1                                                   | result                                          |
+| -------------------------------------------------------- | ----------------------------------------------- |
+| lists moot-3 as failed from 12 s on                      | passed                                          |
+| still lists it as alive at 56 s                          | failed                                          |
+| still lists it as alive when moot-3 restarts at 20 s     | not judged, because the window has closed       |
+| still lists it as alive when the run ends at 30 s        | undecided; a real run continues, up to 55 s     |
+
+If a check fails for a correct program, fix its precondition or `moot.lab.world.excuses`. Do not add a special case
+here or in a checker.
 """
 
 from abc import ABC, abstractmethod
@@ -48,7 +52,7 @@ Subject = TypeVar("Subject")
 
 @dataclass(frozen=True, slots=True)
 class Exemption:
-    """The reason why a promise that concerns an observer is suspended, such as `pause moot-3`."""
+    """The reason why an observer is not judged for a while, such as `pause moot-3`."""
 
     cause: str
 
@@ -62,7 +66,11 @@ Slowdown: TypeAlias = Callable[[Epoch], float]
 
 
 class TimeLimit(NamedTuple):
-    """An observer has `within` seconds, on a clock that runs slower during the epochs that have a `slowdown`."""
+    """An observer has `within` seconds, on a clock that runs slower during the epochs that have a `slowdown`.
+
+    If `within` is 45 s and the slowdown is 2 during the first 20 s, these count as 10 s. The observer gets 55 s in
+    all.
+    """
 
     within: float
     slowdown: Slowdown = lambda epoch: 1.0
@@ -79,9 +87,9 @@ class TimeLimit(NamedTuple):
 
 
 class CheckWindow(NamedTuple):
-    """During `span`, a process has to react to a disturbance. `epoch` is the one in which that begins.
+    """During `span`, an observer has to react to a disturbance. `epoch` is the one in which the window opens.
 
-    The observer's time starts with the term, or with the disturbance if that is later.
+    The observer's time starts when the window opens, or with the disturbance if that is later.
     """
 
     span: Span
@@ -91,9 +99,10 @@ class CheckWindow(NamedTuple):
 
 
 class WrongSpan(NamedTuple):
-    """An observer was wrong during `span`, which ends at `inf` if it was still wrong at the end of the term.
+    """An observer was wrong during `span`, which ends at `inf` if it was still wrong when the window closed.
 
-    If the mistake has a `cause` of its own, the observer's time starts with that, and not with the term.
+    If the span has a `cause` of its own, such as a dead member's return to the list, the observer's time starts with
+    that.
     """
 
     span: Span
@@ -110,15 +119,15 @@ class Property(ABC, Generic[Subject]):
 
     @abstractmethod
     def subjects(self, observer: str) -> Iterable[Subject]:
-        """The subjects for which the premise may hold at some time."""
+        """The subjects whose precondition may be true at some time."""
 
     @abstractmethod
     def precondition(self, epoch: Epoch, observer: Process, subject: Subject) -> Precondition:
-        """The observer's time starts again whenever the result changes."""
+        """Whether an observer is judged during an epoch. Its time starts again whenever the result changes."""
 
     @abstractmethod
     def wrong_spans(self, window: CheckWindow, subject: Subject) -> Iterable[WrongSpan]:
-        """The times of a term at which the observer was wrong. One can begin after the run, if it is foreseeable."""
+        """The times in a window at which the observer was wrong. A foreseeable one may begin after the run ends."""
 
     def gaps(self, observer: Process) -> Sequence[Span]:
         """The times at which the lab could not read what it needs from an observer."""
@@ -129,17 +138,17 @@ class Property(ABC, Generic[Subject]):
         return limit
 
     def noise_in(self, epoch: Epoch) -> Exemption | None:
-        """The fault that makes the network unreliable, if this review takes that as an excuse."""
+        """The fault that makes the network unreliable, if the check is lenient and so accepts that as an excuse."""
         is_excused = self.context.is_lenient and epoch.noise
         return Exemption(self.world.name_of(next(iter(epoch.noise)))) if is_excused else None
 
 
 class ViewProperty(Property[str]):
-    """A promise about the entry for a member in an observer's list."""
+    """A property of the entry for a member in an observer's list."""
 
     @abstractmethod
     def condition(self, epoch: Epoch, observer: Process, member: str) -> Precondition:
-        """The premise, apart from what suspends all promises about views."""
+        """The precondition, apart from noise and a missing majority, which `precondition` adds."""
 
     @abstractmethod
     def wrong_claim(self, seen: Seen, window: CheckWindow) -> Claim | None:
@@ -171,7 +180,7 @@ class ViewProperty(Property[str]):
 
 
 class Reaction(NamedTuple):
-    """At time `at`, an observer had finished reacting to the disturbance of a term."""
+    """At time `at`, an observer had finished reacting to the disturbance of a window."""
 
     at: float
     window: CheckWindow
@@ -180,23 +189,23 @@ class Reaction(NamedTuple):
 
 @dataclass
 class Evaluation:
-    """The results of all terms."""
+    """The results of all windows."""
 
     late: list[Evidence] = field(default_factory=list)
     met: int = 0
     reactions: list[Reaction] = field(default_factory=list)
-    """One for each term that was kept after a mistake."""
+    """One for each window in which the observer was wrong at first, and right in time."""
     decided_at: float | None = None
-    """If a term is undecided: the time until which the run would have to continue, at most."""
+    """If a window is undecided: the time until which the run would have to continue, at most."""
     exemptions: dict[str, None] = field(default_factory=dict)
-    """The causes that kept an observer from being judged for longer than the bound, or until the end of the run."""
+    """The causes that kept an observer from being judged for longer than the limit, or until the end of the run."""
     reaches_end: bool = False
-    """Whether any term lasts until the end of the run."""
+    """Whether any window lasts until the end of the run."""
     last_exemption: str = ""
-    """A cause that suspends a promise at the end of the run."""
+    """A cause that kept an observer from being judged at the end of the run."""
 
-    def add_objections(self, other: "Evaluation") -> None:
-        """Add the late and the undecided terms of a promise whose successes must not count."""
+    def add_unmet(self, other: "Evaluation") -> None:
+        """Add another evaluation's late and undecided windows, but not its successes."""
         known = {evidence.symptom for evidence in self.late}
         self.late += [evidence for evidence in other.late if evidence.symptom not in known]
         if self.decided_at is None:
@@ -219,8 +228,8 @@ class Evaluation:
             f"some of the time was not judged, because of {_some(list(self.exemptions))}" if self.exemptions else ""
         )
 
-    def agreement(self, success: Verdict, *, failure: str) -> Verdict:
-        """Like `verdict`, for promises that concern the whole run. They do not hold unless its end was judged."""
+    def verdict_at_end(self, success: Verdict, *, failure: str) -> Verdict:
+        """Like `verdict`, for checks such as `convergence`, which pass only if the end of the run was judged."""
         if not (self.late or self.reaches_end) and self.decided_at is None:
             return end_not_judged(self.last_exemption or "a lack of running members")
         untested = "no member could be judged. Start at least two members, or remove this check."
@@ -237,7 +246,7 @@ def _some(causes: Sequence[str]) -> str:
 
 
 class _ObserverPeriod(NamedTuple):
-    """A part of an epoch in which an observer's process is either able to react, or hindered."""
+    """A part of an epoch in which an observer's process is either able to react, or exempt."""
 
     span: Span
     epoch: Epoch
@@ -246,7 +255,7 @@ class _ObserverPeriod(NamedTuple):
 
 
 def evaluate(context: CheckContext, properties: Iterable[Property[Any]], limit: TimeLimit) -> Evaluation:
-    """Judge promises that have the same time limit."""
+    """Test properties that have the same time limit, for each observer and each subject."""
     evaluation = Evaluation()
     for prop in properties:
         for process in context.processes:
@@ -258,7 +267,7 @@ def evaluate(context: CheckContext, properties: Iterable[Property[Any]], limit: 
 
 
 def _periods(context: CheckContext, process: Process, gaps: Sequence[Span]) -> Iterator[_ObserverPeriod]:
-    """Divide the time in which a process was up, and not on its way out."""
+    """Divide the time in which a process was up into periods with and without an exemption."""
     outages = [(span, "an overload of the lab") for span in context.excusing_overloads]
     outages += [(gap, f"unreadable answers of {process.agent}") for gap in gaps]
     for epoch in context.epochs.during(Span(process.began, process.ended)):
@@ -296,7 +305,7 @@ def _follow(
     subject: Subject,
     limit: TimeLimit,
 ) -> None:
-    """Judge each term of one process and one subject."""
+    """Judge each window of one process and one subject."""
 
     def precondition_in(period: _ObserverPeriod) -> Precondition:
         precondition = prop.precondition(period.epoch, period.process, subject)

@@ -41,14 +41,14 @@ _BUILT_IN: Final[tuple[type[Checker], ...]] = (
     steps.GoalsReached,
 )
 CHECKERS: Final[dict[str, type[Checker]]] = {checker.check_name(): checker for checker in _BUILT_IN}
-"""The checkers by their names in scenario files."""
+"""The checkers by the names of their checks."""
 
 
 def checker_for(expect: Expect) -> Checker:
-    """The built-in checker that an expectation names, with the expectation's bounds."""
+    """The built-in checker that an `[[expect]]` table names, with its parameters."""
     return CHECKERS[expect.check](**expect.parameters)
 
 
 def expect_for(checker: Checker) -> Expect:
-    """The expectation that names a built-in checker, with the bounds that were set."""
+    """The `[[expect]]` table for a built-in checker, with the parameters that were set."""
     return Expect(check=checker.check_name(), parameters=checker.given)

@@ -1,4 +1,4 @@
-"""The result of a run: its verdicts, and the conclusion that follows from them."""
+"""The result of a run: the verdicts of its checks, and the outcome that follows from them."""
 
 import enum
 from collections.abc import Iterable, Mapping
@@ -42,7 +42,7 @@ class RunOutcome(enum.StrEnum):
 
 
 class Result(Struct, frozen=True):
-    """A run and its verdicts, first those of the scenario's expectations."""
+    """A run and its verdicts. Those of the scenario's own `[[expect]]` tables come first."""
 
     scenario: Scenario
     history: History
@@ -52,15 +52,15 @@ class Result(Struct, frozen=True):
     skip_reason: str = ""
     """Why the scenario does not apply to its programs or its network."""
     omitted: tuple[str, ...] = ()
-    """The operations of optional steps that were not supported, each with the reason."""
+    """The operations that `skip_if_unsupported` has left out, each with the reason."""
     crash: Crash | None = None
-    """Set, along with `error`, if the engine raised an exception. This counts as a violation."""
+    """Set, along with `error`, if the engine raised an exception. This fails the run."""
     logs: Mapping[str, Path] = field(default_factory=dict)
     """The log file of each real agent."""
     unchecked_end: str = ""
     """A clause about what was not judged, such as a wrong entry at the end that has an excuse."""
     undecided: tuple[tuple[str, float], ...] = ()
-    """The checkers that more time would decide, each with the time until which the run would have to continue."""
+    """The checks that more time would decide, each with the time until which the run would have to continue."""
 
     def __str__(self) -> str:
         return f"{self.scenario.name} ({self.conditions})"
@@ -83,9 +83,10 @@ class Result(Struct, frozen=True):
 
     @property
     def worst_check_outcome(self) -> Outcome:
-        """The worst outcome of all verdicts. A run that did not finish, or that has no verdicts, never holds.
+        """The worst outcome of all verdicts. A run that did not finish, or that has no verdicts, never passes.
 
-        If none of the scenario's expectations is applicable, the checkers that `judge` has added cannot pass it.
+        Nor can the default checks pass a run whose own checks were all skipped. If a scenario asks only for
+        `delivery`, and its program has no events, the outcome is SKIPPED even though `convergence` passed.
         """
         outcomes = {verdict.outcome for _, verdict in self.verdicts}
         if self.error:
@@ -116,7 +117,7 @@ class Result(Struct, frozen=True):
         return exit_code([self])
 
     def is_failure(self, expect: Expect, verdict: Verdict) -> bool:
-        """Whether a verdict fails the run. An expected violation may be missing because the run ended early."""
+        """Whether a verdict fails the run. With `must_fail`, a pass does, unless the run ended early."""
         if expect.must_fail:
             return verdict.outcome is Outcome.PASSED and not self.error
         return verdict.outcome is Outcome.FAILED

@@ -1,8 +1,12 @@
-"""The rule for a member that returns to a view, although it is still absent.
+"""Decides whether a view may take back a member that is still down, paused or cut off.
 
-A view may take a member back once in each absence, if news that the member sent earlier can have arrived late. Any
-other return means that old news has overridden newer news. `no-resurrection`, `prune-removes-dead` and
-`prune-is-final` share this rule.
+It may do so once in each absence, if a message that the member sent earlier can have arrived late. Any other return
+means that an old message has overridden a newer one.
+
+For example, moot-3 resumes from a pause at 10 s, announces that it is alive, and crashes at 11 s. moot-1, which still
+lists it as failed, may get that message at 12 s and list it as alive. It may not do so a second time, or at 60 s.
+
+`no-resurrection`, `prune-removes-dead` and `prune-is-final` share this rule.
 """
 
 from collections import Counter
@@ -75,20 +79,20 @@ class Returns:
 
         `absence` is None for a member that must stay out although it can be heard.
         """
-        timeline = self._course(observer, member, span, absent)
+        timeline = self._timeline(observer, member, span, absent)
         self.judged += any(seen.status in absent for seen in timeline)
         returns = [
             seen for before, seen in pairwise(timeline) if before.status in absent and seen.status not in absent
         ]
         returns = [seen for seen in returns if not self._context.blames_lab(seen.at)]
         if absence is not None:
-            returns = [seen for seen in returns if not self._is_within_earshot(absence.process, seen)]
+            returns = [seen for seen in returns if not self._can_be_heard(absence.process, seen)]
             if returns and (cause := self._late_news(absence, returns[0])):
                 self.excused[cause] += 1
                 del returns[0]
         return returns[0] if returns else None
 
-    def _course(self, observer: Process, member: str, span: Span, absent: Set[Status]) -> list[Seen]:
+    def _timeline(self, observer: Process, member: str, span: Span, absent: Set[Status]) -> list[Seen]:
         claims = self._world.claims
         span = Span(max(span.began, observer.began), min(span.ended, observer.ended))
         if span.seconds <= 0 or observer.member == member:
@@ -99,14 +103,14 @@ class Returns:
             return list(dropwhile(lambda seen: seen.status in absent, timeline))
         return timeline
 
-    def _is_within_earshot(self, process: Process, back: Seen) -> bool:
-        """A member that is cut off from a majority can still be heard in its minority."""
+    def _can_be_heard(self, process: Process, back: Seen) -> bool:
+        """Whether a path leads from the member to the observer, as when both are on the same side of a partition."""
         epoch = self._context.epochs.at(back.at)
         is_awake = process.agent in epoch.awake
         return is_awake and back.observer in epoch.open_links.reached_from([process.agent], epoch.awake)
 
     def _late_news(self, absence: Absence, back: Seen) -> str | None:
-        """Why a return can be news that the member sent before its absence, if it can."""
+        """Why a return can be due to a message that the member sent before its absence. None if it cannot."""
         excuses, member, since = self._context.excuses, back.subject, absence.span.began
         if back.status not in RUNNING:  # no member announces its own failure
             return None
@@ -118,8 +122,8 @@ class Returns:
         for excuse in excuses.during(member, since - self._grace, self._last_news_at(absence, back)):
             had_to_refute = excuse.span.began < min(since, absence.process.stopped_at)
             # a process that is paused later passes on its old news when it resumes
-            was_kept = excuse.kind is ExcuseKind.MISSED_MESSAGES and excuse.cause.about != absence.process.agent
-            if (had_to_refute or was_kept) and excuses.has_heard(back.observer, excuse, back.at):
+            was_delayed = excuse.kind is ExcuseKind.MISSED_MESSAGES and excuse.cause.about != absence.process.agent
+            if (had_to_refute or was_delayed) and excuses.has_heard(back.observer, excuse, back.at):
                 return excuse.cause.text
         was_unaware = self._world.claims.at(back.observer, member, since).status in GONE
         if was_unaware or back.at < since + self._context.shortest:

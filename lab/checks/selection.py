@@ -1,13 +1,14 @@
-"""Decides which checkers judge a run, and with which bounds.
+"""Decides which checks judge a run, and with which parameters.
 
-A program's standing promises judge each of its runs. They are the checkers in `DEFAULT_CHECKS`, and the `[[expect]]`
-tables of its recipe. A scenario's `[[expect]]` adds a checker, changes the bounds of a promise, or switches it off.
-Each bound comes from the scenario, or else from the recipe, or else it is the checker's default at the program's
-pace.
+The default checks judge every run. They are `DEFAULT_CHECKS` and the `[[expect]]` tables of the program's recipe. A
+scenario's `[[expect]]` adds a check, changes the parameters of a default check, or switches it off.
 
-A standing promise is lenient, because nobody has chosen it for the run; `CheckContext.is_lenient` says what that
-excuses. It also says nothing if its premise never lasted for its bound, as when nobody crashed. A recipe can make it
-strict.
+Each parameter comes from the scenario, or else from the recipe, or else from the checker. If a recipe gives
+`accuracy` a `grace` of 60 s and a scenario sets only `max_per_view`, both apply.
+
+A default check is lenient, because the user has not chosen it for this run; `CheckContext.is_lenient` says what that
+excuses. It is also left out of the result if it had nothing to judge, like `detection` when no member crashed. A
+recipe can make it strict.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -29,13 +30,13 @@ DEFAULT_CHECKS: Final = (
     "responsiveness",
 )
 ABOUT_STEPS: Final = ("goals-reached", "operations-succeed")
-"""These checkers judge a scenario's steps, and not what its program promises."""
+"""These checks judge a scenario's steps rather than its program."""
 IMPLICIT_CHECKS: Final = (*ABOUT_STEPS, *DEFAULT_CHECKS)
-"""The checkers that can judge a run although neither its scenario nor a recipe names them."""
+"""The checks that can judge a run although neither its scenario nor a recipe names them."""
 
 
 class SelectedCheck(NamedTuple):
-    """A checker that judges a run. `expect` is as it was written, and `parameters` adds those of the recipe."""
+    """A check that judges a run. `expect` is as it was written, and `parameters` adds those of the recipe."""
 
     expect: Expect
     parameters: Mapping[str, object]
@@ -44,7 +45,7 @@ class SelectedCheck(NamedTuple):
 def select_checks(
     scenario: Scenario, recipe_checks: Sequence[Expect], context: CheckContext
 ) -> Iterator[SelectedCheck]:
-    """Yield the scenario's expectations, and then the promises and the checks of steps that they do not replace."""
+    """Yield the scenario's checks, and then the default checks and the checks of steps that they do not replace."""
     backend = context.history.backend
     recipe_checks = [expect for expect in recipe_checks if expect.backend in (None, backend)]
     stated = [expect for expect in scenario.expects if expect.backend in (None, backend)]
@@ -60,12 +61,12 @@ def select_checks(
 
 
 def is_switched_off(expect: Expect, recipe_checks: Sequence[Expect]) -> bool:
-    """Whether a recipe says that its program does not make this promise."""
+    """Whether a recipe has switched this check off for its program."""
     return any(each.off and is_same_check(each, expect) for each in recipe_checks)
 
 
 def is_same_check(one: Expect, other: Expect) -> bool:
-    """Whether both name the same checker, and ask about the same value."""
+    """Whether both name the same check, and ask about the same value."""
     built_in = CHECKERS.get(one.check)
     return one.check == other.check and all(
         one.parameters.get(key, getattr(built_in, key, None))
@@ -79,7 +80,11 @@ def _not_replaced(defaults: Sequence[Expect], expects: Sequence[Expect], context
 
 
 def _replaces(expect: Expect, default: Expect, context: CheckContext) -> bool:
-    """An expectation replaces a promise only if it applies to every member to which the promise does."""
+    """Whether a check replaces a default one. It must be able to judge every member that the default one can.
+
+    For example, `accuracy` with `max_false_suspicions` cannot judge a program that hides its suspicions, so the
+    default `accuracy` runs as well.
+    """
     if not is_same_check(default, expect):
         return False
     if expect.off or expect.is_own:
@@ -90,7 +95,7 @@ def _replaces(expect: Expect, default: Expect, context: CheckContext) -> bool:
 
 
 def _about_steps(scenario: Scenario, history: History) -> Iterator[Expect]:
-    """Yield `goals-reached` if the run has waited for a goal, and `operations-succeed` if a command has failed."""
+    """Yield `goals-reached` if the run has waited for a goal, and `operations-succeed` if an operation has failed."""
     waits = history.of(Waited)  # a cluster that was operated by hand records no waits
     has_waited = bool(waits) and any(isinstance(step, Wait) for step in scenario.steps)
     if has_waited or any(not wait.reached for wait in waits):

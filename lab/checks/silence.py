@@ -23,7 +23,7 @@ from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import Removal
 
 SILENCE_MAX: Final = 30.0
-"""The default deadline in seconds, at the pace 1."""
+"""The default deadline in seconds, before it is multiplied by `time_factor`."""
 
 
 class Silence(NamedTuple):
@@ -78,7 +78,7 @@ def _excuses(context: CheckContext, process: Process, silence: Span) -> Iterator
 
 
 def _back_at(context: CheckContext, removal: Removal) -> float:
-    """When all peers list a removed member as alive, although they have had time to show the removal."""
+    """The time from which a removed member must answer again, because all its peers list it as alive."""
     world, member = context.world, removal.member
     shown_by = removal.done_at + world.aftermath
     changes = (seen for observer in world.by_agent for seen in world.claims.changes(observer, member))

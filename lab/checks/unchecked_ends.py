@@ -1,4 +1,8 @@
-"""Says what a passed run has not shown: wrong entries at its end, unread lists, and unnoticed partitions."""
+"""Says what a passed run has not shown: wrong entries at its end, unread lists, and unnoticed partitions.
+
+For example, a run ends during `cut 2>3`, and moot-1 lists the running moot-3 as failed. The cut excuses that, so the
+run passes, but its result mentions the entry.
+"""
 
 from collections.abc import Callable, Collection, Iterator
 from functools import cache

@@ -23,7 +23,7 @@ NO_MEMBERS = "no member was started. Start one, or remove this check."
 
 
 class Outcome(enum.StrEnum):
-    """Whether a property holds; UNKNOWN if the history has too little data to judge."""
+    """The outcome of one check. It is INCONCLUSIVE if the history has too little data to tell."""
 
     PASSED = "passed"
     FAILED = "failed"
@@ -37,7 +37,8 @@ class Outcome(enum.StrEnum):
 class Evidence(Struct, frozen=True):
     """An observation that supports a verdict. `record` is the part of the history that it is about.
 
-    The built-in checkers give each violation a `symptom`.
+    The text must make sense alone, because it is often all that a user sees of a failed check. The built-in checkers
+    give each violation a `symptom`.
     """
 
     at: float
@@ -67,9 +68,9 @@ class WrongAnswer(NamedTuple):
 
 
 class Verdict(Struct, frozen=True):
-    """A checker's result: a summary, the earliest evidence, and named measurements in seconds or counts.
+    """The result of a check: a summary, the earliest evidence, and metrics in seconds or counts.
 
-    A verdict is true only if it holds, so that a test can assert it.
+    A verdict is true only if the check passed, so a test can write `assert verdict`.
     """
 
     outcome: Outcome
@@ -81,7 +82,7 @@ class Verdict(Struct, frozen=True):
     decided_at: float | None = None
     """If the run ended too early: the time until which it would have to continue, at most."""
     is_vacuous: bool = False
-    """Whether nothing has put the property to the test, as when no member has crashed. That alone passes no run."""
+    """Whether the run gave the check nothing to test, as when no member crashed. Such a verdict cannot pass a run."""
     description: str = ""
     """The first paragraph of the checker's docstring."""
     remarks: tuple[str, ...] = ()
@@ -107,7 +108,7 @@ class Verdict(Struct, frozen=True):
 
 
 class NotApplicable(Exception):
-    """Ends a checker that needs something that no member supplies."""
+    """Skips a check that needs data which no member supplies."""
 
     @property
     def verdict(self) -> Verdict:
@@ -115,17 +116,17 @@ class NotApplicable(Exception):
 
 
 def passed(summary: str, **metrics: float) -> Verdict:
-    """The verdict for a property that was tested and held. `metrics` are measurements for `--json` and `sweep`."""
+    """The verdict of a check that passed. `metrics` are measurements for `--json` and `sweep`."""
     return Verdict(Outcome.PASSED, summary, metrics=metrics)
 
 
 def inconclusive(summary: str, **metrics: float) -> Verdict:
-    """The verdict for a run that has nothing to judge, or that ended too early."""
+    """The verdict of a check that cannot tell. Say in `summary` what the user should change."""
     return Verdict(Outcome.INCONCLUSIVE, summary, metrics=metrics)
 
 
 def nothing_to_judge(summary: str) -> Verdict:
-    """The unknown verdict for a run in which the checker's premise never held."""
+    """The inconclusive verdict of a check whose precondition was never true, as when no member crashed."""
     return Verdict(Outcome.INCONCLUSIVE, summary, is_vacuous=True)
 
 
@@ -143,12 +144,12 @@ def not_yet_due(reason: str, decided_at: float, **metrics: float) -> Verdict:
 
 
 def too_early(summary: str, decided_at: float | None, **metrics: float) -> Verdict:
-    """An unknown verdict that asks a real run to continue until `decided_at`. None means that this would not help."""
+    """An inconclusive verdict that asks a real run to continue until `decided_at`. None means that would not help."""
     return Verdict(Outcome.INCONCLUSIVE, summary, metrics=metrics, decided_at=decided_at)
 
 
 def failed(summary: str, evidence: Sequence[Evidence] = (), **metrics: float) -> Verdict:
-    """Build a FAILED verdict that keeps the earliest `EVIDENCE_MAX` pieces of evidence."""
+    """The verdict of a check that failed. It keeps the earliest `EVIDENCE_MAX` pieces of evidence."""
     first = tuple(sorted(evidence, key=lambda piece: piece.at)[:EVIDENCE_MAX])
     return Verdict(Outcome.FAILED, summary, first, metrics, len(evidence))
 

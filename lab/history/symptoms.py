@@ -1,4 +1,8 @@
-"""A violation as data: what was true of a subject, and what an observer claimed instead."""
+"""Describes a violation as data: what was true of a subject, and what an observer claimed instead.
+
+If moot-1 lists the running moot-3 as failed, the truth is RUNNING, the claim is FAILED, and the symptom's name is
+`running-as-failed`.
+"""
 
 import enum
 from typing import Final

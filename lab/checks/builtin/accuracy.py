@@ -36,26 +36,28 @@ from moot.lab.world.world import World
 
 @dataclass
 class _Accusations:
-    """The accusations of running members. `excused` counts them by cause."""
+    """The changes with which views accused running members. `excused` counts the excused ones by cause."""
 
     false: list[Seen] = field(default_factory=list)
     excused: Counter[str] = field(default_factory=Counter)
     second_hand: int = 0
-    """How many of the excused ones repeat what a third member may have said."""
+    """How many of the excused ones the observer can only have heard from a third member."""
     after_cause: dict[tuple[str, str], list[float]] = field(default_factory=dict)
     """The times of the excused accusations whose causes had already ended, for each observer and member."""
 
 
 class Accuracy(Checker):
-    """Running members are rarely accused without cause, and no view lists a member that never existed.
+    """No view lists a running member as gone without an excuse, or lists a member that never existed.
 
-    A false failure is a change from alive to failed, left, leaving or unlisted. `max_false_failures` limits them in
-    all, `max_per_view` limits them for each observer and member, and `max_false_suspicions` limits false suspicions.
-    If you set `max_per_view` but not `max_false_failures`, the total has no limit.
+    A false failure is a change from alive to failed, left, leaving or unlisted, although the member is running.
+    `max_false_failures` limits their total, `max_per_view` limits them for each observer and member, and
+    `max_false_suspicions` limits false suspicions. If you set `max_per_view` but not `max_false_failures`, the total
+    has no limit.
 
-    An accusation is excused if the observer can have heard a rumour whose cause ended at most `grace` seconds ago.
-    With `direct_only`, the cause must have affected the observer or the accused member. If `healthy_only` is set,
-    members that are slow or have a clock fault may be accused too.
+    A fault can excuse a false failure, until `grace` seconds after the fault ends. If the link between moot-1 and
+    moot-2 is cut from 10 s to 20 s, moot-1 may list moot-2 as failed until 50 s. So may moot-3, which hears it from
+    moot-1, unless you set `direct_only`. With `healthy_only`, members that are slow or have a clock fault may be
+    listed as failed too.
     """
 
     max_false_failures: Count = 0
@@ -133,9 +135,10 @@ class Accuracy(Checker):
         return next((excuse for excuse in excuses if seen.observer in excuse.origin or not self.direct_only), None)
 
     def _calm_at(self, failures: _Accusations) -> float:
-        """The time at which each view that keeps accusing a member has been quiet for twice its last interval.
+        """Until when the run must continue to show that no view keeps flapping.
 
-        Otherwise a run could end within the grace period of a view that never stops flapping.
+        For example, a cut ends at 20 s, and moot-1 lists moot-2 as failed at 25 s and again at 30 s. Both are
+        excused, but it may never stop. So the run must last for twice that interval more, until 40 s.
         """
         repeated = [times for times in failures.after_cause.values() if len(times) > 1]
         return max((times[-1] + min(self.grace, 2 * (times[-1] - times[-2])) for times in repeated), default=0.0)
@@ -192,7 +195,7 @@ def _suspicions(context: CheckContext) -> Iterator[Seen]:
 
 
 def _is_untrue(context: CheckContext, seen: Seen) -> bool:
-    """Whether an observer in a cluster that has formed accuses a process, although neither is on its way out."""
+    """Whether an accusation is false: the cluster has formed, both members are up, and neither is leaving."""
     world = context.world
     if seen.at <= (world.formed_at or 0.0) + context.polling:
         return False
@@ -226,7 +229,7 @@ def _phantoms(context: CheckContext) -> Iterator[Evidence]:
 
 
 def _lasted(world: World, accusation: Seen) -> float:
-    """For how many seconds a view kept up an accusation."""
+    """How many seconds passed until a view listed an accused member as alive and unsuspected again."""
     timeline = world.claims.timeline(accusation.observer, accusation.subject, Span(accusation.at, inf))
     cleared = (span.began for span, seen in timeline if seen.status is Status.ALIVE and not seen.suspected)
     return next(cleared, inf) - accusation.at

@@ -31,17 +31,19 @@ from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import World
 
 DETECTION_TIME: Final = 45.0
-"""The seconds in which a member notices the loss of one peer, at the pace 1."""
+"""The seconds in which a member notices the loss of one peer, before `time_factor` is applied."""
 
 
 class Detection(Checker):
-    """Every observer marks a member that has crashed, or that nobody can hear, as gone in at most `within` seconds.
+    """Every member lists a crashed or unreachable member as gone in at most `within` seconds.
 
-    Gone means failed, left or unlisted. Nobody can hear a member that is paused, or whose messages to all others are
-    blocked. If a view takes such a member back, its time starts again. The figures are the minimum, median, 99th
-    percentile and maximum latency in seconds. If several members are lost, each figure is the highest of them.
+    Gone means failed, left or unlisted. If moot-3 is killed at 10 s, all others must list it as gone by 55 s. The
+    same applies if it is paused, or if its messages to all others are blocked. If a view takes such a member back,
+    its time starts again. Unless this check is lenient, the larger side of a partition must also list the other side
+    as gone.
 
-    Unless this check is lenient, it also requires that the majority in a partition marks the other side as gone.
+    The metrics are the minimum, median, 99th percentile and maximum latency in seconds. If several members are lost,
+    each metric is the highest of them.
     """
 
     within: Seconds = DETECTION_TIME
@@ -68,7 +70,10 @@ class Detection(Checker):
 
 
 def _probing_slowdown(world: World, epoch: Epoch) -> float:
-    """After a mass outage, each survivor has to probe several members, one after the other."""
+    """How many times longer detection may take after a mass outage.
+
+    If 8 of 10 members crash at once, each survivor has to probe four of them, one after the other.
+    """
 
     def is_unnoticed(member: str) -> bool:
         return any(world.claims.at(observer, member, epoch.began).status not in GONE for observer in epoch.awake)
@@ -78,7 +83,7 @@ def _probing_slowdown(world: World, epoch: Epoch) -> float:
 
 
 class ListedAsGone(ViewProperty):
-    """The base of the promises that a member is failed, left or unlisted. An observer needs no news for that."""
+    """The base of the properties that a member is failed, left or unlisted. An observer can find that out alone."""
 
     def wrong_claim(self, seen: Seen, window: CheckWindow) -> Claim | None:
         return None if seen.status in GONE else Claim.of(seen.status)
@@ -89,7 +94,7 @@ class ListedAsGone(ViewProperty):
 
 
 class MarkedAsGone(ListedAsGone):
-    """The base of such promises about a member that the whole pool has lost. They do not bind a minority."""
+    """The base of such properties for a member that the whole pool has lost. Observers in a minority are exempt."""
 
     def __init__(self, context: CheckContext) -> None:
         super().__init__(context)
@@ -109,7 +114,7 @@ class MarkedAsGone(ListedAsGone):
         return max(loss, self._failover(epoch, member))
 
     def _find_failover(self, epoch: Epoch, member: str) -> Disturbance:
-        """A new leader has seen no heartbeat yet, so it keeps all clients for a while."""
+        """When the last failover ended. Until then, a new leader keeps all clients, even silent ones."""
         capabilities = self.world.capabilities.get(member)
         if capabilities is not None and capabilities.failover:
             for after, before in pairwise(reversed(self.context.epochs.during(Span(-inf, epoch.began)))):
@@ -120,7 +125,10 @@ class MarkedAsGone(ListedAsGone):
 
 
 class LossIsNoticed(MarkedAsGone):
-    """A member that returns to a view must be noticed again. Whether it may return is up to `no-resurrection`."""
+    """A member that has crashed, is paused or is cut off is listed as gone.
+
+    If it returns to a view, it must be noticed again. Whether it may return is up to `no-resurrection`.
+    """
 
     def __init__(self, context: CheckContext) -> None:
         super().__init__(context)

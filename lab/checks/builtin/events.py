@@ -29,8 +29,9 @@ from moot.lab.world.world import World
 class Delivery(Checker):
     """Every member that keeps running receives each user event exactly once, in at most `within` seconds.
 
-    Events trigger handler scripts, so a lost or repeated event means a lost or repeated action. Only the sender's
-    pool is judged.
+    Events trigger handler scripts, so a lost or repeated event means a lost or repeated action. If moot-1 sends
+    `deploy` at 10 s, each member of its pool must receive it by 40 s. The time of a member that is cut off starts
+    when the event can reach it.
     """
 
     within: Seconds = 30.0
@@ -40,12 +41,14 @@ class Delivery(Checker):
 
     def judge(self, context: CheckContext) -> Verdict:
         repeats: list[Evidence] = []
-        dues: dict[str, list[_Due]] = {}
+        expected_events: dict[str, list[_ExpectedEvent]] = {}
         for agent, sends, deliveries in _events_by_agent(context):
             repeats += _repeats(context.world, agent, sends, deliveries)
             expected = [sent for sent in sends if context.world.process_at(agent, sent.at)]
-            dues.setdefault(agent, []).extend(map(_Due, expected, self._matched(expected, deliveries)))
-        evaluation = evaluate(context, [EventArrives(context, dues)], TimeLimit(self.within))
+            expected_events.setdefault(agent, []).extend(
+                map(_ExpectedEvent, expected, self._matched(expected, deliveries))
+            )
+        evaluation = evaluate(context, [EventArrives(context, expected_events)], TimeLimit(self.within))
         evaluation.late += repeats
         success = passed(f"every event was delivered within {took(self.within)}", judged=evaluation.met)
         failure = f"events were missing, late or repeated {count(len(evaluation.late), 'time')}"
@@ -67,21 +70,21 @@ class Delivery(Checker):
         return [matches.get(index) for index in range(len(sends))]
 
 
-class _Due(NamedTuple):
+class _ExpectedEvent(NamedTuple):
     """An event that was sent while an agent was up, and its delivery there."""
 
     sent: EventSent
     delivery: EventDelivered | None
 
 
-class EventArrives(Property[_Due]):
-    """`dues` are the subjects of each observer."""
+class EventArrives(Property[_ExpectedEvent]):
+    """An observer receives each event that was sent in its pool. `expected_events` lists them for each observer."""
 
-    def __init__(self, context: CheckContext, dues: dict[str, list[_Due]]) -> None:
+    def __init__(self, context: CheckContext, expected_events: dict[str, list[_ExpectedEvent]]) -> None:
         super().__init__(context)
-        self._dues = dues
+        self._expected_events = expected_events
         delivered_at: dict[EventSent, dict[Process, float]] = {}
-        for agent, own in dues.items():
+        for agent, own in expected_events.items():
             for sent, delivery in own:
                 times = delivered_at.setdefault(sent, {})
                 if delivery and (process := self.world.process_at(agent, delivery.at)):
@@ -92,10 +95,10 @@ class EventArrives(Property[_Due]):
         sender = self.world.process_at(sent.agent, sent.at)
         return News(self.context, Disturbance(sent.at, "it was sent"), [sender] if sender else [], delivered_at)
 
-    def subjects(self, observer: str) -> Sequence[_Due]:
-        return self._dues.get(observer, ())
+    def subjects(self, observer: str) -> Sequence[_ExpectedEvent]:
+        return self._expected_events.get(observer, ())
 
-    def precondition(self, epoch: Epoch, observer: Process, subject: _Due) -> Precondition:
+    def precondition(self, epoch: Epoch, observer: Process, subject: _ExpectedEvent) -> Precondition:
         sent = subject.sent
         if epoch.ended <= sent.at or not observer.covers(sent.at):
             return None
@@ -109,7 +112,7 @@ class EventArrives(Property[_Due]):
             return Exemption(f"the start of {observer.agent}")
         return self._news[sent].precondition(epoch, observer.agent)
 
-    def wrong_spans(self, window: CheckWindow, subject: _Due) -> Iterator[WrongSpan]:
+    def wrong_spans(self, window: CheckWindow, subject: _ExpectedEvent) -> Iterator[WrongSpan]:
         sent, delivery = subject
         delivered_at = delivery.at if delivery else inf
         if delivered_at > window.span.began:

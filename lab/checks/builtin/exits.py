@@ -22,12 +22,15 @@ from moot.lab.world.world import World
 
 
 class NoUnexpectedExits(Checker):
-    """At most `max_exits` processes exit although no operation asked them to.
+    """No process crashes or exits unless an operation asks it to. `max_exits` of them may.
 
-    A process that crashes while it leaves, or while `restart` or `move` stops it, counts too. After a signal, it may
-    die of that signal, or exit with 0, 1, 130, the signal's number, or 128 plus that, but not with a panic or an
-    uncaught exception. `call` does not count as asking. With `allow_clones`, a clone may exit. A member of a program
-    with a recipe may also exit within 30 s (times the program's pace) of learning that it was removed.
+    For example, the check fails if moot-2 panics after `kill 3`. It also fails if a process crashes while it leaves,
+    or while `restart` or `move` stops it. After a signal, a process may die of that signal, or exit with 0, 1, 130,
+    the signal's number, or 128 plus that, but not with a panic or an uncaught exception. `call` does not count as
+    asking.
+
+    With `allow_clones`, a clone may exit. A member of a program with a recipe may also exit within 30 s (times
+    `time_factor`) of learning that it was removed.
     """
 
     max_exits: Count = 0

@@ -17,7 +17,8 @@ from moot.lab.history.symptoms import Claim, Symptom, Truth
 class SameKeys(Checker):
     """At the end of the run the members of each pool have the same keys and the same primary key.
 
-    A member cannot read messages that are encrypted with a key that it lacks.
+    A member cannot read messages that are encrypted with a key that it lacks. So the check fails if moot-3 has missed
+    a `key install` that the others have carried out.
     """
 
     def needs(self) -> list[Observable]:

@@ -1,4 +1,4 @@
-"""Checkers for the order of membership changes: old news never overrides newer news."""
+"""Checkers for the order of membership changes: an old message never overrides a newer one."""
 
 from collections.abc import Iterator
 from itertools import product
@@ -26,11 +26,13 @@ _LOSSES: Final = {
 
 
 class NoResurrection(Checker):
-    """Once a view shows a lost member as gone, it never shows it as running until the member is back.
+    """Once a view lists a lost member as gone, it does not list it as running until the member is really back.
 
-    A member is lost while it is down, paused, or cut off from all others. A violation means that a stale message
-    overrode newer state. But if there was a rumour about the member in its last `grace` seconds, it had a reason to
-    say that it is alive. That news may still arrive once, up to `grace` seconds after the loss, or after a fault or a
+    A member is lost while it is down, paused, or cut off from all others. If moot-3 is killed at 10 s, and moot-1
+    lists it as failed at 12 s and as alive at 50 s, an old message has overridden newer state.
+
+    One return is allowed if the member had a reason to announce that it is alive, such as a restart or a cut link, in
+    its last `grace` seconds. That message may arrive up to `grace` seconds after the loss, or after a fault or a
     pause has ended.
     """
 
@@ -61,9 +63,9 @@ class NoResurrection(Checker):
 class MonotonicIncarnations(Checker):
     """A running member's incarnation and Lamport time never decrease in any view, nor does an agent's Lamport clock.
 
-    Members distinguish new messages from old ones by incarnations and Lamport times. So a member that a view lists as
-    gone returns only with a higher incarnation (SWIM, section 4.2). A view may forget the incarnation of a member
-    that it has listed as gone for the cluster's `gossip_to_the_dead_time`.
+    Members tell new messages from old ones by incarnations and Lamport times. If moot-1 lists moot-3 as failed with
+    incarnation 4, it may list it as alive again only with 5 or more (SWIM, section 4.2). A view may forget the
+    incarnation of a member that it has listed as gone for the cluster's `gossip_to_the_dead_time`.
     """
 
     def needs(self) -> list[Observable]:

@@ -31,7 +31,8 @@ from moot.lab.world.world import Removal, World
 class PruneRemovesDead(Checker):
     """A pruned dead member disappears from all views in at most `within` seconds, and stays out until it restarts.
 
-    If even one view keeps the member, the stale entry can spread to all the others again.
+    If moot-3 is killed, and pruned at 20 s, no view may have an entry for it after 170 s, not even as failed. If even
+    one view keeps the entry, it can spread to all the others again.
     """
 
     within: Seconds = REPAIR_TIME
@@ -70,7 +71,9 @@ class PruneIsFinal(PruneRemovesDead):
         untested = "no prune could be judged. Add a step such as `prune 3`, or remove this check."
         verdict = self._judge_prunes(context, prop, untested)
         if verdict:  # a program may let the member back in only after a while
-            observed = min(min(ban.span.ended, context.world.end) - ban.span.began for ban in prop.bans)
+            observed = min(
+                min(active.span.ended, context.world.end) - active.span.began for active in prop.active_removals
+            )
             return verdict.noting(f"observed for {took(observed)} or more")
         return verdict
 
@@ -78,9 +81,9 @@ class PruneIsFinal(PruneRemovesDead):
 class LeftStaysLeft(Checker):
     """A member that leaves, or is forced to while it is down, is left or unlisted everywhere `within` seconds later.
 
-    The member must stay left or unlisted until it restarts, because the others keep trying to reconnect to a failed
-    one. But `failed` is accepted from a program that has no status `left`, and from an observer that the news
-    cannot reach.
+    If moot-3 leaves at 10 s, no view may list it as alive or failed from 160 s until it restarts. The difference
+    matters, because members keep trying to reconnect to a failed one. But `failed` is accepted from a program that
+    has no status `left`, and from an observer that the news cannot reach.
     """
 
     within: Seconds = REPAIR_TIME
@@ -101,7 +104,7 @@ class LeftStaysLeft(Checker):
         return evaluation.verdict(success, failure=failure, subject="leave", untested=untested).noting(*remarks)
 
 
-class _Ban(NamedTuple):
+class _ActiveRemoval(NamedTuple):
     """A removal is in force during `span`."""
 
     span: Span
@@ -110,7 +113,7 @@ class _Ban(NamedTuple):
 
 
 class _RemovalIsShown(ViewProperty):
-    """The base of the promises that a force-leave or a prune shows in every list that its news can reach."""
+    """The base of the properties that a force-leave or a prune shows in every list that its news can reach."""
 
     @abstractmethod
     def shows(self, observer: Process) -> Set[Status]:
@@ -118,16 +121,24 @@ class _RemovalIsShown(ViewProperty):
 
     @abstractmethod
     def in_force(self, removal: Removal) -> Span | None:
-        """When a removal must show, or None if this promise is not about it."""
+        """When a removal must show, or None if this property is not about it."""
 
     @cached_property
-    def bans(self) -> list[_Ban]:
+    def active_removals(self) -> list[_ActiveRemoval]:
         removals = filterfalse(self._misses_restart, self.world.removals)
         spans = ((self.in_force(removal), removal) for removal in removals)
-        return [_Ban(span, removal, self._news_of(removal)) for span, removal in spans if span and span.seconds > 0]
+        return [
+            _ActiveRemoval(span, removal, self._news_of(removal))
+            for span, removal in spans
+            if span and span.seconds > 0
+        ]
 
     def _misses_restart(self, removal: Removal) -> bool:
-        """Whether others can know of the member's last start, but the sender cannot. It removes an older process."""
+        """Whether others can know of the member's last start, but the sender of the removal cannot.
+
+        For example, moot-3 restarts while moot-1 is cut off, and moot-1 then prunes it. That prune is about the old
+        process, so the others may ignore it.
+        """
         started = [each for each in self.world.by_member.get(removal.member, ()) if each.began <= removal.at]
         if len(started) < 2:
             return False
@@ -158,7 +169,10 @@ class _RemovalIsShown(ViewProperty):
         )
 
     def _sources_of(self, removal: Removal) -> list[Process]:
-        """A list that has the status `left` keeps the news in the member's entry, so the sender needs one."""
+        """The sender of a removal, if it can spread the news.
+
+        A program that has the status `left` keeps the news in the member's entry, so its sender needs such an entry.
+        """
         sender = self.world.process_at(removal.sender, removal.at)
         if sender is None:
             return []
@@ -168,19 +182,22 @@ class _RemovalIsShown(ViewProperty):
         return [] if needs_entry and entry.status is Status.NONE else [sender]
 
     def subjects(self, observer: str) -> Iterable[str]:
-        return dict.fromkeys(ban.removal.member for ban in self.bans)
+        return dict.fromkeys(active.removal.member for active in self.active_removals)
 
-    def exemption(self, ban: _Ban, epoch: Epoch, observer: Process) -> Exemption | None:
+    def exemption(self, active: _ActiveRemoval, epoch: Epoch, observer: Process) -> Exemption | None:
         """Why an observer need not show a removal, even if the news can reach it."""
-        return _later_start(observer, ban.removal.at)
+        return _later_start(observer, active.removal.at)
 
     def condition(self, epoch: Epoch, observer: Process, member: str) -> Precondition:
-        premises = [
-            self.exemption(ban, epoch, observer) or ban.news.precondition(epoch, observer.agent)
-            for ban in self.bans
-            if ban.removal.member == member != observer.member and ban.span.covers(epoch.began)
+        preconditions = [
+            self.exemption(active, epoch, observer) or active.news.precondition(epoch, observer.agent)
+            for active in self.active_removals
+            if active.removal.member == member != observer.member and active.span.covers(epoch.began)
         ]
-        return next((each for each in premises if isinstance(each, Disturbance)), premises[0] if premises else None)
+        return next(
+            (each for each in preconditions if isinstance(each, Disturbance)),
+            preconditions[0] if preconditions else None,
+        )
 
     def wrong_claim(self, seen: Seen, window: CheckWindow) -> Claim | None:
         return None if seen.status in self.shows(window.observer) else Claim.of(seen.status)
@@ -202,7 +219,7 @@ class PrunedIsUnlisted(_RemovalIsShown):
         """Yield evidence for each view that has removed a member and lists it again. No deadline applies to that."""
         returns = Returns(self.context, self.world.aftermath)
         found: dict[Seen, Evidence] = {}
-        for span, removal, _ in self.bans:
+        for span, removal, _ in self.active_removals:
             exited = self.context.epochs.at(removal.at).last_exit(removal.member)
             absence = None if exited is None else Absence.after(self.world, exited)
             for observer in (process for process in self.context.processes if process.covers(removal.at)):
@@ -223,9 +240,9 @@ class PrunedStaysOut(PrunedIsUnlisted):
         returns += [join.began for join in joins if removal.member in names_in(join.operation)]
         return Span(removal.at, min((at for at in returns if at > removal.at), default=inf))
 
-    def exemption(self, ban: _Ban, epoch: Epoch, observer: Process) -> Exemption | None:
+    def exemption(self, active: _ActiveRemoval, epoch: Epoch, observer: Process) -> Exemption | None:
         """An observer that is pruned itself gets no more news."""
-        pruned = (each.removal.member for each in self.bans if each.span.covers(epoch.began))
+        pruned = (each.removal.member for each in self.active_removals if each.span.covers(epoch.began))
         return Exemption(f"prune {observer.member}") if observer.member in pruned else None
 
 
@@ -286,7 +303,7 @@ class LeftIsGone(MarkedAsGone):
 
 
 class LeaveIsShown(LeftIsGone):
-    """It is not listed as failed by those that the news of its leave can reach, until a prune takes over."""
+    """A member that has left is not listed as failed where the news of its leave can arrive, until it is pruned."""
 
     def __init__(self, context: CheckContext) -> None:
         super().__init__(context)

@@ -28,9 +28,11 @@ from moot.lab.world.processes import Process
 class Responsiveness(Checker):
     """A running member does not stop answering the polls of its member list for more than `within` seconds.
 
-    This finds deadlocks. A timeout, a refused connection and an error all count as silence, but a refused token and
-    output that does not fit the recipe do not. Silence is excused during noise, while the member starts, leaves, is
-    paused or has been removed, and while its list lacks the majority that it needs. The time starts again after that.
+    This finds deadlocks. If moot-2 stops answering at 10 s, it must answer again by 40 s. A timeout, a refused
+    connection and an error all count as silence, but a refused token and output that does not fit the recipe do not.
+
+    Silence is excused during noise, while the member starts, leaves, is paused or has been removed, and while its
+    list lacks the majority that it needs. The time starts again after that.
     """
 
     within: Seconds = SILENCE_MAX

@@ -1,11 +1,11 @@
-"""The checkers for a scenario's own steps: its commands succeed, and its goals are reached."""
+"""The checkers for a scenario's own steps: its operations succeed, and its goals are reached."""
 
 from collections.abc import Iterator
 
 from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count
 from moot.lab.checks.context import CheckContext
-from moot.lab.checks.gaps import doubted, list_gaps, unreadable_list
+from moot.lab.checks.gaps import list_gaps, unreadable_list, with_caveat
 from moot.lab.checks.verdicts import Evidence, Verdict, failed, inconclusive, passed, too_early, took
 from moot.lab.history.records import (
     Command,
@@ -23,8 +23,9 @@ from moot.lab.world.processes import Span
 class OperationsSucceed(Checker):
     """Operations succeed, each in at most `within` seconds. `max_failures` of them may fail.
 
-    `ignore_allowed_failures` ignores the failures of lenient steps, and of requests whose member exited meanwhile,
-    but not their time. Refusals of lenient steps never count.
+    For example, the check fails if `join 1 2` returns an error. With `ignore_allowed_failures`, an error does not
+    count if its step has `allow_failure`, or if the member exited during the request, but `within` still applies. An
+    operation that moot refuses to run in a step with `allow_failure` never counts.
     """
 
     max_failures: Count = 0
@@ -86,11 +87,11 @@ class GoalsReached(Checker):
         else:
             summary = f"{count(len(waits), 'goal')} reached within {took(longest)}"
             verdict = passed(summary, waits=len(waits), longest=longest)
-        return doubted(verdict, unreadable_list(context))
+        return with_caveat(verdict, unreadable_list(context))
 
 
 def _reasons(context: CheckContext, wait: Waited) -> Iterator[Evidence]:
-    """Yield the obstacles of a missed goal, except those that an unreadable list or the next poll puts in doubt."""
+    """Yield the obstacles of a missed goal, except those that may be due to an unreadable or outdated poll."""
     next_poll = wait.at + context.polling
     if next_poll > context.world.end or context.blames_lab(wait.at - wait.seconds, wait.at):
         return

@@ -36,10 +36,13 @@ IDLE_MIN: Final = 1.0
 class TrafficSettles(Checker):
     """At most `within` seconds after a disturbance, traffic is back below `factor` times the idle rate.
 
-    A rate is the number of messages that an average member sends per second, measured over `window` seconds. The idle
-    rate is that of the window before the first operation, and grows with the number of peers. Every operation is a
-    disturbance. Traffic is not judged while a running member is paused or affected by a fault. Where the network
-    counts packets, UDP is also judged by itself, because a busy TCP protocol such as Raft would hide a storm.
+    This finds messages that circulate without end. If an idle member sends 4 messages per second and moot-3 leaves at
+    20 s, the average member may send at most 12 per second between 45 s and 55 s.
+
+    Rates are measured over `window` seconds. The idle rate is that of the window before the first operation, and
+    grows with the number of peers. Every operation is a disturbance. Traffic is not judged while a running member is
+    paused or affected by a fault. Where the network counts packets, UDP is also judged by itself, because a busy TCP
+    protocol such as Raft would hide a storm.
     """
 
     within: Seconds = 25.0
@@ -57,7 +60,7 @@ class TrafficSettles(Checker):
             )
         if disturbances[0] - self.window >= (context.world.formed_at or 0.0):
             return self._judge_from(context, disturbances)
-        # A later lull may be a storm that never ended. So it can expose a worse one, but cannot prove the promise.
+        # A later lull may itself be a storm that never ended. It can expose a worse one, but cannot pass the check.
         later = self._after_first_lull(context, disturbances)
         if later and not (verdict := self._judge_from(context, later)):
             return verdict

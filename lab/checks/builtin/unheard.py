@@ -60,7 +60,10 @@ class UnheardIsGone(ListedAsGone):
 
 
 def _members_to_probe(epoch: Epoch, observer: str) -> float:
-    """How many silent members the observer has to probe, if the peers that it reaches share the work."""
+    """How many silent members the observer has to probe, if the peers that it reaches share the work.
+
+    In `partition 1,2 3-10`, moot-1 and moot-2 share eight silent members, so the result for each is 4.
+    """
     peers = epoch.links.connected_to([observer], epoch.peers_of(observer)) - {observer}
     heard = 1 + len(peers) * _delivery_rate(epoch) ** MESSAGES_PER_PROBE
     return (len(epoch.pool_of(observer)) - heard) / heard

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count
 from moot.lab.checks.context import CheckContext
-from moot.lab.checks.gaps import doubted, only_default, reporters, unreadable_value, value_gaps, while_running
+from moot.lab.checks.gaps import only_default, reporters, unreadable_value, value_gaps, while_running, with_caveat
 from moot.lab.checks.properties import CheckWindow, Exemption, Precondition, Property, TimeLimit, WrongSpan, evaluate
 from moot.lab.checks.verdicts import Evidence, Verdict, WrongAnswer, failed, inconclusive, not_yet_due, passed, took
 from moot.lab.history.capabilities import Observable
@@ -30,11 +30,12 @@ class SameValue(Checker):
     """At most `within` seconds after a disturbance, a connected majority reports the same value, and keeps doing so.
 
     `name` is a key of the recipe's `[values]`. The value must not be empty, and must be `equals` if that is set. If
-    it has the name, address or id of one member, that member must be running and within reach.
+    it has the name, address or id of one member, that member must be running and within reach. So if the leader
+    moot-1 is killed at 10 s, the others must agree on a new leader by 70 s.
 
     Servers are compared if they run the same program in the same pool, region and datacenter. While any port is
-    blocked between some of them, one majority whose members all reach each other must agree. Without a majority,
-    nothing is promised. With `calm_only`, nothing is promised while a server is down, or a fault or a pause lasts.
+    blocked between some of them, one majority whose members all reach each other must agree. Nothing is checked while
+    there is no majority. With `calm_only`, nothing is checked while a server is down, or a fault or a pause lasts.
     """
 
     within: Seconds = 60.0
@@ -46,8 +47,8 @@ class SameValue(Checker):
         return [Observable.VALUES]
 
     def judge(self, context: CheckContext) -> Verdict:
-        if (doubt := only_default(context, self.name)) is not None:
-            return doubt
+        if (caveat := only_default(context, self.name)) is not None:
+            return caveat
         values = [record.text for record in context.history.of(Value) if record.name == self.name and record.text]
         if not values:
             known = ", ".join(context.value_names) or "none"
@@ -60,15 +61,15 @@ class SameValue(Checker):
         success = passed(
             f"{subject} agreed at most {took(evaluation.slowest)} after a disturbance", slowest=evaluation.slowest
         )
-        verdict = evaluation.agreement(
+        verdict = evaluation.verdict_at_end(
             success.noting(f"the last one was {abbreviated(values[-1])!r}{remark}"),
             failure=f"{subject} did not converge within {took(self.within)}",
         )
-        return doubted(verdict, unreadable_value(context, self.name))
+        return with_caveat(verdict, unreadable_value(context, self.name))
 
 
 class MajorityAgrees(Property[str]):
-    """The subject is the name of the value."""
+    """Each member of a connected majority reports the same correct value. The subject is the name of the value."""
 
     def __init__(self, context: CheckContext, checker: SameValue) -> None:
         super().__init__(context)
@@ -121,7 +122,7 @@ class _Vote:
             for agent in electorate.voters
             if any(gap.overlaps(*epoch.span) for gap in value_gaps(context, epoch.up[agent], checker.name))
         }
-        """These get the benefit of the doubt."""
+        """The voters whose value could not be read. They are assumed to agree."""
         self._wrong_value = cache(self._find_wrong_value)
 
     def dissent(self) -> dict[str, list[WrongSpan]]:
@@ -204,9 +205,10 @@ class _Vote:
 class AtMost(Checker):
     """At most `max_members` members have the value `equals` at the same time, except for `grace` seconds in a row.
 
-    `name` is a key of the recipe's `[values]`. Paused members do not count, but faults excuse nothing: two leaders on
-    both sides of a partition are a violation. Members are counted together if they run the same program in the same
-    pool, region and datacenter. Nothing is promised while a member has a clone, which can vote a second time.
+    `name` is a key of the recipe's `[values]`. Paused members do not count, but faults excuse nothing: with the
+    defaults, the check fails if moot-1 and moot-3 both lead for 2 s, even on different sides of a partition. Members
+    are counted together if they run the same program in the same pool, region and datacenter. Nothing is checked
+    while a member has a clone, which can vote a second time.
     """
 
     name: str = "role"
@@ -218,12 +220,16 @@ class AtMost(Checker):
         return [Observable.VALUES]
 
     def judge(self, context: CheckContext) -> Verdict:
-        if (doubt := only_default(context, self.name)) is not None:
-            return doubt
-        held = [(process, span) for process in reporters(context, self.name) for span in self._held(context, process)]
-        if not held and (self.max_members or self.name not in context.value_names):
+        if (caveat := only_default(context, self.name)) is not None:
+            return caveat
+        spans = [
+            (process, span)
+            for process in reporters(context, self.name)
+            for span in self._spans_with_value(context, process)
+        ]
+        if not spans and (self.max_members or self.name not in context.value_names):
             return inconclusive(f"no member ever had the {self.name} {self.equals!r}. Check `name` and `equals`.")
-        excesses = self._excesses(context, held)
+        excesses = self._excesses(context, spans)
         excesses = [(span, processes) for span, processes in excesses if _has_unique_names(context.world, span)]
         evidence = [
             self._evidence(context, span, processes)
@@ -238,13 +244,13 @@ class AtMost(Checker):
             return not_yet_due(f"the run ended while more than {limit}", max(ongoing) + self.grace + context.polling)
         verdict = passed(f"at most {limit}", longest=longest)
         verdict = verdict.noting(f"more did for up to {took(longest)}, as allowed" if excesses else "")
-        return doubted(verdict, unreadable_value(context, self.name, self.grace))
+        return with_caveat(verdict, unreadable_value(context, self.name, self.grace))
 
     def _is_due_to_lab(self, context: CheckContext, span: Span) -> bool:
-        """An overload in the middle of a long excess explains neither its beginning nor its end."""
+        """Whether overloads explain both the beginning and the end of an excess. One in its middle does not."""
         return all(context.blames_lab(at, at + self.grace) for at in (span.began, span.ended - self.grace))
 
-    def _held(self, context: CheckContext, process: Process) -> Iterator[Span]:
+    def _spans_with_value(self, context: CheckContext, process: Process) -> Iterator[Span]:
         """Yield the intervals in which a running process had the value. A value outlasts a brief gap."""
         since = context.world.ready_at  # before that, each member may lead a pool of its own
         values = process.values.get(self.name, ())
@@ -255,15 +261,15 @@ class AtMost(Checker):
                 yield from while_running(context, process, Span(max(began, since), ended))
 
     def _excesses(
-        self, context: CheckContext, held: Sequence[tuple[Process, Span]]
+        self, context: CheckContext, spans: Sequence[tuple[Process, Span]]
     ) -> list[tuple[Span, list[Process]]]:
         """The unbroken intervals in which too many members had the value, each with the first such members."""
         found: list[tuple[Span, list[Process]]] = []
-        marks = {at for _, span in held for at in span} | {epoch.began for epoch in context.epochs}
+        marks = {at for _, span in spans for at in span} | {epoch.began for epoch in context.epochs}
         for began, ended in pairwise(sorted(marks)):
             leader_scope_of = context.epochs.at(began).leader_scope_of
             holders: dict[LeaderScope, list[Process]] = {}
-            for process in (process for process, span in held if span.covers(began)):
+            for process in (process for process, span in spans if span.covers(began)):
                 holders.setdefault(leader_scope_of(process.agent), []).append(process)
             crowded = {scope: processes for scope, processes in holders.items() if len(processes) > self.max_members}
             for index, (span, first) in enumerate(found):
@@ -289,6 +295,6 @@ class AtMost(Checker):
 
 
 def _has_unique_names(world: World, span: Span) -> bool:
-    """The premise of `at-most`: a part of the interval lies outside the time of each clone, and its aftermath."""
+    """The precondition of `at-most`: some of the interval lies outside the life of each clone and its aftermath."""
     clones = (clone.span for processes in world.by_member.values() for clone in clones_among(processes))
     return not any(clone.began <= span.began and span.ended <= clone.ended + world.aftermath for clone in clones)

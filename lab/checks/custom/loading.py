@@ -107,8 +107,8 @@ def checker(function: Function[P] | None = None, /, *, needs: Sequence[str] = ()
         return run.never(split_brain, longer_than=overlap)
     ```
 
-    `needs` lists `Observable`s, such as `["events"]`. If no member supplies them all, the checker is not applicable.
-    A checker need not list views and values, because it is also not applicable if it asks for them in vain.
+    `needs` lists `Observable`s, such as `["events"]`. If no member supplies them all, the check is skipped.
+    You need not list views and values: the check is also skipped if it reads them and no member supplies them.
     """
     if function is None:
         return partial(OwnChecker, needs=needs)

@@ -13,12 +13,12 @@ from moot.common.text import count
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import (
     describe_overloads,
-    doubted,
     explained,
     list_gaps,
     only_default,
     unreadable_list,
     unreadable_value,
+    with_caveat,
 )
 from moot.lab.checks.verdicts import (
     NO_MEMBERS,
@@ -116,7 +116,7 @@ class StateSpan:
 
 
 class Run:
-    """The course of a run in a cluster. Times are seconds since the run began.
+    """A run as a sequence of states. Times are seconds since the run began.
 
     `history` has all records. The states last from `ready`, when the cluster had formed, to `end`. `members` are
     those that supply what the checker needs. `polling` is the time between polls, so a change can be
@@ -191,11 +191,14 @@ class Run:
         return spans
 
     def never(self, problem: Callable[[State], str | None], *, longer_than: Duration = 0.0) -> Verdict:
-        """Judge that a problem never lasts longer than `longer_than`, which is in seconds or text such as `"2s"`.
+        """Check that a problem never lasts longer than `longer_than`, which is in seconds or text such as `"2s"`.
 
-        `problem(state)` describes what is wrong with a state, or returns None. The verdict is unknown if polling
-        is too coarse to decide, or if the run ends during a problem that has not yet lasted too long. It is also
-        unknown if the problem could have hidden while a running member's value or view was unreadable.
+        `problem(state)` returns None, or a text that names the members, such as `moot-1 and moot-3 both lead`.
+
+        With a limit of 2 s and a poll every 200 ms, a problem of 1.5 s passes and one of 2.5 s fails. One of 2.1 s is
+        too close to tell, so the verdict is inconclusive. It is also inconclusive if the run ends during a problem
+        that has not yet lasted too long, or if the problem could have hidden while a running member's value or view
+        was unreadable.
         """
         longer_than = Seconds(longer_than)
         if not self.members:
@@ -213,8 +216,8 @@ class Run:
                 return explained(verdict, describe_overloads(self._context.overloads))
             return self.qualify(verdict)
         for name in sorted(self._usage.values):
-            if (doubt := unreadable_value(self._context, name, longer_than)) is not None:
-                return doubt
+            if (caveat := unreadable_value(self._context, name, longer_than)) is not None:
+                return caveat
         if not spans:
             return self.qualify(passed("the problem never occurred", longest=longest))
         if spans[-1].ended == self.end and problem(self.at(self.end)):
@@ -236,11 +239,11 @@ class Run:
         return sum(seconds for seconds in overlaps if seconds > 0)
 
     def qualify(self, verdict: Verdict) -> Verdict:
-        """Turn a verdict into `inconclusive` if the lab's own limits make it doubtful.
+        """Make a verdict inconclusive if the lab's own limits could explain it.
 
-        It does not hold if the checker has read outdated views, or a value that was never found. It is not violated
-        if all its evidence follows a stall of the lab, or packets that the lab has lost. `never` and the decorator
-        `checker` call this.
+        A pass becomes inconclusive if the checker has read outdated views, or a value that was never found. A failure
+        does if all its evidence follows a stall of the lab, or packets that the lab has lost. `never` and the
+        decorator `checker` call this.
         """
         if verdict.outcome is Outcome.FAILED:
             times = [(piece.at, piece.at) for piece in verdict.evidence] or [(0.0, self.end)]
@@ -248,7 +251,7 @@ class Run:
             return explained(verdict, describe_overloads(causes[0])) if all(causes) else verdict
         if not verdict:
             return verdict
-        doubts = [only_default(self._context, name) for name in sorted(self._usage.values)]
+        caveats = [only_default(self._context, name) for name in sorted(self._usage.values)]
         if self._usage.views:
-            doubts.append(unreadable_list(self._context))
-        return doubted(verdict, next((doubt for doubt in doubts if doubt is not None), None))
+            caveats.append(unreadable_list(self._context))
+        return with_caveat(verdict, next((caveat for caveat in caveats if caveat is not None), None))

@@ -24,7 +24,7 @@ def detected(after: float, end: float = 100.0) -> History:
 @pytest.mark.parametrize(
     "checker", sorted(CHECKERS.keys() - {"operations-succeed", "no-unexpected-exits", "goals-reached"})
 )
-def test_a_checker_is_not_applicable_to_a_program_that_reveals_nothing(checker: str) -> None:
+def test_a_check_is_skipped_for_a_program_that_reveals_nothing(checker: str) -> None:
     assert outcome(covered(detected(1), HIDDEN), checker) is Outcome.SKIPPED
 
 
@@ -37,7 +37,7 @@ def test_a_limit_on_suspicions_needs_a_program_that_reveals_them() -> None:
 @pytest.mark.parametrize(
     ("checks", "exit_code"), [(["monotonic-incarnations"], 2), (["monotonic-incarnations", "accuracy"], 0)]
 )
-def test_a_run_needs_one_checker_that_is_applicable(checks: list[str], exit_code: int) -> None:
+def test_a_run_needs_one_check_that_is_not_skipped(checks: list[str], exit_code: int) -> None:
     scenario = Scenario(name="polled", expects=tuple(Expect(check=check) for check in checks))
     run = covered(history(), POLLED)
     assert judge(scenario, run, checks_of_recipes).exit_code == exit_code
@@ -51,12 +51,12 @@ def test_members_without_a_view_and_clients_are_not_observers(checker: str) -> N
     assert outcome(covered(run, HIDDEN, ["b"]), checker) is Outcome.PASSED
 
 
-@pytest.mark.parametrize(("checker", "bound"), [("detection", "within"), ("convergence", "within")])
+@pytest.mark.parametrize(("checker", "parameter"), [("detection", "within"), ("convergence", "within")])
 @pytest.mark.parametrize(("after", "expected"), [(4.9, "passed"), (5.3, "inconclusive"), (5.6, "failed")])
-def test_a_bound_within_the_polling_interval_is_undecided(
-    checker: str, bound: str, after: float, expected: str
+def test_a_limit_within_the_polling_interval_is_undecided(
+    checker: str, parameter: str, after: float, expected: str
 ) -> None:
-    assert outcome(covered(detected(after), POLLED), checker, **{bound: 5.0}) == expected
+    assert outcome(covered(detected(after), POLLED), checker, **{parameter: 5.0}) == expected
 
 
 @pytest.mark.parametrize("checker", ["detection", "convergence"])

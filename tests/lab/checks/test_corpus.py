@@ -1,6 +1,6 @@
 """Recorded runs of real programs, planted bugs and correct services keep their verdicts.
 
-`verdicts.json` has, for each history, the checkers that hold and the symptoms of those that are violated. After an
+`verdicts.json` has, for each history, the checks that pass and the symptoms of those that fail. After an
 intended change, run this file with `--rewrite`, and explain each difference in the commit.
 """
 
@@ -22,7 +22,7 @@ from moot.lab.world.world import World
 CORPUS = Path(__file__).parents[2] / "fixtures" / "lab" / "corpus"
 VERDICTS = CORPUS / "verdicts.json"
 WITHIN = {"convergence": 30.0, "detection": 30.0, "left-stays-left": 20.0, "prune-removes-dead": 60.0}
-"""The runs ended soon after the bounds of their scenarios, which are tighter than the defaults."""
+"""The runs ended soon after the limits of their scenarios, which are tighter than the defaults."""
 
 
 def verdicts_of(file: Path) -> dict[str, str]:
@@ -32,7 +32,7 @@ def verdicts_of(file: Path) -> dict[str, str]:
         Expect(check=name, parameters={"within": WITHIN[name] * time_factor} if name in WITHIN else {})
         for name in CHECKERS
     ]
-    # any recipe without promises of its own will do, because the history has the pace
+    # any recipe without checks of its own will do, because the history has the time factor
     scenario = Scenario(name=file.stem, cluster=build_spec(program="etcd"))
     found: dict[str, str] = {"default checks": judge(scenario, history, checks_of_recipes).outcome}
     for expect, verdict in judge(replace(scenario, expects=tuple(expects)), history, checks_of_recipes).verdicts:

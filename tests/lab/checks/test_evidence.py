@@ -114,7 +114,7 @@ def test_a_failed_strict_step_fails_a_run(steps: list[Step], fails: bool) -> Non
     )
 
 
-def test_a_goal_that_was_reached_does_not_replace_the_stated_expectations() -> None:
+def test_a_goal_that_was_reached_does_not_replace_the_stated_checks() -> None:
     scenario = scenario_of(wait("agreed"), expects=(Expect(check="delivery"),))
     run = covered(history(Waited(5, Agreed(), 0, reached=True)), POLLED)
     assert judge(scenario, run, checks_of_recipes).exit_code == 2

@@ -25,7 +25,7 @@ def judged(run: History, *expects: Expect) -> Result:
 
 
 def failures(run: History, *expects: Expect) -> list[str]:
-    """The checkers that do not hold."""
+    """The checks that do not pass."""
     return [expect.name for expect, verdict in judged(run, *expects).verdicts if not verdict]
 
 
@@ -153,7 +153,7 @@ def test_deadlines_begin_when_a_member_is_ready() -> None:
     assert failures(slow_start(joined_at=360)) == ["convergence"]
 
 
-def test_a_member_that_never_gets_ready_passes_no_run_even_in_a_lenient_step() -> None:
+def test_a_member_that_never_gets_ready_passes_no_run_even_with_allow_failure() -> None:
     run = slow_start(joined_at=30, error="c is not ready after 180 s", is_excused=True, is_unready=True)
     assert (
         str(headline_of(judged(run)))
@@ -179,7 +179,7 @@ def test_two_pools_may_have_a_leader_each_until_they_join(resigned_at: float, ex
 
 
 @pytest.mark.parametrize("polled", ["a", "abc"])
-def test_an_expectation_that_cannot_judge_a_member_replaces_no_promise(polled: str) -> None:
+def test_a_check_that_cannot_judge_a_member_replaces_no_default(polled: str) -> None:
     run = covered(history(saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive")), POLLED, polled)
     assert judged(run, Expect(check="accuracy", parameters={"max_false_suspicions": 0})).outcome == "failed"
 

@@ -40,7 +40,7 @@ def test_a_fault_is_idle_if_no_packet_had_its_protocol_and_port(fault: str, unus
     assert idle_in(scenario_of(do(fault)), *ONLY_TCP) == expected
 
 
-def test_lenient_steps_and_networks_that_see_no_packets_are_exempt() -> None:
+def test_steps_that_may_fail_and_networks_that_see_no_packets_are_exempt() -> None:
     step = do("cut 1 udp")
     assert idle_in(scenario_of(step), Carried(0.0))
     assert not idle_in(scenario_of(step))

@@ -69,12 +69,12 @@ def test_a_lasting_lie_is_caught(case: Case) -> None:
 def test_a_lie_during_a_fault_is_caught(seed: int) -> None:
     scenario, history, lies = faulty_run(seed)
     for lie in lies:
-        assert violated_in(judge(scenario, lie.planted_in(history), checks_of_recipes)), str(lie)
+        assert failed_checks(judge(scenario, lie.planted_in(history), checks_of_recipes)), str(lie)
 
 
 def test_a_lasting_silence_is_caught(case: Case) -> None:
     silent = with_lasting_silence(polled(case.history), Random(case.history.seed))
-    assert "responsiveness" in [each.check for each in violated_in(judge(case.scenario, silent, checks_of_recipes))]
+    assert "responsiveness" in [each.check for each in failed_checks(judge(case.scenario, silent, checks_of_recipes))]
 
 
 def unrelated_operations(at: float, world: World) -> Iterator[list[Record]]:
@@ -129,14 +129,14 @@ def stricter(expect: Expect) -> Iterator[Expect]:
     return (replace(expect, parameters=each, lenient=lenient) for each in parameters for lenient in (False, True))
 
 
-def test_a_stricter_bound_never_passes_a_failed_run(case: Case) -> None:
+def test_a_stricter_limit_never_passes_a_failed_run(case: Case) -> None:
     for failed in case.some_failed_runs():
-        for history in (failed, polled(failed)):  # not every bound applies to a polled program
-            for expect in violated_in(judge(case.scenario, history, checks_of_recipes)):
+        for history in (failed, polled(failed)):  # not every limit applies to a polled program
+            for expect in failed_checks(judge(case.scenario, history, checks_of_recipes)):
                 for strict in stricter(expect):
                     result = judge(replace(case.scenario, expects=(strict,)), history, checks_of_recipes)
-                    assert expect.check in [each.check for each in violated_in(result)], strict
+                    assert expect.check in [each.check for each in failed_checks(result)], strict
 
 
-def violated_in(result: Result) -> list[Expect]:
+def failed_checks(result: Result) -> list[Expect]:
     return [expect for expect, verdict in result.verdicts if verdict.outcome is Outcome.FAILED]

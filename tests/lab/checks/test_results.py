@@ -1,4 +1,4 @@
-"""From verdicts to a conclusion, an exit code and a headline."""
+"""From verdicts to an outcome, an exit code and a headline."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Every run is judged by the standing promises of its program."""
+"""Every run is judged by the default checks of its program."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -69,11 +69,11 @@ def recipe(folder: Path, text: str) -> str:
         ),
     ],
 )
-def test_a_scenario_without_expectations_is_judged(records: list[Record], expected: list[str]) -> None:
+def test_a_scenario_without_checks_is_judged(records: list[Record], expected: list[str]) -> None:
     assert failures(result_of(history(records, end=200))) == expected
 
 
-def test_a_promise_whose_premise_never_lasted_says_nothing() -> None:
+def test_a_default_check_whose_precondition_never_lasted_says_nothing() -> None:
     result = result_of(history(crash(99, "c")))
     assert (outcomes(result), result.exit_code) == ({"accuracy": "passed"}, 0)
     assert result_of(history(crash(99, "c")), Expect(check="detection")).exit_code == 2
@@ -97,12 +97,12 @@ def test_only_a_scenario_can_ask_for_right_views_on_a_noisy_network(operation: s
 @pytest.mark.parametrize(
     "expect", [Expect(check="detection", parameters={"within": 55.0}), Expect(check="detection", off=True)]
 )
-def test_an_expectation_changes_a_bound_or_switches_a_promise_off(expect: Expect) -> None:
+def test_a_scenario_changes_a_limit_or_switches_a_default_check_off(expect: Expect) -> None:
     assert result_of(history(SLOW_DETECTION), expect).exit_code == 0
     assert result_of(history(SLOW_DETECTION), replace(expect, backend="real")).exit_code == 1
 
 
-def test_the_pace_and_the_profile_stretch_the_bounds() -> None:
+def test_the_time_factor_and_the_profile_stretch_the_limits() -> None:
     assert failures(result_of(covered(history(SLOW_DETECTION), replace(POLLED, time_factor=2)))) == []
     wan = Timing(probe_interval=5.0, suspicion_mult=6, gossip_to_the_dead_time=60.0)
     run = history(SLOW_DETECTION)
@@ -111,7 +111,7 @@ def test_the_pace_and_the_profile_stretch_the_bounds() -> None:
 
 
 @pytest.mark.parametrize(
-    ("promise", "records", "stated", "expected"),
+    ("table", "records", "stated", "expected"),
     [
         ('check = "at-most"', SPLIT_BRAIN, [], ["at-most"]),
         ('check = "at-most"', SPLIT_BRAIN, [Expect(check="at-most", off=True)], []),
@@ -130,14 +130,14 @@ def test_the_pace_and_the_profile_stretch_the_bounds() -> None:
         ('check = "accuracy"\noff = true', FALSE_FAILURE, [], []),
     ],
 )
-def test_a_recipe_adds_promises_and_changes_bounds(
-    tmp_path: Path, promise: str, records: list[Record], stated: Sequence[Expect], expected: list[str]
+def test_a_recipe_adds_checks_and_changes_limits(
+    tmp_path: Path, table: str, records: list[Record], stated: Sequence[Expect], expected: list[str]
 ) -> None:
-    program = recipe(tmp_path, f"[[expect]]\n{promise}")
+    program = recipe(tmp_path, f"[[expect]]\n{table}")
     assert failures(result_of(covered(history(records), POLLED), *stated, program=program)) == expected
 
 
-def test_a_recipe_can_promise_what_its_own_checker_says(tmp_path: Path) -> None:
+def test_a_recipe_can_have_a_checker_of_its_own(tmp_path: Path) -> None:
     (tmp_path / "checks.py").write_text(
         "from moot.lab import checker, failed\n@checker\ndef never(run): return failed('no')"
     )
@@ -149,21 +149,23 @@ def test_a_recipe_can_promise_what_its_own_checker_says(tmp_path: Path) -> None:
     )
 
 
-def test_a_mistake_in_a_promise_names_the_recipe_and_keeps_a_history_from_passing(tmp_path: Path) -> None:
+def test_an_invalid_check_names_the_recipe_and_keeps_a_history_from_passing(tmp_path: Path) -> None:
     result = result_of(history(), program=recipe(tmp_path, '[[expect]]\ncheck = "at-most"\nmax_membres = 1'))
     assert result.exit_code == 2
     with pytest.raises(ConfigError, match=r"service.toml: expect.1.max_membres: .*did you mean max_members"):
         checks_of_recipes(result.scenario)
 
 
-def test_a_run_goes_on_until_a_promise_is_decided(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_run_goes_on_until_a_default_check_is_decided(monkeypatch: pytest.MonkeyPatch) -> None:
     scenario = scenario_of(do("cut 3", "kill 3"))
     assert outcomes(simulate(scenario, 1))["detection"] == "passed"
     no_probes(monkeypatch)
     assert "detection" in failures(simulate(scenario, 1))
 
 
-def test_a_promise_that_the_timeout_cuts_short_keeps_the_run_from_passing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_default_check_that_the_timeout_cuts_short_keeps_the_run_from_passing(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     no_probes(monkeypatch)
     assert simulate(replace(scenario_of(do("cut 3", "kill 3")), timeout=10.0), 1).exit_code == 2
 
@@ -185,7 +187,7 @@ def test_noise_lasts_until_the_last_delayed_message_has_arrived(revived_at: floa
 
 
 @pytest.mark.parametrize(("operation", "expected"), [("loss 30%", []), ("duplicate 30%", ["same-value"])])
-def test_a_standing_promise_asks_for_no_leader_on_a_noisy_network(operation: str, expected: list[str]) -> None:
+def test_a_default_check_asks_for_no_leader_on_a_noisy_network(operation: str, expected: list[str]) -> None:
     leaders = [Value(1, name, "leader", "a") for name in "abc"]
     election = [Value(80, "b", "leader", ""), Value(82, "b", "leader", "a")]
     run = covered(history(leaders, fault(5, 90, operation), election), POLLED)

@@ -1,4 +1,4 @@
-"""The standing promise `convergence` excuses a split that operations have made final, and no other."""
+"""The default check `convergence` excuses a split that operations have made final, and no other."""
 
 import pytest
 from msgspec.structs import replace

@@ -110,7 +110,7 @@ def test_a_drop_is_not_a_cut(status: str) -> None:
     assert outcome(run, "accuracy", max_false_suspicions=0) == "failed"
 
 
-def test_the_shortest_excuse_follows_the_pace_unless_it_is_set() -> None:
+def test_the_shortest_excuse_follows_the_time_factor_unless_it_is_set() -> None:
     records = [*pause(40, 42, "c"), FALSE_FAILURE]
     assert outcome(polled(*records), "accuracy") == "passed"
     assert outcome(polled(*records, time_factor=5), "accuracy") == "failed"
@@ -401,7 +401,7 @@ SLOW_DETECTION = [crash(17, "c"), saw(44, "a", "c", "failed"), saw(44, "b", "c",
         ("no-unexpected-exits", {}, [life(44, "c", "ended")]),
     ],
 )
-def test_a_violation_that_a_stall_explains_is_unknown(
+def test_a_violation_that_a_stall_explains_is_inconclusive(
     check: str, parameters: dict[str, float], records: list[Record]
 ) -> None:
     assert outcome(history(records), check, **parameters) == "failed"

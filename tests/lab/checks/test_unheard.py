@@ -26,7 +26,7 @@ def partitioned(*more: list[Record], majority_at: float = 20, minority_at: float
     return history(fault(10, 500, "partition a,b c,d,e"), noticed, healed, *more, names=FIVE, end=600)
 
 
-def test_a_minority_has_its_own_deadline_which_a_bound_can_only_extend() -> None:
+def test_a_minority_has_its_own_deadline_which_within_can_only_extend() -> None:
     assert outcome(partitioned(minority_at=155), "convergence", within=5) == "passed"
     assert "a c unreachable-as-alive" in symptoms(partitioned(minority_at=165), "convergence", within=5)
     assert outcome(partitioned(minority_at=165), "convergence", within=200) == "passed"

@@ -1,4 +1,4 @@
-"""Every checker: when it holds, when it is violated, and when its outcome is unknown."""
+"""Every checker: when it passes, when it fails, and when it is inconclusive."""
 
 from math import inf, nextafter
 
@@ -72,7 +72,7 @@ LEFT = [life(10, "c", "leaving"), life(12, "c", "left"), *all_saw(11, "c", "leav
         ("http-responds", [life(9, "a", "paused"), HttpProbe(10, "a")]),
     ],
 )
-def test_a_checker_is_unknown_without_its_events_or_enough_time(checker: str, records: list[Record]) -> None:
+def test_a_checker_is_inconclusive_without_its_events_or_enough_time(checker: str, records: list[Record]) -> None:
     if checker == "monotonic-incarnations":
         assert outcome(History(["a"]), checker) is INCONCLUSIVE
     else:
@@ -82,7 +82,7 @@ def test_a_checker_is_unknown_without_its_events_or_enough_time(checker: str, re
 # detection
 
 
-def test_all_running_members_must_see_a_crash_in_time() -> None:
+def test_all_running_members_must_notice_a_crash_in_time() -> None:
     run = history(DETECTED)
     assert outcome(run, "detection", within=5.0) is PASSED
     assert outcome(run, "detection", within=4.9) is FAILED
@@ -115,7 +115,7 @@ def test_a_verdict_names_what_kept_an_observer_from_being_judged() -> None:
     assert verdict(run, "detection").in_full.endswith("some of the time was not judged, because of pause b")
 
 
-def test_a_restart_does_not_make_the_detection_of_another_crash_unknown() -> None:
+def test_a_restart_does_not_make_the_detection_of_another_crash_inconclusive() -> None:
     assert outcome(history(DETECTED, crash(50, "b"), life(50.1, "b", "started")), "detection") is PASSED
 
 
@@ -339,7 +339,7 @@ def test_different_views_of_members_that_are_gone_count_only_on_request() -> Non
     assert outcome(run, "convergence", within=10.0, same_status=True) is FAILED
 
 
-# zombie, resurrection, left-stays-left
+# prune-removes-dead, no-resurrection, left-stays-left
 
 
 def test_a_pruned_member_is_removed_and_does_not_return() -> None:
@@ -367,7 +367,7 @@ def test_a_pruned_member_is_removed_and_does_not_return() -> None:
     ],
     ids=["new observer", "last message"],
 )
-def test_news_that_crosses_a_prune_does_not_make_a_zombie(unlisted: list[Record]) -> None:
+def test_news_that_crosses_a_prune_is_no_violation(unlisted: list[Record]) -> None:
     crossing = [prune(10.05, "c"), saw(10.5, "b", "c", "alive"), saw(20, "a", "c", "none"), saw(20, "b", "c", "none")]
     assert outcome(history(*unlisted, crossing), "prune-removes-dead") is PASSED
 
@@ -382,7 +382,7 @@ def test_an_observer_that_has_not_met_a_dead_member_may_believe_old_news_only_on
     ]
 
 
-def test_a_failed_member_must_not_be_seen_alive() -> None:
+def test_a_failed_member_must_not_be_listed_as_alive() -> None:
     assert outcome(history(DETECTED), "no-resurrection") is PASSED
     found = verdict(history(DETECTED, saw(50, "b", "c", "alive")), "no-resurrection")
     assert found.evidence[0].text == "b listed c as alive again 40s after it went down"

@@ -1,4 +1,4 @@
-"""The promises that apply after a force-leave or a prune."""
+"""The checks that apply after a force-leave or a prune."""
 
 import pytest
 from msgspec.structs import replace

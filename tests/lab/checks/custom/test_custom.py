@@ -53,7 +53,7 @@ def test_a_problem_at_the_end_asks_for_more_time() -> None:
     assert one_leader(two_leaders(50, end=20), overlap=5).summary == "a and b lead, for 10s (limit: 5s)"
 
 
-def test_a_checker_is_not_applicable_without_what_it_needs() -> None:
+def test_a_check_is_skipped_without_what_it_needs() -> None:
     @checker(needs=["keys"])
     def has_keys(_run: Run) -> Verdict:
         return passed("always")
