@@ -64,7 +64,7 @@ def checkers() -> str:
         rows.append((f"[`{name}`](#{name})" if detail else f"`{name}`", summary, ", ".join(parameters)))
         if detail:
             details += [f"### {name}", detail]
-    return "\n\n".join([table(["check", "what must hold", "bounds and their defaults"], rows), *details])
+    return "\n\n".join([table(["check", "passes if", "parameters and their defaults"], rows), *details])
 
 
 def docstring(checker: type[Checker]) -> str:
