@@ -1,4 +1,4 @@
-"""What a checker gets to work with: the run, the members whose views it judges, and the excuses that apply."""
+"""The input of a checker: the run, the members whose views it judges, and the excuses that apply."""
 
 from collections.abc import Callable, Collection, Sequence
 from copy import copy

@@ -36,8 +36,8 @@ IDLE_MIN: Final = 1.0
 class TrafficSettles(Checker):
     """At most `within` seconds after a disturbance, traffic is back below `factor` times the idle rate.
 
-    This finds messages that circulate without end. If an idle member sends 4 messages per second and moot-3 leaves at
-    20 s, the average member may send at most 12 per second between 45 s and 55 s.
+    This finds messages that circulate without end. If an idle member sends 4 messages per second and moot-3 is killed
+    at 20 s, the average member may send at most 12 per second between 45 s and 55 s.
 
     Rates are measured over `window` seconds. The idle rate is that of the window before the first operation, and
     grows with the number of peers. Every operation is a disturbance. Traffic is not judged while a running member is
