@@ -91,7 +91,7 @@ def test_a_crash_that_was_not_judged_has_no_detection_time() -> None:
     Path("crash.toml").write_text(CRASH.replace('until = "3 failed"', 'after = "1s"\ndo = ["heal", "start 3"]'))
     (point,) = points("profile=wan")
     assert "detection.last" not in point["metrics"]
-    advice = "no member crashed. Add a step such as `kill 3`, or remove this check."
+    advice = "no view had to notice a lost member. Keep one down for longer, or remove this check."
     assert point["problems"] == {f"detection inconclusive ({advice})": 2}
 
 

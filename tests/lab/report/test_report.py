@@ -71,7 +71,7 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     others = "1970-01-01T00:00:24Z c-1 is another member\n1970-01-01T00:00:59Z c is too late\n"
     write_report([with_logs(result, tmp_path, a=both + secrets + others, b=both)], tmp_path)
     text = (tmp_path / "summary.md").read_text()
-    assert text.startswith("# moot 1.2.3: a server sees a dead server as alive\n")
+    assert text.startswith("# moot 1.2.3: a server lists a dead server as alive\n")
     assert "At 40.0 s: Ask every member for its member list" in text
     assert "- OS: Plan 9\n" in text
     assert "| Member | Wrong: the list of b | Right: the list of a |\n" in text
@@ -102,7 +102,7 @@ def test_repeats_of_a_symptom_are_one_report(tmp_path: Path) -> None:
     ]
     write_report(runs, tmp_path)
     text = (tmp_path / "summary.md").read_text()
-    assert re.findall("(?m)^# .*", text) == ["# moot: a member sees a dead member as alive"]
+    assert re.findall("(?m)^# .*", text) == ["# moot: a member lists a dead member as alive"]
     assert "- Seen in: 2 of 3 runs; 1 passed\n" in text
 
 

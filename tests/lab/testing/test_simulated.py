@@ -156,7 +156,7 @@ def test_a_check_continues_until_it_is_decided(cluster: SimulatedCluster) -> Non
 def test_a_violation_shows_its_evidence(cluster: SimulatedCluster) -> None:
     cluster.do("cut 3")
     cluster.do("kill 3")
-    with pytest.raises(CheckFailed, match=r"detection: failed: 2 views .*\n  at [\d.]+ s: moot-1 sees moot-3"):
+    with pytest.raises(CheckFailed, match=r"detection: failed: 2 views .*\n  at [\d.]+ s: moot-1 listed moot-3"):
         cluster.check(Detection(within=0.5))
 
 
