@@ -11,7 +11,7 @@ from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.news import News
 from moot.lab.checks.properties import CheckWindow, Exemption, Precondition, Property, TimeLimit, WrongSpan, evaluate
-from moot.lab.checks.verdicts import Evidence, Verdict, passed, took
+from moot.lab.checks.verdicts import Evidence, Verdict, WrongAnswer, passed, took
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import (
     EventDelivered,
@@ -29,8 +29,9 @@ from moot.lab.world.world import World
 class Delivery(Checker):
     """Every member that keeps running receives each user event exactly once, in at most `within` seconds.
 
-    Events trigger handler scripts, so a lost or repeated event means a lost or repeated action. Only the sender's
-    pool is judged.
+    Events trigger handler scripts, so a lost or repeated event means a lost or repeated action. If moot-1 sends
+    `deploy` at 10 s, each member of its pool must receive it by 40 s. The time of a member that is cut off starts
+    when the event can reach it.
     """
 
     within: Seconds = 30.0
@@ -40,16 +41,19 @@ class Delivery(Checker):
 
     def judge(self, context: CheckContext) -> Verdict:
         repeats: list[Evidence] = []
-        dues: dict[str, list[_Due]] = {}
+        expected_events: dict[str, list[_ExpectedEvent]] = {}
         for agent, sends, deliveries in _events_by_agent(context):
             repeats += _repeats(context.world, agent, sends, deliveries)
             expected = [sent for sent in sends if context.world.process_at(agent, sent.at)]
-            dues.setdefault(agent, []).extend(map(_Due, expected, self._matched(expected, deliveries)))
-        evaluation = evaluate(context, [EventArrives(context, dues)], TimeLimit(self.within))
+            expected_events.setdefault(agent, []).extend(
+                map(_ExpectedEvent, expected, self._matched(expected, deliveries))
+            )
+        evaluation = evaluate(context, [EventArrives(context, expected_events)], TimeLimit(self.within))
         evaluation.late += repeats
         success = passed(f"every event was delivered within {took(self.within)}", judged=evaluation.met)
         failure = f"events were missing, late or repeated {count(len(evaluation.late), 'time')}"
-        return evaluation.verdict(success, failure=failure, subject="event")
+        untested = "no event could be judged. Add a step such as `event deploy`, or remove this check."
+        return evaluation.verdict(success, failure=failure, subject="event", untested=untested)
 
     def _matched(
         self, sends: Sequence[EventSent], deliveries: Sequence[EventDelivered]
@@ -66,21 +70,21 @@ class Delivery(Checker):
         return [matches.get(index) for index in range(len(sends))]
 
 
-class _Due(NamedTuple):
+class _ExpectedEvent(NamedTuple):
     """An event that was sent while an agent was up, and its delivery there."""
 
     sent: EventSent
     delivery: EventDelivered | None
 
 
-class EventArrives(Property[_Due]):
-    """`dues` are the subjects of each observer."""
+class EventArrives(Property[_ExpectedEvent]):
+    """An observer receives each event that was sent in its pool. `expected_events` lists them for each observer."""
 
-    def __init__(self, context: CheckContext, dues: dict[str, list[_Due]]) -> None:
+    def __init__(self, context: CheckContext, expected_events: dict[str, list[_ExpectedEvent]]) -> None:
         super().__init__(context)
-        self._dues = dues
+        self._expected_events = expected_events
         delivered_at: dict[EventSent, dict[Process, float]] = {}
-        for agent, own in dues.items():
+        for agent, own in expected_events.items():
             for sent, delivery in own:
                 times = delivered_at.setdefault(sent, {})
                 if delivery and (process := self.world.process_at(agent, delivery.at)):
@@ -91,10 +95,10 @@ class EventArrives(Property[_Due]):
         sender = self.world.process_at(sent.agent, sent.at)
         return News(self.context, Disturbance(sent.at, "it was sent"), [sender] if sender else [], delivered_at)
 
-    def subjects(self, observer: str) -> Sequence[_Due]:
-        return self._dues.get(observer, ())
+    def subjects(self, observer: str) -> Sequence[_ExpectedEvent]:
+        return self._expected_events.get(observer, ())
 
-    def precondition(self, epoch: Epoch, observer: Process, subject: _Due) -> Precondition:
+    def precondition(self, epoch: Epoch, observer: Process, subject: _ExpectedEvent) -> Precondition:
         sent = subject.sent
         if epoch.ended <= sent.at or not observer.covers(sent.at):
             return None
@@ -108,13 +112,15 @@ class EventArrives(Property[_Due]):
             return Exemption(f"the start of {observer.agent}")
         return self._news[sent].precondition(epoch, observer.agent)
 
-    def wrong_spans(self, window: CheckWindow, subject: _Due) -> Iterator[WrongSpan]:
+    def wrong_spans(self, window: CheckWindow, subject: _ExpectedEvent) -> Iterator[WrongSpan]:
         sent, delivery = subject
         delivered_at = delivery.at if delivery else inf
         if delivered_at > window.span.began:
             agent = window.observer.agent
             symptom = Symptom(agent, sent.name, Truth.SENT, Claim.LATE if delivery else Claim.MISSING)
-            describe = partial(Evidence, sent.at, f"{agent} lacks {sent.name}", delivery or sent, symptom)
+            describe = partial(
+                WrongAnswer, f"{agent} did not receive the event `{sent.name}`", "", delivery or sent, symptom
+            )
             yield WrongSpan(Span(sent.at, delivered_at if delivered_at < window.span.ended else inf), describe)
 
 
@@ -141,5 +147,7 @@ def _repeats(
         for number, delivery in enumerate(own, 1):
             if number > bisect_right(sent_at, delivery.at):
                 symptom = Symptom(agent, delivery.name, Truth.SENT, Claim.REPEATED)
-                yield Evidence(delivery.at, f"{agent} got {delivery.name} {len(own)} times", delivery, symptom)
+                allowed = bisect_right(sent_at, delivery.at)
+                text = f"{agent} received the event `{delivery.name}` {count(number, 'time')} (limit: {allowed})"
+                yield Evidence(delivery.at, text, delivery, symptom)
                 break

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count
 from moot.lab.checks.context import CheckContext
-from moot.lab.checks.verdicts import Evidence, Verdict, failed, nothing_to_judge, passed
+from moot.lab.checks.verdicts import NO_MEMBERS, Evidence, Verdict, failed, nothing_to_judge, passed
 from moot.lab.history.records import (
     Life,
     LifeEvent,
@@ -22,12 +22,15 @@ from moot.lab.world.world import World
 
 
 class NoUnexpectedExits(Checker):
-    """At most `max_exits` processes exit although no operation asked them to.
+    """No process crashes or exits unless an operation asks it to. `max_exits` of them may.
 
-    A process that crashes while it leaves, or while `restart` or `move` stops it, counts too. After a signal, it may
-    die of that signal, or exit with 0, 1, 130, the signal's number, or 128 plus that, but not with a panic or an
-    uncaught exception. `call` does not count as asking. With `allow_clones`, a clone may exit. A member of a program
-    with a recipe may also exit within 30 s (times the program's pace) of learning that it was removed.
+    For example, the check fails if moot-2 panics after `kill 3`. It also fails if a process crashes while it leaves,
+    or while `restart` or `move` stops it. After a signal, a process may die of that signal, or exit with 0, 1, 130,
+    the signal's number, or 128 plus that, but not with a panic or an uncaught exception. `call` does not count as
+    asking.
+
+    With `allow_clones`, a clone may exit. A member of a program with a recipe may also exit within 30 s (times
+    `time_factor`) of learning that it was removed.
     """
 
     max_exits: Count = 0
@@ -36,7 +39,7 @@ class NoUnexpectedExits(Checker):
     def judge(self, context: CheckContext) -> Verdict:
         world = context.world
         if not world.processes:
-            return nothing_to_judge("no member was started")
+            return nothing_to_judge(NO_MEMBERS)
         exits = [life for life in context.history.of(Life) if life.what is LifeEvent.ENDED or life.is_unasked]
         evidence = []
         allowed = []
@@ -48,6 +51,9 @@ class NoUnexpectedExits(Checker):
                 evidence.append(Evidence(life.at, _describe_exit(life), life, symptom))
         summary = count(len(exits), "unexpected exit")
         if len(evidence) > self.max_exits:
+            if self.max_exits:
+                excess = f"{count(len(evidence), 'exit')}, limit: {self.max_exits}"
+                evidence = [replace(piece, text=f"{piece.text} ({excess})") for piece in evidence]
             return failed(summary, evidence, exits=len(exits))
         if not exits:
             return replace(passed(summary, exits=0), is_vacuous=True)

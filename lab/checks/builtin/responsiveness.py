@@ -8,6 +8,7 @@ from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import BRIEF_GAP
 from moot.lab.checks.silence import SILENCE_MAX, Silence, silences
 from moot.lab.checks.verdicts import (
+    NO_MEMBERS,
     Evidence,
     NotApplicable,
     Verdict,
@@ -27,9 +28,11 @@ from moot.lab.world.processes import Process
 class Responsiveness(Checker):
     """A running member does not stop answering the polls of its member list for more than `within` seconds.
 
-    This finds deadlocks. A timeout, a refused connection and an error all count as silence, but a refused token and
-    output that does not fit the recipe do not. Silence is excused during noise, while the member starts, leaves, is
-    paused or has been removed, and while its list lacks the majority that it needs. The time starts again after that.
+    This finds deadlocks. If moot-2 stops answering at 10 s, it must answer again by 40 s. A timeout, a refused
+    connection and an error all count as silence, but a refused token and output that does not fit the recipe do not.
+
+    Silence is excused during noise, while the member starts, leaves, is paused or has been removed, and while its
+    list lacks the majority that it needs. The time starts again after that.
     """
 
     within: Seconds = SILENCE_MAX
@@ -39,7 +42,7 @@ class Responsiveness(Checker):
 
     def judge(self, context: CheckContext) -> Verdict:
         if not context.processes:
-            return nothing_to_judge("no member was started")
+            return nothing_to_judge(NO_MEMBERS)
         if not context.polling:
             raise NotApplicable("no member list is polled; use `http-responds` for moot's own agents")
         # A poll is no quicker on a faster clock, so the default allows for two slow ones.
@@ -65,8 +68,8 @@ class Responsiveness(Checker):
 def _evidence(context: CheckContext, process: Process, silence: Silence, limit: float) -> Evidence:
     agent, span = process.agent, silence.span
     text = (
-        f"{agent} is running, but did not answer for {took(round(span.seconds, 1))} "
-        f"(last answer at {silence.last_answer_at:.1f}s): {silence.poll.error}"
+        f"{agent} was running, but did not answer for {took(round(span.seconds, 1))} "
+        f"(limit: {took(limit)}, last answer at {silence.last_answer_at:.1f}s): {silence.poll.error}"
     )
     if process.start.timing is None:  # it has a recipe
         if not context.epochs.at(span.began).has_quorum(agent):

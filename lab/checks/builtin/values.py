@@ -8,14 +8,12 @@ from math import inf
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
 from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count
 from moot.lab.checks.context import CheckContext
-from moot.lab.checks.gaps import doubted, only_default, reporters, unreadable_value, value_gaps, while_running
+from moot.lab.checks.gaps import only_default, reporters, unreadable_value, value_gaps, while_running, with_caveat
 from moot.lab.checks.properties import CheckWindow, Exemption, Precondition, Property, TimeLimit, WrongSpan, evaluate
-from moot.lab.checks.verdicts import Evidence, Verdict, failed, inconclusive, not_yet_due, passed, took
+from moot.lab.checks.verdicts import Evidence, Verdict, WrongAnswer, failed, inconclusive, not_yet_due, passed, took
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import Value
 from moot.lab.history.symptoms import Claim, Symptom, Truth
@@ -32,11 +30,12 @@ class SameValue(Checker):
     """At most `within` seconds after a disturbance, a connected majority reports the same value, and keeps doing so.
 
     `name` is a key of the recipe's `[values]`. The value must not be empty, and must be `equals` if that is set. If
-    it has the name, address or id of one member, that member must be running and within reach.
+    it has the name, address or id of one member, that member must be running and within reach. So if the leader
+    moot-1 is killed at 10 s, the others must agree on a new leader by 70 s.
 
     Servers are compared if they run the same program in the same pool, region and datacenter. While any port is
-    blocked between some of them, one majority whose members all reach each other must agree. Without a majority,
-    nothing is promised. With `calm_only`, nothing is promised while a server is down, or a fault or a pause lasts.
+    blocked between some of them, one majority whose members all reach each other must agree. Nothing is checked while
+    there is no majority. With `calm_only`, nothing is checked while a server is down, or a fault or a pause lasts.
     """
 
     within: Seconds = 60.0
@@ -48,27 +47,29 @@ class SameValue(Checker):
         return [Observable.VALUES]
 
     def judge(self, context: CheckContext) -> Verdict:
-        if (doubt := only_default(context, self.name)) is not None:
-            return doubt
+        if (caveat := only_default(context, self.name)) is not None:
+            return caveat
         values = [record.text for record in context.history.of(Value) if record.name == self.name and record.text]
         if not values:
             known = ", ".join(context.value_names) or "none"
-            return inconclusive(f"no member reported a value for `{self.name}`; the values are: {known}")
+            return inconclusive(
+                f"no member reported a value for `{self.name}`; the values are: {known}. Check the recipe."
+            )
         evaluation = evaluate(context, [MajorityAgrees(context, self)], TimeLimit(self.within))
         subject = f"values of {self.name}"
         remark = "" if self.equals or named_by(values[-1], context.world.processes) else ", which names no member"
         success = passed(
             f"{subject} agreed at most {took(evaluation.slowest)} after a disturbance", slowest=evaluation.slowest
         )
-        verdict = evaluation.agreement(
+        verdict = evaluation.verdict_at_end(
             success.noting(f"the last one was {abbreviated(values[-1])!r}{remark}"),
             failure=f"{subject} did not converge within {took(self.within)}",
         )
-        return doubted(verdict, unreadable_value(context, self.name))
+        return with_caveat(verdict, unreadable_value(context, self.name))
 
 
 class MajorityAgrees(Property[str]):
-    """The subject is the name of the value."""
+    """Each member of a connected majority reports the same correct value. The subject is the name of the value."""
 
     def __init__(self, context: CheckContext, checker: SameValue) -> None:
         super().__init__(context)
@@ -121,15 +122,15 @@ class _Vote:
             for agent in electorate.voters
             if any(gap.overlaps(*epoch.span) for gap in value_gaps(context, epoch.up[agent], checker.name))
         }
-        """These get the benefit of the doubt."""
+        """The voters whose value could not be read. They are assumed to agree."""
         self._wrong_value = cache(self._find_wrong_value)
 
     def dissent(self) -> dict[str, list[WrongSpan]]:
         """The times at which each voter kept the majority from agreeing."""
         found: dict[str, list[WrongSpan]] = {}
         for span, values in self._states():
-            for agent, evidence in () if self._has_majority(values) else self._dissenters(span.began, values):
-                found.setdefault(agent, []).append(WrongSpan(span, partial(replace, evidence)))
+            for agent, answer in () if self._has_majority(values) else self._dissenters(values):
+                found.setdefault(agent, []).append(WrongSpan(span, partial(WrongAnswer, *answer)))
         return found
 
     def _states(self) -> Iterator[tuple[Span, Mapping[str, Value]]]:
@@ -158,7 +159,7 @@ class _Vote:
                     return True
         return False
 
-    def _dissenters(self, at: float, values: Mapping[str, Value]) -> Iterator[tuple[str, Evidence]]:
+    def _dissenters(self, values: Mapping[str, Value]) -> Iterator[tuple[str, WrongAnswer]]:
         name = self._checker.name
         agents = sorted(self._electorate.majority - self._unreadable)
         texts = {agent: values[agent].text if agent in values else None for agent in agents}
@@ -167,21 +168,24 @@ class _Vote:
         for agent, text in texts.items():
             symptom = Symptom(agent, name, Truth.CONNECTED, Claim.DIFFERENT)
             if not text:
-                problem = f"{agent} has no {name}"
+                contrast = ""
                 symptom = Symptom(agent, name, Truth.CONNECTED, Claim.EMPTY)
             elif wrong_value := self._wrong_value(text):
-                problem = f"{agent} has the {name} {abbreviated(text)!r}, {wrong_value.reason}"
+                contrast = wrong_value.reason
                 symptom = Symptom(agent, wrong_value.subject, wrong_value.truth, wrong_value.claim)
             elif text != usual:
-                problem = f"{agent} has the {name} {abbreviated(text)!r}, but others have {abbreviated(usual)!r}"
+                contrast = f"but others reported {abbreviated(usual)!r}"
             else:
                 continue
-            yield agent, Evidence(at, problem, values.get(agent), symptom)
+            what = f"{agent} reported the {name} {abbreviated(text)!r}" if text else f"{agent} reported no {name}"
+            yield agent, WrongAnswer(what, contrast, values.get(agent), symptom)
 
     def _find_wrong_value(self, value: str) -> _WrongValue | None:
         """Why a value is wrong even if all members report it."""
         if self._checker.equals not in (None, value):
-            return _WrongValue(f"not {self._checker.equals!r}", self._checker.name, Truth.CONNECTED, Claim.DIFFERENT)
+            return _WrongValue(
+                f"but it should be {self._checker.equals!r}", self._checker.name, Truth.CONNECTED, Claim.DIFFERENT
+            )
         named = named_by(value, self._world.processes)
         if not named:
             return None
@@ -189,21 +193,22 @@ class _Vote:
         truth = self._epoch.truth(member)
         current = [process.agent for process in named if process.covers(self._epoch.began)]
         if truth is Truth.RUNNING and not current:
-            return _WrongValue(f"an address that {member} has left", member, truth, Claim.OLD_ADDRESS)
+            return _WrongValue(f"although {member} had left that address", member, truth, Claim.OLD_ADDRESS)
         if truth is Truth.RUNNING:
             majority = self._electorate.majority
             if any(majority - self._epoch.links.cuts(agent).either_way for agent in current):
                 return None
             truth = Truth.UNREACHABLE
-        return _WrongValue(f"although {member} {truth.predicate}", member, truth, Claim.NAMED)
+        return _WrongValue(f"although {member} {truth.past_predicate}", member, truth, Claim.NAMED)
 
 
 class AtMost(Checker):
     """At most `max_members` members have the value `equals` at the same time, except for `grace` seconds in a row.
 
-    `name` is a key of the recipe's `[values]`. Paused members do not count, but faults excuse nothing: two leaders on
-    both sides of a partition are a violation. Members are counted together if they run the same program in the same
-    pool, region and datacenter. Nothing is promised while a member has a clone, which can vote a second time.
+    `name` is a key of the recipe's `[values]`. Paused members do not count, but faults excuse nothing: with the
+    defaults, the check fails if moot-1 and moot-3 both lead for 2 s, even on different sides of a partition. Members
+    are counted together if they run the same program in the same pool, region and datacenter. Nothing is checked
+    while a member has a clone, which can vote a second time.
     """
 
     name: str = "role"
@@ -215,12 +220,16 @@ class AtMost(Checker):
         return [Observable.VALUES]
 
     def judge(self, context: CheckContext) -> Verdict:
-        if (doubt := only_default(context, self.name)) is not None:
-            return doubt
-        held = [(process, span) for process in reporters(context, self.name) for span in self._held(context, process)]
-        if not held and (self.max_members or self.name not in context.value_names):
-            return inconclusive(f"no member ever had the {self.name} {self.equals!r}")
-        excesses = self._excesses(context, held)
+        if (caveat := only_default(context, self.name)) is not None:
+            return caveat
+        spans = [
+            (process, span)
+            for process in reporters(context, self.name)
+            for span in self._spans_with_value(context, process)
+        ]
+        if not spans and (self.max_members or self.name not in context.value_names):
+            return inconclusive(f"no member ever had the {self.name} {self.equals!r}. Check `name` and `equals`.")
+        excesses = self._excesses(context, spans)
         excesses = [(span, processes) for span, processes in excesses if _has_unique_names(context.world, span)]
         evidence = [
             self._evidence(context, span, processes)
@@ -235,13 +244,13 @@ class AtMost(Checker):
             return not_yet_due(f"the run ended while more than {limit}", max(ongoing) + self.grace + context.polling)
         verdict = passed(f"at most {limit}", longest=longest)
         verdict = verdict.noting(f"more did for up to {took(longest)}, as allowed" if excesses else "")
-        return doubted(verdict, unreadable_value(context, self.name, self.grace))
+        return with_caveat(verdict, unreadable_value(context, self.name, self.grace))
 
     def _is_due_to_lab(self, context: CheckContext, span: Span) -> bool:
-        """An overload in the middle of a long excess explains neither its beginning nor its end."""
+        """Whether overloads explain both the beginning and the end of an excess. One in its middle does not."""
         return all(context.blames_lab(at, at + self.grace) for at in (span.began, span.ended - self.grace))
 
-    def _held(self, context: CheckContext, process: Process) -> Iterator[Span]:
+    def _spans_with_value(self, context: CheckContext, process: Process) -> Iterator[Span]:
         """Yield the intervals in which a running process had the value. A value outlasts a brief gap."""
         since = context.world.ready_at  # before that, each member may lead a pool of its own
         values = process.values.get(self.name, ())
@@ -252,15 +261,15 @@ class AtMost(Checker):
                 yield from while_running(context, process, Span(max(began, since), ended))
 
     def _excesses(
-        self, context: CheckContext, held: Sequence[tuple[Process, Span]]
+        self, context: CheckContext, spans: Sequence[tuple[Process, Span]]
     ) -> list[tuple[Span, list[Process]]]:
         """The unbroken intervals in which too many members had the value, each with the first such members."""
         found: list[tuple[Span, list[Process]]] = []
-        marks = {at for _, span in held for at in span} | {epoch.began for epoch in context.epochs}
+        marks = {at for _, span in spans for at in span} | {epoch.began for epoch in context.epochs}
         for began, ended in pairwise(sorted(marks)):
             leader_scope_of = context.epochs.at(began).leader_scope_of
             holders: dict[LeaderScope, list[Process]] = {}
-            for process in (process for process, span in held if span.covers(began)):
+            for process in (process for process, span in spans if span.covers(began)):
                 holders.setdefault(leader_scope_of(process.agent), []).append(process)
             crowded = {scope: processes for scope, processes in holders.items() if len(processes) > self.max_members}
             for index, (span, first) in enumerate(found):
@@ -279,12 +288,13 @@ class AtMost(Checker):
             if any(gap.overlaps(span.ended, span.ended) for gap in value_gaps(context, process, self.name, -inf))
         ]
         symptom = Symptom((unsure or processes)[-1].agent, self.name, Truth.RUNNING, Claim.REPEATED)
-        text = f"{agents} had the {self.name} {self.equals!r}, for {took(span.seconds)}"
+        text = f"{agents} had the {self.name} {self.equals!r} for {took(span.seconds)}"
+        text += f" (limit: {count(self.max_members, 'member')}, or more for {took(self.grace)})"
         lasted = span.seconds if span.ended < context.world.end else None
         return Evidence(span.began, text, symptom=symptom, lasted=lasted)
 
 
 def _has_unique_names(world: World, span: Span) -> bool:
-    """The premise of `at-most`: a part of the interval lies outside the time of each clone, and its aftermath."""
+    """The precondition of `at-most`: some of the interval lies outside the life of each clone and its aftermath."""
     clones = (clone.span for processes in world.by_member.values() for clone in clones_among(processes))
     return not any(clone.began <= span.began and span.ended <= clone.ended + world.aftermath for clone in clones)

@@ -40,7 +40,7 @@ def test_a_fault_is_idle_if_no_packet_had_its_protocol_and_port(fault: str, unus
     assert idle_in(scenario_of(do(fault)), *ONLY_TCP) == expected
 
 
-def test_lenient_steps_and_networks_that_see_no_packets_are_exempt() -> None:
+def test_steps_that_may_fail_and_networks_that_see_no_packets_are_exempt() -> None:
     step = do("cut 1 udp")
     assert idle_in(scenario_of(step), Carried(0.0))
     assert not idle_in(scenario_of(step))
@@ -73,4 +73,4 @@ def test_a_real_run_and_its_saved_history_name_only_the_idle_fault(tmp_path: Pat
     reason = "`cut moot-1 port http` had no effect, because no packet between members used the port http"
     for done in (ran, judged):
         assert done.returncode == 2, done
-        assert f"inconclusive\n  {reason} (faults)" in done.stdout
+        assert f"inconclusive\n  {reason}. Choose a protocol" in done.stdout

@@ -71,7 +71,7 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     others = "1970-01-01T00:00:24Z c-1 is another member\n1970-01-01T00:00:59Z c is too late\n"
     write_report([with_logs(result, tmp_path, a=both + secrets + others, b=both)], tmp_path)
     text = (tmp_path / "summary.md").read_text()
-    assert text.startswith("# moot 1.2.3: a server sees a dead server as alive\n")
+    assert text.startswith("# moot 1.2.3: a server lists a dead server as alive\n")
     assert "At 40.0 s: Ask every member for its member list" in text
     assert "- OS: Plan 9\n" in text
     assert "| Member | Wrong: the list of b | Right: the list of a |\n" in text
@@ -102,7 +102,7 @@ def test_repeats_of_a_symptom_are_one_report(tmp_path: Path) -> None:
     ]
     write_report(runs, tmp_path)
     text = (tmp_path / "summary.md").read_text()
-    assert re.findall("(?m)^# .*", text) == ["# moot: a member sees a dead member as alive"]
+    assert re.findall("(?m)^# .*", text) == ["# moot: a member lists a dead member as alive"]
     assert "- Seen in: 2 of 3 runs; 1 passed\n" in text
 
 
@@ -116,7 +116,7 @@ def test_the_summary_says_when_the_wrong_view_began(tmp_path: Path) -> None:
     run = history(*fault(5, 15, "cut c"), saw(12, "a", "c", "failed"), saw(13, "b", "c", "failed"), *later)
     write_report([ran(run, Expect(check="convergence", parameters={"within": 30.0}))], tmp_path)
     lines = re.findall(r"1[2-9]\.0 s  (a .*)", (tmp_path / "summary.md").read_text())
-    assert lines == ["a sees c as failed", "a sees c as leaving"]
+    assert lines == ["a lists c as failed", "a lists c as leaving"]
 
 
 @pytest.mark.parametrize(
@@ -188,7 +188,7 @@ def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> No
         ("accuracy", "passed"),
         ("no-resurrection", "passed"),
     ]
-    assert '<a href="#t=40.000000">0:40.0</a> b sees c as alive although it is dead, 30s after the crash' in verdicts
+    assert '<a href="#t=40.000000">0:40.0</a> b listed c as alive for at least 90s after it crashed' in verdicts
     assert "<small>within 30s</small>" in verdicts
     assert "and &lt;b&gt;no&lt;/b&gt; `more`" in verdicts
 
@@ -226,7 +226,7 @@ def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Pa
         "no-resurrection": ["system-out"],
     }
     failure = next(root.iter("failure")).text or ""
-    assert "40s: b sees c as alive although it is dead, 30s after the crash" in failure
+    assert "40s: b listed c as alive for at least 90s after it crashed" in failure
     assert f"replay: moot lab run {tmp_path}/by-hand-real-1.toml --seed 1" in failure
     assert page.name == "index.html"
     assert "0 passed, 2 failed, 1 inconclusive, 0 skipped" in page.read_text()
