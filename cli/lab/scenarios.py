@@ -1,7 +1,7 @@
 """`moot lab`: run scenarios on real or simulated agents, and judge the runs."""
 
 import shlex
-from collections.abc import Generator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, suppress
 from functools import partial
 from math import ceil, isfinite
@@ -43,16 +43,16 @@ from moot.cli.lab.trace import trace
 from moot.common import text
 from moot.common.errors import ConfigError, MootError
 from moot.lab.checks.results import Result, RunOutcome, Trial, exit_code, not_started
-from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
+from moot.lab.checks.verdicts import Evidence, Outcome
 from moot.lab.history.history import BackendKind
-from moot.lab.language.scenario import Expect, Scenario
+from moot.lab.language.scenario import Scenario
 from moot.lab.language.spec import SIZE_MAX, NetworkKind, with_serf
 from moot.lab.report.redaction import Redaction
 from moot.lab.report.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.applicability import skip_reasons
 from moot.lab.runs.dask import run_on_workers
-from moot.lab.runs.headlines import format_tally, headline_of, tally
+from moot.lab.runs.headlines import evidence_lines, format_tally, headline_of, other_checks, outcome_of_check, tally
 from moot.lab.runs.real import RunOptions, check_on_agents, check_speed, executables_of, run_on_agents
 from moot.lab.runs.recipes import recipes_of
 from moot.lab.runs.requests import never_succeeded, sent_requests, unproven_passes, with_doubts
@@ -62,8 +62,7 @@ from moot.lab.runs.workers import workers
 from moot.lab.search.shrink import Size
 
 EVIDENCE_MAX = 5
-COLOURS = {Outcome.PASSED: "green", Outcome.FAILED: "red", Outcome.INCONCLUSIVE: "yellow", Outcome.ERROR: "red"}
-RUN_COLOURS = {
+COLOURS = {
     RunOutcome.PASSED: "green",
     RunOutcome.SKIPPED: None,
     RunOutcome.FAILED_AS_EXPECTED: "yellow",
@@ -231,7 +230,7 @@ def _follow(
                 for result in results:
                     finished.append(result)
                     if not as_json:
-                        _print_result(result, verbose=verbose)
+                        _print_result(result, is_first=len(finished) == 1, verbose=verbose)
             return _conclude(finished, folder, as_json=as_json)
         except KeyboardInterrupt:
             finished += [not_started(trial, backend) for trial in trials[len(finished) :]]
@@ -261,22 +260,25 @@ def _adapt(
     return replace(scenario, cluster=replace(cluster, groups=groups, network=network or cluster.network))
 
 
-def _print_result(result: Result, *, verbose: bool) -> None:
-    """Print what is wrong with a run, or which promises were kept."""
+def _print_result(result: Result, *, is_first: bool, verbose: bool) -> None:
+    """Print a run's outcome, and below it the reasons."""
     headline = headline_of(result)
-    outcome = click.style(headline.outcome, fg=RUN_COLOURS.get(headline.outcome))
-    click.echo(f"{text.printable(str(result))}, {result.history.backend}: {outcome}")
-    print_wrapped("  ", text.printable(headline.reason))
+    if not is_first:
+        click.echo()
+    click.echo(f"{click.style(headline.outcome.upper(), fg=COLOURS[headline.outcome])} {text.printable(str(result))}")
+    if not (verbose and headline.outcome is RunOutcome.PASSED):  # the details name the passed checks
+        print_wrapped("  ", text.printable(headline.reason))
     if headline.outcome is RunOutcome.INCONCLUSIVE:
         _print_rest_of_error(result)
-    for failed in never_succeeded(sent_requests(result.history)):
-        echo(f"  {failed}")
     if headline.link:
         echo(f"  a similar symptom is reported in {headline.link}")
+    for failed in never_succeeded(sent_requests(result.history)):
+        echo(f"  {failed}")
     if verbose:
         _print_details(result)
-    elif (failures := sum(result.is_failure(*pair) for pair in result.verdicts)) > 1:
-        echo(f"  {failures} checkers have failed; --verbose shows them all")
+    else:
+        for line in other_checks(result):
+            print_wrapped("  ", text.printable(line))
 
 
 def _print_rest_of_error(result: Result) -> None:
@@ -289,34 +291,30 @@ def _print_rest_of_error(result: Result) -> None:
 
 
 def _print_details(result: Result) -> None:
+    lines = list(_details(result))
+    width = max((len(label) for label, _, _ in lines), default=0)
+    for label, colour, detail in lines:
+        print_wrapped(f"  {click.style(label.ljust(width), fg=colour)}  ", text.printable(detail))
+
+
+def _details(result: Result) -> Iterator[tuple[str, str | None, str]]:
+    """The label, its colour and the text of each line that --verbose adds."""
     if result.error and result.verdicts and result.outcome is RunOutcome.FAILED:
-        _print_line("ended", "yellow", result.error.splitlines()[0])
+        yield "ended", "yellow", result.error.splitlines()[0]
     for operation in result.omitted:
-        _print_line("omitted", None, operation)
+        yield "omitted", None, operation
     for expect, verdict in result.verdicts:
-        _print_verdict(expect, verdict)
+        outcome = outcome_of_check(result, expect, verdict)
+        yield outcome.upper(), COLOURS[outcome], f"{expect.name}: {verdict.summary}"
+        if expect.must_fail and outcome is not RunOutcome.FAILED_AS_EXPECTED:
+            yield "", None, "(the scenario sets `must_fail`)"
+        yield from (("", None, f"({remark})") for remark in verdict.remarks)
+        if verdict.outcome is not Outcome.PASSED:
+            yield from (("", None, line) for line in evidence_lines(verdict, EVIDENCE_MAX))
+    if result.unchecked_end and result.outcome is RunOutcome.PASSED:
+        yield "note", "yellow", result.unchecked_end
     if not result.error and (digest := result.digest):
-        click.echo(f"     digest  {digest}")
-
-
-def _print_verdict(expect: Expect, verdict: Verdict) -> None:
-    label, colour = verdict.outcome.value, COLOURS.get(verdict.outcome)
-    if expect.must_fail and verdict.outcome is Outcome.FAILED:
-        label += " (as expected)"
-    elif expect.must_fail and verdict.outcome is Outcome.PASSED:
-        label, colour = f"{label} (expected: violated)", "red"
-    _print_line(label, colour, f"{expect.name}: {verdict.summary}")
-    for remark in verdict.remarks:
-        _print_line("", None, f"({remark})")
-    if verdict.outcome is not Outcome.PASSED:
-        for evidence in verdict.evidence[:EVIDENCE_MAX]:
-            echo(f"             at {evidence.at:.1f}s: {evidence.text}")
-        if verdict.evidence_count > EVIDENCE_MAX:
-            click.echo(f"             and {verdict.evidence_count - EVIDENCE_MAX} more")
-
-
-def _print_line(label: str, colour: str | None, detail: str) -> None:
-    print_wrapped(f"  {click.style(f'{label:>9}', fg=colour)}  ", text.printable(detail))
+        yield "digest", None, digest
 
 
 def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool) -> int:
@@ -338,11 +336,11 @@ def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool)
 
 
 def _print_summary(finished: Sequence[Result]) -> None:
-    """Name the runs that need attention, because their verdicts may have scrolled away."""
+    """Name the runs that need attention, because their lines may have scrolled away, and count all runs."""
     click.echo()
     for outcome in (RunOutcome.INCONCLUSIVE, RunOutcome.FAILED):
         if runs := [str(result) for result in finished if result.outcome is outcome]:
-            label = click.style(outcome, fg=RUN_COLOURS[outcome])
+            label = click.style(outcome, fg=COLOURS[outcome])
             print_wrapped(f"{label}: ", text.printable(", ".join(runs)))
     click.echo(format_tally(finished))
 
@@ -406,7 +404,7 @@ def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, ve
         results = [library.judge_file(file, scenario) for file in files]
     if not as_json:
         for result in results:
-            _print_result(result, verbose=verbose)
+            _print_result(result, is_first=result is results[0], verbose=verbose)
     return _conclude(results, report, as_json=as_json)
 
 

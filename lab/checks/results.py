@@ -63,13 +63,10 @@ class Result(Struct, frozen=True):
     """The checkers that more time would decide, each with the time until which the run would have to continue."""
 
     def __str__(self) -> str:
-        return f"{self.scenario.name} ({self.conditions})"
-
-    @property
-    def conditions(self) -> str:
-        """The seed and any unusual speed of the run, such as `seed 1` or `seed 1, speed 10`."""
-        seed, speed = self.history.seed, self.history.speed
-        return f"seed {seed}" if speed == 1 else f"seed {seed}, speed {speed:g}"
+        """A text such as `crash (simulator, seed 1)` or `crash (real, seed 1, speed 10)`."""
+        history = self.history
+        speed = "" if history.speed == 1 else f", speed {history.speed:g}"
+        return f"{self.scenario.name} ({history.backend}, seed {history.seed}{speed})"
 
     @property
     def is_aborted(self) -> bool:

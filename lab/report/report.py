@@ -20,7 +20,15 @@ from moot.lab.page.bundle import one_file
 from moot.lab.page.commentary import notes_on
 from moot.lab.page.logs import log_records
 from moot.lab.report.summary import Reported, command_lines, setup_of, summary
-from moot.lab.runs.headlines import format_tally, headline_of, published_problem
+from moot.lab.runs.headlines import (
+    evidence_lines,
+    format_tally,
+    headline_of,
+    needs_attention,
+    outcome_of_check,
+    published_problem,
+    reason_of,
+)
 from moot.lab.runs.library import run_names
 from moot.lab.runs.scenario_file import dump
 
@@ -40,7 +48,7 @@ table {{ border-collapse: collapse }}
 </style>
 <h1>{title}</h1>
 <table border="1" cellpadding="6">
-<tr><th>Run<th>Result<th>Reason
+<tr><th>Outcome<th>Run<th>Reason
 {rows}
 </table>
 """
@@ -52,7 +60,7 @@ MARKS: Final = {
     RunOutcome.INCONCLUSIVE: "open",
     RunOutcome.SKIPPED: "none",
 }
-"""The CSS class that gives a conclusion its colour."""
+"""The CSS class that gives an outcome its colour."""
 
 
 def write_report(runs: Sequence[Result], directory: Path, test_command: str = "") -> Path:
@@ -130,7 +138,9 @@ def _replay(result: Result, scenario: Path) -> str:
 
 def _verdicts(result: Result, replay: str) -> str:
     """The verdicts of a run as HTML. Each piece of evidence links to its moment in the timeline."""
-    judged = sorted(result.verdicts, key=lambda pair: (not result.is_failure(*pair), not _is_marked(result, *pair)))
+    judged = sorted(
+        result.verdicts, key=lambda pair: (not result.is_failure(*pair), not needs_attention(result, *pair))
+    )
     headline = headline_of(result)
     notes = [f"Omitted: {operation}." for operation in result.omitted]
     if result.is_aborted:
@@ -151,14 +161,10 @@ def _setup(history: History, replay: str) -> str:
     return setup
 
 
-def _is_marked(result: Result, expect: Expect, verdict: Verdict) -> bool:
-    return result.is_failure(expect, verdict) or verdict.outcome in (Outcome.FAILED, *UNDECIDED)
-
-
 def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     words = _text(verdict.in_full)
-    note = " The scenario expects a violation." if expect.must_fail else ""
-    mark = ' class="wrong"' if _is_marked(result, expect, verdict) else ""
+    note = " The scenario says that this check must fail." if expect.must_fail else ""
+    mark = ' class="wrong"' if needs_attention(result, expect, verdict) else ""
     evidence = [
         f'<li><a href="#t={piece.at:.6f}">{_clock(piece.at)}</a> {_with_code(piece.text)}</li>'
         for piece in verdict.evidence[:EVIDENCE_MAX]
@@ -166,27 +172,16 @@ def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
     more = max(verdict.evidence_count, len(verdict.evidence)) - len(evidence)
     if more > 0:
         evidence.append(f"<li>and {more} more</li>")
-    # the summary of a user's checker may begin with a name
+    # the summary of a user's own check may begin with a name
     sentence = f"{words}." if expect.is_own else f"{words[:1].upper()}{words[1:]}."
-    outcome = _outcome(result, expect, verdict)
+    outcome = outcome_of_check(result, expect, verdict)
     return (
         f'<li title="{_text(verdict.description)}"><b{mark}>{_text(expect.name)}: {outcome}</b> '
-        f"<small>{_text(_bounds(expect))}</small><p>{sentence}{note}</p><ul>{''.join(evidence)}</ul></li>"
+        f"<small>{_text(_parameters(expect))}</small><p>{sentence}{note}</p><ul>{''.join(evidence)}</ul></li>"
     )
 
 
-def _outcome(result: Result, expect: Expect, verdict: Verdict) -> str:
-    """A checker's outcome in the words for a whole run."""
-    if result.is_failure(expect, verdict):
-        return RunOutcome.FAILED
-    if verdict.outcome in UNDECIDED:
-        return RunOutcome.INCONCLUSIVE
-    if verdict.outcome is Outcome.FAILED:
-        return RunOutcome.FAILED_AS_EXPECTED
-    return RunOutcome.PASSED if verdict.outcome is Outcome.PASSED else verdict.outcome
-
-
-def _bounds(expect: Expect) -> str:
+def _parameters(expect: Expect) -> str:
     """Text such as `within 90s`."""
     durations = CHECKERS[expect.check]().durations() if expect.check in CHECKERS else {}
     return ", ".join(
@@ -212,7 +207,7 @@ def _table(runs: Sequence[Result], names: Sequence[str]) -> str:
         )
         if headline.link:
             reason += f' <a href="{_text(headline.link)}">Similar symptom</a>'
-        rows.append(f'<tr><td>{link}<td class="{MARKS[headline.outcome]}">{headline.outcome}<td>{reason}')
+        rows.append(f'<tr><td class="{MARKS[headline.outcome]}">{headline.outcome.upper()}<td>{link}<td>{reason}')
     return TABLE.format(title=format_tally(runs), rows="\n".join(rows))
 
 
@@ -229,11 +224,10 @@ def _with_code(text: str) -> str:
 
 
 def _junit(runs: Sequence[Result], replays: Sequence[str]) -> bytes:
-    """JUnit XML with a test suite per run and a test case per checker. An unknown outcome counts as an error."""
+    """JUnit XML with a test suite per run and a test case per check. An inconclusive check counts as an error."""
     root = Xml.Element("testsuites", name="moot")
     for result, replay in zip(runs, replays, strict=True):
-        title = f"{result.scenario.name} ({result.history.backend}, {result.conditions})"
-        suite = Xml.SubElement(root, "testsuite", name=_clean(title))
+        suite = Xml.SubElement(root, "testsuite", name=_clean(str(result)))
         for case in _cases(result, replay):
             case.set("classname", _clean(f"moot.{result.history.backend}.{result.scenario.name}".replace(" ", "-")))
             suite.append(case)
@@ -251,28 +245,31 @@ def _cases(result: Result, replay: str) -> Iterator[Xml.Element]:
             "run", "failure" if result.crash else "error", result.error.splitlines()[0], [result.error, replay]
         )
     for number, operation in enumerate(result.omitted, 1):
-        yield _case(f"optional operation {number}", "skipped", operation, [])
+        yield _case(f"omitted operation {number}", "skipped", operation, [])
     names: list[str] = []
     for expect, verdict in result.verdicts:
         name = " ".join([expect.name, *(f"{key}={value}" for key, value in expect.parameters.items())])
         names.append(name)
-        if names.count(name) > 1:  # a scenario may repeat an expectation
+        if names.count(name) > 1:  # a scenario may repeat a check
             name += f" #{names.count(name)}"
         if verdict.outcome is Outcome.SKIPPED:
-            yield _case(name, "skipped", f"not applicable: {verdict.summary}", [])
+            yield _case(name, "skipped", verdict.summary, [])
         elif verdict.outcome in UNDECIDED or result.is_failure(expect, verdict):
             lines = [
                 f"expected: {Outcome.FAILED if expect.must_fail else Outcome.PASSED}",
-                *_evidence(verdict),
+                f"{verdict.outcome}: {verdict.in_full}",
+                *evidence_lines(verdict),
                 f"replay: {replay}",
             ]
             if problem := published_problem(result, expect, verdict):
                 lines.append(f"similar symptom: {problem.link}")
-            yield _case(name, "error" if verdict.outcome in UNDECIDED else "failure", verdict.summary, lines)
+            yield _case(
+                name, "error" if verdict.outcome in UNDECIDED else "failure", reason_of(expect, verdict), lines
+            )
         elif verdict.outcome is Outcome.FAILED:  # as pytest reports an expected failure
-            yield _case(name, "skipped", f"failed as expected: {verdict.summary}", _evidence(verdict))
+            yield _case(name, "skipped", f"failed as expected: {verdict.summary}", evidence_lines(verdict))
         else:
-            yield _case(name, "system-out", "", [verdict.in_full, *_evidence(verdict)])
+            yield _case(name, "system-out", "", [verdict.in_full, *evidence_lines(verdict)])
     if result.worst_check_outcome is Outcome.SKIPPED and not result.skip_reason:
         yield _case("run", "error", headline_of(result).reason, [replay])
 
@@ -282,14 +279,6 @@ def _case(name: str, kind: str, message: str, lines: Sequence[str]) -> Xml.Eleme
     child = Xml.SubElement(case, kind, {"message": _clean(message)} if message else {})
     child.text = _clean("\n".join(lines))
     return case
-
-
-def _evidence(verdict: Verdict) -> list[str]:
-    lines = [f"{took(piece.at)}: {piece.text}" for piece in verdict.evidence]
-    more = verdict.evidence_count - len(lines)
-    if more > 0:
-        lines.append(f"and {more} more")
-    return lines
 
 
 def _count(element: Xml.Element) -> None:

@@ -1,10 +1,11 @@
-"""Puts results into words, for the terminal, the report and `--json` alike."""
+"""Puts results into words, for the terminal, reports, `--json` and pytest alike."""
 
 from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
 from moot.common.errors import ConfigError
+from moot.common.text import count
 from moot.lab.checks.results import UNDECIDED, Result, RunOutcome
 from moot.lab.checks.selection import ABOUT_STEPS
 from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
@@ -14,15 +15,16 @@ from moot.lab.programs.published import PublishedProblem
 
 
 class Headline(NamedTuple):
-    """A conclusion and its reason. `link` leads to a published report of the problem.
+    """A run's outcome and the main reason for it. `link` leads to a published report of the problem.
 
-    `evidence` is the observation that the reason describes, if there is one.
+    `evidence` is the observation that the reason quotes, and `check` is the check that it is about, if any.
     """
 
     outcome: RunOutcome
     reason: str = ""
     link: str = ""
     evidence: Evidence | None = None
+    check: Expect | None = None
 
     def __str__(self) -> str:
         return f"{self.outcome}: {self.reason}" if self.reason else self.outcome
@@ -34,9 +36,9 @@ def headline_of(result: Result) -> Headline:
         case RunOutcome.SKIPPED:
             return Headline(outcome, result.skip_reason)
         case RunOutcome.PASSED:
-            return Headline(outcome, _kept(result))
+            return Headline(outcome, _why_passed(result))
         case RunOutcome.INCONCLUSIVE:
-            return Headline(outcome, _doubt(result))
+            return _inconclusive(result)
     if result.crash:
         return Headline(outcome, str(result.crash))
     decisive = [pair for pair in result.verdicts if result.is_failure(*pair)]
@@ -44,21 +46,71 @@ def headline_of(result: Result) -> Headline:
     # the link must belong to the violation that the headline describes
     for expect, verdict in decisive:
         if problem := published_problem(result, expect, verdict):
-            return _violation(outcome, expect, verdict, problem.symptom)._replace(link=problem.link)
+            return _failure(outcome, expect, verdict, problem.symptom)._replace(link=problem.link)
     # a missed goal is usually the effect of another violation
-    return _violation(outcome, *min(decisive, key=lambda pair: pair[0].check == "goals-reached"))
+    return _failure(outcome, *min(decisive, key=lambda pair: pair[0].check == "goals-reached"))
+
+
+def other_checks(result: Result) -> list[str]:
+    """The lines below the headline of a run that has not passed.
+
+    Each further check that has failed or is inconclusive gets one. The last is such as `3 other checks passed`.
+    """
+    headline = headline_of(result)
+    if headline.outcome is RunOutcome.PASSED:
+        return []
+    problems = [pair for pair in result.verdicts if needs_attention(result, *pair)]
+    lines = []
+    for expect, verdict in problems:
+        if expect is not headline.check:
+            outcome = outcome_of_check(result, expect, verdict)
+            lines.append(reason_of(expect, verdict) + ("" if outcome is headline.outcome else f" ({outcome})"))
+    if names := set(_passed_checks(result)).difference(ABOUT_STEPS, (expect.name for expect, _ in problems)):
+        lines.append(f"{count(len(names), 'other check' if problems else 'check')} passed")
+    return lines
+
+
+def needs_attention(result: Result, expect: Expect, verdict: Verdict) -> bool:
+    """Whether a check has failed, even as expected, or is inconclusive."""
+    return outcome_of_check(result, expect, verdict) not in (RunOutcome.PASSED, RunOutcome.SKIPPED)
+
+
+def outcome_of_check(result: Result, expect: Expect, verdict: Verdict) -> RunOutcome:
+    """What a verdict means for its run. With `must_fail`, a verdict of `passed` counts as a failure."""
+    if result.is_failure(expect, verdict):
+        return RunOutcome.FAILED
+    if verdict.outcome in UNDECIDED:
+        return RunOutcome.INCONCLUSIVE
+    if verdict.outcome is Outcome.FAILED:
+        return RunOutcome.FAILED_AS_EXPECTED
+    return RunOutcome.PASSED if verdict.outcome is Outcome.PASSED else RunOutcome.SKIPPED
+
+
+def reason_of(expect: Expect, verdict: Verdict, symptom: str = "") -> str:
+    """Why a check needs attention, as `CHECK: evidence`. Evidence with this `symptom` is preferred."""
+    if verdict.outcome is Outcome.PASSED:
+        return f"{expect.name}: passed, although the scenario sets `must_fail`"
+    evidence = _main_evidence(expect, verdict, symptom)
+    return f"{expect.name}: {verdict.summary if evidence is None or expect.is_own else evidence.text}"
+
+
+def evidence_lines(verdict: Verdict, limit: int | None = None) -> list[str]:
+    """A line such as `at 4.2s: ...` for each piece of evidence, and one that counts the omitted pieces."""
+    lines = [f"at {piece.at:.1f}s: {piece.text}" for piece in verdict.evidence[:limit]]
+    omitted = max(verdict.evidence_count, len(verdict.evidence)) - len(lines)
+    return [*lines, f"and {omitted} more"] if omitted else lines
 
 
 def tally(results: Iterable[Result]) -> dict[RunOutcome, int]:
-    """The number of runs with each conclusion. Passed, failed and skipped runs are always included."""
+    """The number of runs with each outcome. Passed, failed and skipped runs are always included."""
     counts = Counter(result.outcome for result in results)
     usual = (RunOutcome.PASSED, RunOutcome.FAILED, RunOutcome.SKIPPED)
     return {outcome: counts[outcome] for outcome in RunOutcome if counts[outcome] or outcome in usual}
 
 
 def format_tally(results: Iterable[Result]) -> str:
-    """A line such as `20 passed, 1 failed, 13 skipped`."""
-    return ", ".join(f"{count} {outcome}" for outcome, count in tally(results).items())
+    """A line such as `20 passed, 1 failed`, without the outcomes that no run had."""
+    return ", ".join(f"{runs} {outcome}" for outcome, runs in tally(results).items() if runs)
 
 
 def published_problem(result: Result, expect: Expect, verdict: Verdict) -> PublishedProblem | None:
@@ -78,39 +130,41 @@ def published_problem(result: Result, expect: Expect, verdict: Verdict) -> Publi
     return None
 
 
-def _violation(outcome: RunOutcome, expect: Expect, verdict: Verdict, symptom: str = "") -> Headline:
-    """The words of the earliest evidence that has a symptom, preferably the one with this name."""
-    if verdict.outcome is Outcome.PASSED:
-        return Headline(outcome, f"{expect.name} holds, but the scenario expects a violation")
-    if expect.is_own or not verdict.evidence:
-        return Headline(outcome, f"{verdict.summary} ({expect.name})", evidence=next(iter(verdict.evidence), None))
-    with_symptom = [piece for piece in verdict.evidence if piece.symptom]
+def _failure(outcome: RunOutcome, expect: Expect, verdict: Verdict, symptom: str = "") -> Headline:
+    evidence = _main_evidence(expect, verdict, symptom)
+    return Headline(outcome, reason_of(expect, verdict, symptom), evidence=evidence, check=expect)
+
+
+def _main_evidence(expect: Expect, verdict: Verdict, symptom: str) -> Evidence | None:
+    """The earliest evidence of a failure. For a built-in check, a symptom comes first, above all the named one."""
+    if verdict.outcome is not Outcome.FAILED:
+        return None
+    with_symptom = [piece for piece in verdict.evidence if piece.symptom and not expect.is_own]
     named = [piece for piece in with_symptom if piece.symptom and piece.symptom.name == symptom]
-    evidence = (named or with_symptom or verdict.evidence)[0]
-    return Headline(outcome, f"{evidence.text} ({expect.name})", evidence=evidence)
+    return next(iter(named or with_symptom or verdict.evidence), None)
 
 
-def _doubt(result: Result) -> str:
+def _inconclusive(result: Result) -> Headline:
+    outcome = RunOutcome.INCONCLUSIVE
     if result.error:
-        return result.error.splitlines()[0]
+        return Headline(outcome, result.error.splitlines()[0])
     for expect, verdict in result.verdicts:
         if verdict.outcome in UNDECIDED:
-            return f"{verdict.summary} ({expect.name})"
+            return Headline(outcome, reason_of(expect, verdict), check=expect)
     if result.unchecked_end:
-        return result.unchecked_end
-    return (
-        "no checker is applicable"
-        if result.verdicts
-        else "no promise had anything to judge; add an [[expect]], or [members] to the recipe"
-    )
+        return Headline(outcome, result.unchecked_end)
+    if result.verdicts:
+        return Headline(outcome, "the scenario's checks were skipped. Choose checks that apply to this program.")
+    return Headline(outcome, "no check had anything to test. Add an [[expect]], or add [members] to the recipe.")
 
 
-def _kept(result: Result) -> str:
-    """A sentence with the promises that a passed run has kept. If its end was not judged, it adds the reason."""
-    held = list(dict.fromkeys(expect.name for expect, verdict in result.verdicts if verdict))
-    names = [name for name in held if name not in ABOUT_STEPS] or held
-    if len(names) == 1:
-        kept = f"the promise {names[0]} was kept"
-    else:
-        kept = f"the promises {', '.join(names[:-1])} and {names[-1]} were kept"
-    return f"{kept}, but {result.unchecked_end}" if result.unchecked_end else kept
+def _why_passed(result: Result) -> str:
+    """A text such as `2 checks passed: convergence, accuracy`, followed by what the run has left unchecked."""
+    passed = _passed_checks(result)
+    names = [name for name in passed if name not in ABOUT_STEPS] or passed
+    reason = f"{count(len(names), 'check')} passed: {', '.join(names)}"
+    return f"{reason}. However, {result.unchecked_end}" if result.unchecked_end else reason
+
+
+def _passed_checks(result: Result) -> list[str]:
+    return list(dict.fromkeys(expect.name for expect, verdict in result.verdicts if verdict))

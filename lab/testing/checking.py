@@ -21,9 +21,9 @@ from moot.lab.runs.recipes import checks_of_recipes
 
 
 class Checked(NamedTuple):
-    """The decisive verdict, and the name of its checker. `undecided` is as in `Result`."""
+    """The decisive verdict, and the check that gave it. `undecided` is as in `Result`."""
 
-    name: str
+    expect: Expect
     verdict: Verdict
     undecided: Sequence[tuple[str, float]]
     result: Result
@@ -67,7 +67,7 @@ def _by_expect(scenario: Scenario, expect: Expect, loaded: Loaded, history: Hist
     result = _judge_only(scenario, expect, loaded, history)
     ((_, verdict),) = result.verdicts
     undecided = [] if verdict.decided_at is None else [(expect.name, verdict.decided_at)]
-    return Checked(expect.name, verdict, undecided, result)
+    return Checked(expect, verdict, undecided, result)
 
 
 def _by_default_checks(scenario: Scenario, history: History) -> Checked:
@@ -76,8 +76,7 @@ def _by_default_checks(scenario: Scenario, history: History) -> Checked:
     result = judge(replace(scenario, expects=expects), history, checks_of_recipes)
     for expect, verdict in result.verdicts:
         if result.is_failure(expect, verdict):
-            return Checked(expect.name, verdict, (), result)
+            return Checked(expect, verdict, (), result)
     reason = headline_of(result).reason
-    return Checked(
-        "default checks", passed(reason) if result.as_expected else inconclusive(reason), result.undecided, result
-    )
+    verdict = passed(reason) if result.as_expected else inconclusive(reason)
+    return Checked(Expect(check="default checks"), verdict, result.undecided, result)

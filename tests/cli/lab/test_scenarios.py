@@ -70,7 +70,7 @@ def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     for name, text in {"sound": SOUND, "failed": FAILED, "hasty": HASTY, "idle": IDLE}.items():
         Path(f"{name}.toml").write_text(text)
-    Path("unknown.toml").write_text(SOUND + '[[expect]]\ncheck = "detection"\n')
+    Path("undecided.toml").write_text(SOUND + '[[expect]]\ncheck = "detection"\n')
     Path("bad.toml").write_text(SOUND.replace('"agreed"', '"happy"'))
 
 
@@ -104,10 +104,10 @@ def test_a_check_reports_mistakes_with_line_and_key() -> None:
 def test_expected_results_exit_with_0() -> None:
     printed = lab_prints(0, "run", "sound.toml", "--sim", "--repeat", "2", "--seed", "3", "--verbose")
     for expected in (
-        "sound (seed 3), simulator: passed",
+        "PASSED sound (simulator, seed 3)\n  PASSED  goals-reached: ",
         f"digest  {run(load(SOUND), 3).digest}",
-        "sound (seed 4), simulator: passed",
-        "2 passed, 0 failed, 0 skipped",
+        "\n\nPASSED sound (simulator, seed 4)",
+        "\n\n2 passed\n",
     ):
         assert expected in printed
     answer = json.loads(lab_prints(0, "run", "sound.toml", "--sim", "--json"))
@@ -117,26 +117,29 @@ def test_expected_results_exit_with_0() -> None:
 @pytest.mark.parametrize(
     ("name", "code", "expected"),
     [
-        ("failed", 1, "failed\n  goals-reached holds, but the scenario expects a violation\n"),
-        ("unknown", 2, "inconclusive\n  there was no crash to judge (detection)\n"),
-        ("idle", 2, "inconclusive\n  there was no crash to judge (detection)\n"),
+        ("failed", 1, r"FAILED sound \(simulator, seed 1\)\n  goals-reached: passed, although .*`must_fail`\n"),
+        ("undecided", 2, r"INCONCLUSIVE sound \(simulator, seed 1\)\n  detection: .+\n  \d other checks passed\n$"),
+        ("idle", 2, r"INCONCLUSIVE idle \(simulator, seed 1\)\n  detection: "),
+        ("hasty", 1, r"FAILED hasty \(simulator, seed 1\)\n  detection: moot-\d .+\n  \d other checks? passed\n$"),
     ],
 )
 def test_unexpected_results_exit_with_1_and_missing_ones_with_2(name: str, code: int, expected: str) -> None:
-    assert lab_prints(code, "run", f"{name}.toml", "--sim").endswith(f"(seed 1), simulator: {expected}")
+    assert re.match(expected, lab_prints(code, "run", f"{name}.toml", "--sim"))
 
 
 def test_a_passed_run_says_so_if_its_end_was_not_judged() -> None:
     steps = '[[step]]\ndo = "loss 20%"\n[[expect]]\ncheck = "accuracy"\n'
     Path("noisy.toml").write_text(f'name = "noisy"\nsettle = "5s"\ncluster = {{ size = 3 }}\n{steps}')
-    assert "kept, but the end of the run could not be judged" in lab_prints(0, "run", "noisy.toml", "--sim")
+    note = run(load(Path("noisy.toml").read_text()), 1).unchecked_end
+    assert f". However, {note}\n" in lab_prints(0, "run", "noisy.toml", "--sim")
+    assert f"  note    {note}\n" in lab_prints(0, "run", "noisy.toml", "--sim", "-v")
 
 
 def test_json_has_the_symptom_of_each_piece_of_evidence(monkeypatch: pytest.MonkeyPatch) -> None:
-    evidence = Evidence(1.0, "a sees b as leaving", symptom=Symptom("a", "b", Truth.RUNNING, Claim.LEAVING))
+    evidence = Evidence(1.0, "a lists b as leaving", symptom=Symptom("a", "b", Truth.RUNNING, Claim.LEAVING))
     monkeypatch.setattr(GoalsReached, "judge", lambda *_: failed("wrong", [evidence]))
     (result,) = json.loads(lab_prints(1, "run", "sound", "--sim", "--json"))["runs"]
-    assert (result["outcome"], result["reason"]) == ("failed", "a sees b as leaving (goals-reached)")
+    assert (result["outcome"], result["reason"]) == ("failed", "goals-reached: a lists b as leaving")
     assert result["checks"][0]["evidence"][0]["symptom"] == {
         "observer": "a",
         "subject": "b",
@@ -151,13 +154,15 @@ def test_an_exception_in_the_engine_is_a_violation(monkeypatch: pytest.MonkeyPat
         raise AssertionError("planted")
 
     monkeypatch.setattr(Swim, "on_packet", broken)
-    assert "failed\n  AssertionError in broken: planted" in lab_prints(1, "run", "dead-seed", "--sim")
+    assert "FAILED dead-seed (simulator, seed 1)\n  AssertionError in broken: planted" in lab_prints(
+        1, "run", "dead-seed", "--sim"
+    )
     assert "crash-AssertionError-in-broken.toml" in lab_prints(1, "explore", "dead-seed", "--seeds=1", "--jobs=1")
 
 
 def test_an_exception_in_a_checker_is_an_error_and_no_finding(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(GoalsReached, "judge", lambda *_: {"": 0}["planted"])
-    assert re.search(r"has a bug: .* KeyError: 'planted' \(goals-reached\)", lab_prints(2, "run", "sound", "--sim"))
+    assert re.search(r"goals-reached: .* KeyError: 'planted'", lab_prints(2, "run", "sound", "--sim"))
     assert "(1 invalid), 0 findings" in lab_prints(2, "explore", "sound", "--seeds=1", "--jobs=1")
 
 
@@ -192,7 +197,7 @@ def test_a_run_that_could_not_start_is_in_its_report(tmp_path: Path, monkeypatch
 
     monkeypatch.setattr(Cluster, "start", fails)
     printed = lab_prints(2, "run", "tcp-cut", "--report", str(tmp_path))
-    assert "tcp-cut (seed 1), real: inconclusive\n  no free addresses" in printed
+    assert "INCONCLUSIVE tcp-cut (real, seed 1)\n  no free addresses" in printed
     for file, expected in (
         ("junit.xml", 'errors="1"'),
         ("junit.xml", "no free"),
@@ -221,7 +226,7 @@ def test_a_built_in_scenario_mentions_the_file_that_it_hides() -> None:
 @pytest.mark.slow
 def test_a_resized_run_is_repeated_from_its_report() -> None:
     done = moot("lab", "run", "partition-heals", "--sim", "--size", "8", "--report", "out")
-    assert "partition-heals with 8 members (seed 1), simulator: passed" in done.stdout
+    assert "PASSED partition-heals with 8 members (simulator, seed 1)" in done.stdout
     assert "has sides of 4 and 4 members" in done.stderr
     assert lab_prints(0, "run", "out/partition-heals-with-8-members-simulator-1.toml", "--sim") == done.stdout
 
@@ -234,7 +239,7 @@ def test_an_interrupted_simulation_reports_all_runs(monkeypatch: pytest.MonkeyPa
 
     monkeypatch.setattr("moot.cli.lab.scenarios.run_trial", interrupted_second)
     printed = lab_prints(143, "run", "sound", "--sim", "--repeat", "3", "--jobs", "1", "--report", "out")
-    assert "1 passed, 0 failed, 2 inconclusive" in printed
+    assert "1 passed, 2 inconclusive" in printed
     assert Path("out/index.html").read_text().count("interrupted") == 2
     assert 'errors="2"' in Path("out/junit.xml").read_text()
 
@@ -249,7 +254,7 @@ def test_a_history_without_a_scenario_needs_one() -> None:
 def test_a_saved_history_is_judged_again() -> None:
     history = Path("sound.jsonl")
     history.write_text("".join(f"{line}\n" for line in run(load(SOUND), 1).history.dump()))
-    assert "sound (seed 1), simulator: passed" in lab_prints(0, "judge", str(history))
+    assert "PASSED sound (simulator, seed 1)" in lab_prints(0, "judge", str(history))
     failed = moot("lab", "judge", str(history), "--scenario", "failed.toml", "--report", "out")
     assert failed.returncode == 1
     assert Path(failed.stderr.partition("before you publish it): ")[2].strip()).is_file()

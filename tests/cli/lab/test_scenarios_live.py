@@ -190,7 +190,7 @@ def test_no_agent_outlives_a_run_and_ctrl_c_leaves_a_report(number: signal.Signa
         assert history_of(history).of(Seen)
         judged = moot("lab", "judge", str(history))
         assert judged.returncode == 2
-        assert "long (seed 1), real: inconclusive\n  the run was interrupted" in judged.stdout
+        assert "INCONCLUSIVE long (real, seed 1)\n  the run was interrupted" in judged.stdout
 
 
 def test_an_unsupported_step_is_found_before_any_agent_starts() -> None:

@@ -155,7 +155,7 @@ def test_deadlines_begin_when_a_member_is_ready() -> None:
 
 def test_a_member_that_never_gets_ready_passes_no_run_even_in_a_lenient_step() -> None:
     run = slow_start(joined_at=30, error="c is not ready after 180 s", is_excused=True, is_unready=True)
-    assert str(headline_of(judged(run))) == "inconclusive: c is not ready after 180 s (ready)"
+    assert str(headline_of(judged(run))) == "inconclusive: ready: c is not ready after 180 s"
 
 
 @pytest.mark.parametrize(("resigned_at", "expected"), [(50.5, []), (60, ["at-most"])])
@@ -235,7 +235,7 @@ def test_a_leader_needs_a_majority_of_all_servers_until_a_repair(down: str, call
 )
 def test_a_passed_run_names_a_view_that_is_wrong_in_the_end(records: list[Record], expected: str) -> None:
     headline = headline_of(judged(history(records)))
-    assert (headline.outcome, headline.reason.partition(", but ")[2]) == ("passed", expected)
+    assert (headline.outcome, headline.reason.partition(". However, ")[2]) == ("passed", expected)
 
 
 def test_in_a_lasting_partition_only_a_view_with_the_other_side_alive_is_wrong() -> None:

@@ -17,7 +17,7 @@ from moot.lab.programs.catalog import look_up
 from moot.lab.programs.recipe.file import built_in_recipes
 from moot.lab.report.report import write_report
 from moot.lab.runs import library
-from moot.lab.runs.headlines import headline_of
+from moot.lab.runs.headlines import headline_of, other_checks
 from moot.lab.runs.recipes import checks_of_recipes
 
 PASSED = Expect(check="accuracy"), Verdict(Outcome.PASSED, "fine")
@@ -36,25 +36,43 @@ def result(*verdicts: tuple[Expect, Verdict], error: str = "") -> Result:
 @pytest.mark.parametrize(
     ("run", "code", "headline"),
     [
-        (result(PASSED), 0, "passed: the promise accuracy was kept"),
-        (result(PASSED, SKIPPED), 0, "passed: the promise accuracy was kept"),
-        (result(SKIPPED), 2, "inconclusive: no checker is applicable"),
+        (result(PASSED), 0, "passed: 1 check passed: accuracy"),
+        (result(PASSED, SKIPPED), 0, "passed: 1 check passed: accuracy"),
+        (
+            result(SKIPPED),
+            2,
+            "inconclusive: the scenario's checks were skipped. Choose checks that apply to this program.",
+        ),
         (
             result(),
             2,
-            "inconclusive: no promise had anything to judge; add an [[expect]], or [members] to the recipe",
+            "inconclusive: no check had anything to test. Add an [[expect]], or add [members] to the recipe.",
         ),
-        (result(PASSED, INCONCLUSIVE), 2, "inconclusive: no crash (detection)"),
-        (result(INCONCLUSIVE, FAILED), 1, "failed: a still lists b (prune-removes-dead)"),
-        (result(PASSED, EXPECTED), 0, "failed as expected: a still lists b (prune-removes-dead)"),
-        (result(MISSING), 1, "failed: prune-removes-dead holds, but the scenario expects a violation"),
+        (result(PASSED, INCONCLUSIVE), 2, "inconclusive: detection: no crash"),
+        (result(INCONCLUSIVE, FAILED), 1, "failed: prune-removes-dead: a still lists b"),
+        (result(PASSED, EXPECTED), 0, "failed as expected: prune-removes-dead: a still lists b"),
+        (result(MISSING), 1, "failed: prune-removes-dead: passed, although the scenario sets `must_fail`"),
         (result(PASSED, MISSING, error="a hangs"), 2, "inconclusive: a hangs"),
-        (result(FAILED, error="a hangs"), 1, "failed: a still lists b (prune-removes-dead)"),
+        (result(FAILED, error="a hangs"), 1, "failed: prune-removes-dead: a still lists b"),
         (SKIPPED_RUN, 2, "skipped: it needs UDP"),
     ],
 )
 def test_conclusions(run: Result, code: int, headline: str) -> None:
     assert (run.exit_code, str(headline_of(run))) == (code, headline)
+
+
+@pytest.mark.parametrize(
+    ("run", "lines"),
+    [
+        (result(PASSED, SKIPPED), []),
+        (result(PASSED, SKIPPED, FAILED), ["1 other check passed"]),
+        (result(INCONCLUSIVE, FAILED), ["detection: no crash (inconclusive)"]),
+        (result(FAILED, MISSING), ["prune-removes-dead: passed, although the scenario sets `must_fail`"]),
+        (result(PASSED, error="a hangs"), ["1 check passed"]),
+    ],
+)
+def test_the_lines_below_a_headline_cover_the_other_checks(run: Result, lines: list[str]) -> None:
+    assert other_checks(run) == lines
 
 
 def test_skipped_runs_do_not_change_the_exit_code_of_others() -> None:

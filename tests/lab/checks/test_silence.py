@@ -69,7 +69,7 @@ def test_the_deadline_starts_again_when_an_excuse_ends(excuse: str) -> None:
     assert headline(95).startswith("passed")
     assert "c was not judged while it did not answer" in headline(95)
     assert headline(105) == (
-        "failed: c is running, but did not answer for 35s (last answer at 11.5s): the poll's error (responsiveness)"
+        "failed: responsiveness: c is running, but did not answer for 35s (last answer at 11.5s): the poll's error"
     )
 
 
@@ -113,7 +113,7 @@ def test_a_run_does_not_end_while_a_member_is_silent() -> None:
 def test_a_new_process_has_no_view_until_it_answers() -> None:
     never = run_of(RESTART, silent(12))
     assert str(headline_of(judged(never))).startswith(
-        "inconclusive: c has not answered since its start at 10.0s: the poll's error"
+        "inconclusive: responsiveness: c has not answered since its start at 10.0s: the poll's error"
     )
     assert list(Run(never).at(11).views) == list(Run(never).at(END).views) == ["a", "b"]
     assert judged(run_of(RESTART, first_answer(30), silent(12, 30))).outcome == "passed"

@@ -437,8 +437,8 @@ def test_scenarios_that_do_not_apply_are_skipped_and_optional_steps_are_omitted(
     done = moot("lab", "run", *files, "key-rotation", "--verbose", *options)
     assert done.returncode == 0, done
     assert "omitted  event deploy" in done.stdout
-    assert "b (seed 1), real: skipped\n  the scenario needs UDP" in done.stdout
-    assert done.stdout.endswith("1 passed, 0 failed, 2 skipped\n")
+    assert "SKIPPED b (real, seed 1)\n  the scenario needs UDP" in done.stdout
+    assert done.stdout.endswith("1 passed, 2 skipped\n")
     sockets = history_of(tmp_path / "a-real-1.jsonl").of(Sockets)
     assert [record.transports for record in sockets] == [("stream",), ("stream",)]
 

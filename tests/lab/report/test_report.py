@@ -18,6 +18,7 @@ from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.spec import build_spec
 from moot.lab.report.report import write_report
 from moot.lab.runs import library
+from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.recipes import checks_of_recipes
 from tests.support.runs import crash, fault, history, prune, saw
 
@@ -225,11 +226,12 @@ def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Pa
         "accuracy": ["system-out"],
         "no-resurrection": ["system-out"],
     }
+    assert next(root.iter("failure")).get("message") == headline_of(failed_run()).reason
     failure = next(root.iter("failure")).text or ""
-    assert "40s: b sees c as alive although it is dead, 30s after the crash" in failure
+    assert "at 40.0s: b sees c as alive although it is dead, 30s after the crash" in failure
     assert f"replay: moot lab run {tmp_path}/by-hand-real-1.toml --seed 1" in failure
     assert page.name == "index.html"
-    assert "0 passed, 2 failed, 1 inconclusive, 0 skipped" in page.read_text()
+    assert "<h1>2 failed, 1 inconclusive</h1>" in page.read_text()
     assert "not ready &lt;moot-2&gt;" in page.read_text()
 
 
@@ -237,7 +239,7 @@ def test_the_history_in_a_report_is_judged_the_same(tmp_path: Path) -> None:
     write_report([failed_run()], tmp_path)
     done = CliRunner().invoke(cli, ["lab", "judge", str(tmp_path / "by-hand-real-1.jsonl")], standalone_mode=False)
     assert done.return_value == 1
-    assert "(detection)" in done.output
+    assert "\n  detection: " in done.output
 
 
 def test_an_aborted_run_has_a_page_that_says_so(tmp_path: Path) -> None:
@@ -257,8 +259,8 @@ def test_an_expected_violation_is_not_green_and_a_skipped_run_has_its_reason(tmp
     expected = ran(whole.history, whole.scenario.expects[0], Expect(check="detection", off=True))
     skipped = Result(library.scenario("udp-cut"), History(), skip_reason="it needs UDP")
     index = write_report([expected, skipped], tmp_path).read_text()
-    assert '<td class="bad">failed as expected<td>' in index
-    assert "skipped<td>it needs UDP" in index
+    assert '<td class="bad">FAILED AS EXPECTED<td>' in index
+    assert "SKIPPED<td>udp-cut (real, seed 0)<td>it needs UDP" in index
     assert '"mark": "bad"' in (tmp_path / "by-hand-real-1.jsonl").read_text()
     root = Xml.parse(tmp_path / "junit.xml").getroot()
     assert [root.get(key) for key in ("tests", "skipped")] == ["4", "2"]

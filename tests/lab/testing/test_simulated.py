@@ -156,7 +156,7 @@ def test_a_check_continues_until_it_is_decided(cluster: SimulatedCluster) -> Non
 def test_a_violation_shows_its_evidence(cluster: SimulatedCluster) -> None:
     cluster.do("cut 3")
     cluster.do("kill 3")
-    with pytest.raises(CheckFailed, match=r"detection: failed: 2 views .*\n  at [\d.]+ s: moot-1 sees moot-3"):
+    with pytest.raises(CheckFailed, match=r"(?s)^FAILED detection: moot-1 .*\n  at [\d.]+s: moot-2 "):
         cluster.check(Detection(within=0.5))
 
 
@@ -180,7 +180,7 @@ def test_an_own_checker_gets_its_arguments(cluster: SimulatedCluster) -> None:
 
     cluster.check(small, most=3)
     cluster.do("add 1")
-    with pytest.raises(CheckFailed, match="small: failed: too many members"):
+    with pytest.raises(CheckFailed, match="^FAILED small: too many members\n  simulated with seed 1$"):
         cluster.check(small, most=3)
 
 
@@ -211,7 +211,7 @@ def test_without_a_checker_the_standing_promises_judge(monkeypatch: pytest.Monke
 
     assert "detection" in check_a_pause()
     no_probes(monkeypatch)
-    with pytest.raises(CheckFailed, match="detection: failed"):
+    with pytest.raises(CheckFailed, match="FAILED detection: "):
         check_a_pause()
 
 
