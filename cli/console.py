@@ -235,11 +235,17 @@ def print_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
     widths = [max(map(len, column)) + 2 for column in zip(*table, strict=True)]
 
     def pad(cell: str, width: int) -> str:
-        text = click.style(cell, fg=COLOURS[cell]) if cell in COLOURS else cell
+        status = cell.partition(" in ")[0]  # as in `failed in 3 views`
+        text = click.style(cell, fg=COLOURS[status]) if status in COLOURS else cell
         return text + " " * (width - len(cell))
 
     for *cells, last in table:
         print_wrapped("".join(pad(cell, width) for cell, width in zip(cells, widths, strict=False)), last)
+
+
+def table_width(table: Sequence[Sequence[str]]) -> int:
+    """The number of characters that `print_table` needs for a line of these rows."""
+    return sum(max(map(len, column)) + 2 for column in zip(*table, strict=True)) - 2
 
 
 class _LastingStream:

@@ -7,8 +7,8 @@ from collections.abc import Callable
 import click
 
 from moot.agent.serf_rpc.client import RpcClient
-from moot.cli.console import exit_on_signal, print_table
-from moot.cli.lab.cluster.tables import table
+from moot.cli.console import exit_on_signal
+from moot.cli.lab.cluster.tables import print_members
 from moot.common.errors import MootError
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.client import Cluster
@@ -51,7 +51,7 @@ def demo() -> None:
 def _run_steps(cluster: Cluster) -> None:
     cluster.start_agents()
     _expect(cluster, [agent.name for agent in cluster.status().agents], "alive")
-    _print_members(cluster)
+    _print_current_views(cluster)
 
     cluster.do(Add(alone=True))
     first, *_, newcomer = cluster.status().agents
@@ -66,7 +66,7 @@ def _run_steps(cluster: Cluster) -> None:
     click.echo(f"PUT {first.url}/v1/agent/force-leave?node=demo-3")
     ApiClient(first.url).force_leave("demo-3")
     _expect(cluster, ["demo-3"], "left")
-    _print_members(cluster)
+    _print_current_views(cluster)
 
 
 def _expect(cluster: Cluster, names: list[str], status: str) -> None:
@@ -78,13 +78,13 @@ def _expect(cluster: Cluster, names: list[str], status: str) -> None:
     click.echo(f"  ok: {goal} after {time.monotonic() - began:.1f} s")
 
 
-def _print_members(cluster: Cluster) -> None:
+def _print_current_views(cluster: Cluster) -> None:
     def has_all_views() -> bool:
         status = cluster.status()
         return all(status.views[agent.name] == _members(agent) for agent in status.members if agent.is_running)
 
     _wait_until("the supervisor has all views", has_all_views)
-    print_table(*table(cluster.status()))
+    print_members(cluster.status())
 
 
 def _wait_until(goal: str, check: Callable[[], bool]) -> None:

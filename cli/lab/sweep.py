@@ -6,7 +6,7 @@ from typing import Final
 
 import click
 
-from moot.cli.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
+from moot.cli.console import echo, json_option, parsed_by, print_json, print_table, table_width, usage_errors
 from moot.cli.lab.run_options import check_simulated, dask_option, jobs_option, runnable_scenario, scenario_argument
 from moot.common import text
 from moot.common.errors import ConfigError
@@ -18,7 +18,7 @@ from moot.lab.runs.workers import with_progress, workers
 from moot.lab.search.categories import Category, count_categories, format_categories
 from moot.lab.search.sweep import TIMEOUT, TIMEOUT_EACH, TYPES, Axis, Row, measure, parse_axis, plan, without_effect
 
-WIDTH_MAX: Final = 120
+WIDTH_MAX: Final = 118
 """A table with more characters per line is transposed, if that makes it narrower."""
 
 
@@ -190,13 +190,9 @@ def _print_table(rows: Sequence[Row], columns: Sequence[str]) -> None:
         medians = [_format_median(metrics.get(column)) for column in columns]
         table.append([str(row.number), *settings, outcome, *medians])
     transposed = [list(column) for column in zip(*table, strict=True)]
-    if _width(table) > WIDTH_MAX and _width(transposed) < _width(table):
+    if table_width(table) > WIDTH_MAX and table_width(transposed) < table_width(table):
         table = transposed
     print_table(table[0], table[1:])
-
-
-def _width(table: Sequence[Sequence[str]]) -> int:
-    return sum(max(map(len, column)) + 2 for column in zip(*table, strict=True))
 
 
 def _format_median(metric: dict[str, float | None] | None) -> str:

@@ -97,7 +97,7 @@ def test_ctrl_c_on_a_live_cluster_ends_all_agents_cleanly(own_state_folder: Path
             assert GREEN + "+" in coloured.screen
         with on_terminal("cluster", "views", NO_COLOR="1") as plain:
             assert plain.finish() == 0
-            assert "all 2 running members agree" in plain.screen
+            assert "All 2 running members agree." in plain.screen
             assert GREEN not in plain.screen
         terminal.press(b"\x03")
         assert terminal.finish() == 0

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from moot.agent.serf_rpc.client import RpcClient, RpcError
 from moot.cli.lab.cluster.commands import proxy_exceptions
-from moot.cli.lab.cluster.tables import majority, matrix, status_json, table
+from moot.cli.lab.cluster.tables import matrix, status_json, table
 from moot.http.client.api import ApiClient, ApiError
 from moot.lab.cluster.access import cluster_token, connect
 from moot.lab.cluster.client import find
@@ -62,27 +62,38 @@ def cluster(views: dict[str, dict[str, str]], *agents: ClusterAgent, suspects: t
     return convert(about | now, ClusterStatus)
 
 
-def test_the_matrix_shows_each_view_and_the_groups_that_agree() -> None:
+def test_the_matrix_shows_each_view_and_which_members_agree() -> None:
     views = {
         "a-1": {"a-1": "alive", "a-2": "failed", "\x1b[31mred": "left"},
         "a-3": {"a-1": "alive", "a-2": "leaving", "a-3": "alive"},
     }
     found = cluster(views, agent("a-1"), agent("a-2", state="ended"), agent("a-3", "serf"), suspects=("a-3",))
     assert [click.unstyle(line) for line in matrix(found)] == [
+        "Each row shows how that member lists the others.",
         "      1 2 3 4",
         "1 a-1 + x . -",
         "2 a-2 (ended)",
         "3 a-3 + < s .",
         "4 \\x1b[31mred",
-        "+ alive   s suspect   < leaving   - left   x failed   . unknown",
-        "group 1: a-1: 1 alive",
-        "group 2: a-3: 2 alive",
+        "+ alive   s suspect   < leaving   - left   x failed   . unlisted",
+        "The members disagree:",
+        "  a-1 lists 1 member as alive",
+        "  a-3 lists 2 members as alive",
     ]
     assert status_json(found)["same_view"] == [["a-1"], ["a-3"]]
     late = {"a-1": {"a-1": "alive", "a-2": "failed", "a-3": "alive"}, "a-3": {"a-1": "alive", "a-3": "alive"}}
-    assert matrix(replace(cluster(late, *found.agents), is_agreed=True))[-1] == "all 2 running members agree"
+    assert matrix(replace(cluster(late, *found.agents), is_agreed=True))[-1] == "All 2 running members agree."
     stale = dict.fromkeys(late, dict.fromkeys(["a-1", "a-2", "a-3"], "alive"))
-    assert matrix(cluster(stale, *found.agents))[-1].endswith("but not the running ones")
+    assert matrix(cluster(stale, *found.agents))[-1].endswith("but not exactly those that run.")
+
+
+def test_the_matrix_numbers_the_members_of_a_large_side() -> None:
+    sides = [[f"a-{number}" for number in numbers] for numbers in (range(1, 7), range(7, 10))]
+    views = {name: dict.fromkeys(side, "alive") for side in sides for name in side}
+    assert matrix(cluster(views, *map(agent, views)))[-2:] == [
+        "  members 1-6 list 6 members as alive",
+        "  a-7, a-8 and a-9 list 3 members as alive",
+    ]
 
 
 def test_the_table_has_a_row_for_each_member_clone_and_client() -> None:
@@ -90,29 +101,28 @@ def test_the_table_has_a_row_for_each_member_clone_and_client() -> None:
     found = cluster(views, agent("a-1"), agent("a-1~2"), agent("a-client-1", "client", "ended"))
     _, rows = table(found)
     assert [row[:3] for row in rows] == [
-        ["a-1", "alive", "2/2"],
-        ["a-1~2", "clone", ""],
-        ["a-client-1", "client", ""],
+        ["a-1", "running", "alive in all 2 views"],
+        ["a-1~2", "running", "(clone)"],
+        ["a-client-1", "ended", "(client)"],
     ]
-    assert rows[2][3:] == ["", "http://127.1.1.1:2", "ended"]
-    assert majority(found) == {"a-1": ("alive", 2)}
+    assert rows[2][3:] == ["", "http://127.1.1.1:2", ""]
 
 
 @pytest.mark.parametrize(
-    ("seen_as", "cells"),
+    ("statuses", "listing"),
     [
-        ("alive alive alive", ["down", "0/3"]),
-        ("alive alive leaving", ["down", "0/3"]),
-        ("alive unknown unknown", ["down", "0/3"]),
-        ("alive alive failed", ["down", "1/3"]),
-        ("alive failed failed", ["failed", "2/3"]),
+        ("alive alive alive", "alive in all 3 views"),
+        ("alive failed failed", "failed in 2 views, alive in 1"),
+        ("left unlisted unlisted", "unlisted in 2 views, left in 1"),
+        ("failed", "failed in 1 view"),
+        ("", ""),
     ],
 )
-def test_a_killed_member_is_down_until_most_others_have_noticed(seen_as: str, cells: list[str]) -> None:
-    words = enumerate(seen_as.split(), 2)
-    views = {f"a-{number}": {} if word == "unknown" else {"a-1": word} for number, word in words}
+def test_the_table_shows_a_killed_process_beside_how_it_is_listed(statuses: str, listing: str) -> None:
+    words = enumerate(statuses.split(), 2)
+    views = {f"a-{number}": {} if word == "unlisted" else {"a-1": word} for number, word in words}
     _, rows = table(cluster(views, agent("a-1", state="ended"), *map(agent, views)))
-    assert rows[0][1:3] == cells
+    assert rows[0][1:3] == ["ended", listing]
 
 
 # wrong usage
@@ -269,7 +279,7 @@ def attached() -> Iterator[Attached]:
 def test_a_cluster_reports_changes_until_a_signal_ends_it(attached: Attached) -> None:
     up, pids = attached
     os.kill(pids[2], signal.SIGKILL)
-    assert any("moot-3: failed (seen by 2 of 2)" in line for line in up.stdout)
+    assert any("moot-3: failed in all 2 views" in line for line in up.stdout)
     hint = "Ctrl-C ends the cluster; use another terminal meanwhile, or start it with --detach"
     assert up.finish(signal.SIGINT) == (0, f"{hint}\nending 3 members\n")
     assert not any(map(is_running, pids))

@@ -180,7 +180,7 @@ def test_an_own_checker_gets_its_arguments(cluster: SimulatedCluster) -> None:
 
     cluster.check(small, most=3)
     cluster.do("add 1")
-    with pytest.raises(CheckFailed, match="^FAILED small: too many members\n  simulated with seed 1$"):
+    with pytest.raises(CheckFailed, match=r"^FAILED small: too many members\n  simulated with seed 1$"):
         cluster.check(small, most=3)
 
 
