@@ -118,5 +118,8 @@ def validate(paths: tuple[Path, ...], dev: bool) -> None:
 @click.argument("paths", metavar="[PATH...]", nargs=-1, type=click.Path(path_type=Path))
 @click.option("--dev", is_flag=True, help="Use the defaults of `moot agent --dev`.")
 def show_command(paths: tuple[Path, ...], dev: bool) -> None:
-    """Show the configuration from these files as JSON, without secrets. Environment variables apply, too."""
+    """Show the configuration from these files as JSON.
+
+    Environment variables apply, too. Secrets are hidden.
+    """
     print_json(written_form(load(paths, dev=dev, environment=os.environ)))

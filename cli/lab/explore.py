@@ -165,7 +165,10 @@ def explore(
     dask: str | None,
     as_json: bool,
 ) -> int:
-    """Search for membership bugs: `moot lab explore --program consul --speed 5 --for 10m`.
+    """Search for membership bugs with random faults.
+
+    \b
+    moot lab explore --program consul --speed 5 --for 10m
 
     Without a scenario, each seed draws a few faults, and operations that suit each member's state. With scenarios, it
     shifts their steps, and shuffles interchangeable members. Without --program, moot's own agents run in the
@@ -357,11 +360,11 @@ def shrink(
     dask: str | None,
     as_json: bool,
 ) -> None:
-    """Make a failing scenario as small as possible, and measure how often it fails.
+    """Make a failing scenario as small as possible.
 
-    Removes steps, operations and members, as long as the same symptom shows. A smaller scenario is saved once it has
-    failed again, so that Ctrl-C loses little. A scenario for moot's own agents runs in the simulator, unless you give
-    --program.
+    Removes steps, operations and members, as long as the same symptom shows, and measures how often the result fails.
+    A smaller scenario is saved once it has failed again, so that Ctrl-C loses little. A scenario for moot's own
+    agents runs in the simulator, unless you give --program.
     """
     if out and (taken := earlier_result(out)):
         raise click.UsageError(f"{taken} already exists; remove it, or choose another --out")

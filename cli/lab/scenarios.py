@@ -475,11 +475,11 @@ def show(name: str) -> None:
 @program_option
 @network_option
 def validate(files: tuple[str, ...], simulated: bool, program: str | None, network: NetworkKind | None) -> int:
-    """Check scenario files as `moot lab run` does before it starts any member.
+    """Find mistakes in scenario files without running them.
 
-    The exit code is 1 if a file is invalid, or if a run with the same options would be refused or skipped.
+    The exit code is 1 if a file is invalid, or if `moot lab run` would refuse or skip it with the same options.
 
-    This runs the Python files of a scenario's own checkers, so check only files that you trust.
+    This imports the Python files of a scenario's own checks, so validate only files that you trust.
     """
     if simulated and (program or network):
         raise click.UsageError("--program and --network need real members; leave out --sim")

@@ -45,6 +45,16 @@ def test_every_command_explains_itself() -> None:
     assert "-d, --detach" in moot("help", "cluster", "up").stdout
 
 
+@pytest.mark.parametrize("group", main.GROUPS)
+def test_a_group_shows_the_whole_summary_of_each_command(group: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    assert "..." not in moot(group, "--help").stdout.partition("--help")[2]
+
+
+def test_the_help_for_clusters_begins_with_up() -> None:
+    assert "Commands:\n  up " in moot("cluster", "--help").stdout
+
+
 @pytest.mark.parametrize(
     ("given", "expected"),
     [

@@ -7,7 +7,13 @@ import click
 
 from moot.cli.lab.cluster import commands, inspection, lifecycle
 
-cluster = click.Group(
+
+class _UnsortedGroup(click.Group):
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        return list(self.commands)
+
+
+cluster = _UnsortedGroup(
     "cluster",
     help="""Run real members on this machine, each with its own address: moot, Nomad, Consul, or your own service.
 
@@ -16,19 +22,19 @@ cluster = click.Group(
     """,
     commands=[
         lifecycle.up,
-        lifecycle.run,
-        lifecycle.add,
-        lifecycle.stop,
-        lifecycle.start,
-        lifecycle.down,
-        lifecycle.take_over_command,
         inspection.status,
         inspection.views,
         inspection.wait,
         inspection.logs,
+        lifecycle.add,
+        lifecycle.down,
+        lifecycle.stop,
+        lifecycle.start,
         inspection.save,
-        inspection.recipe,
+        lifecycle.run,
         commands.env,
         commands.exec_command,
+        inspection.recipe,
+        lifecycle.take_over_command,
     ],
 )
