@@ -1,4 +1,4 @@
-"""`moot agent` runs an agent, and `moot config` checks and shows its configuration."""
+"""`moot agent` runs an agent, and `moot config` validates and shows its configuration."""
 
 import gc
 import os
@@ -92,7 +92,7 @@ def agent(paths: tuple[Path, ...], dev: bool, **values: Any) -> int:
 
 @click.group("config")
 def config() -> None:
-    """Check and show the configuration of an agent.
+    """Validate and show the configuration of an agent.
 
     PATH is an HCL, JSON or TOML file, or a directory of such files, as for `moot agent --config`.
     """

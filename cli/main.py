@@ -55,7 +55,7 @@ SECTIONS: dict[str, dict[str, tuple[str, str]]] = {
     },
     "moot's own agent": {
         "agent": ("agent", "Run an agent."),
-        "config": ("agent", "Check and show the configuration of an agent."),
+        "config": ("agent", "Validate and show the configuration of an agent."),
         "info": ("pool.details", "Show the addresses, state and counters of an agent."),
         "view": ("pool.details", "Show what one agent knows about each member."),
         "rtt": ("pool.details", "Estimate the round-trip time between two members."),

@@ -91,7 +91,7 @@ def _moot_failed_runs(request: pytest.FixtureRequest) -> Iterator[None]:
 
 @pytest.fixture
 def moot_cluster(request: pytest.FixtureRequest) -> "Iterator[BlockingCluster]":
-    """A `moot.testing.BlockingCluster` whose agents have all seen each other."""
+    """A `moot.testing.BlockingCluster` whose members have started, and agree."""
     from moot.lab.testing.options import with_paths_from
     from moot.lab.testing.real import BlockingCluster
 
@@ -120,7 +120,7 @@ def _is_async(test: Callable[..., object]) -> bool:
 
 @pytest.fixture
 def moot_simulated_cluster(request: pytest.FixtureRequest) -> "Iterator[SimulatedCluster]":
-    """A `moot.testing.SimulatedCluster` whose agents have all seen each other."""
+    """A `moot.testing.SimulatedCluster` whose members have started, and agree."""
     from moot.lab.testing.simulated import SimulatedCluster
 
     marker = request.node.get_closest_marker("moot")

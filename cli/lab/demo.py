@@ -29,7 +29,7 @@ def demo() -> None:
     """Watch real agents form a pool, lose a member, and agree that it is gone. This takes a few seconds.
 
     Five agents form a pool, and an HTTP request tells another agent to join it. Then an agent is killed. The others
-    see it as failed and, after a force-leave, as left. If `serf` is installed, a real serf agent takes part and must
+    list it as failed and, after a force-leave, as left. If `serf` is installed, a real serf agent takes part and must
     agree with the others. The exit code is 1 if a step fails.
     """
     began = time.monotonic()
@@ -73,7 +73,7 @@ def _expect(cluster: Cluster, names: list[str], status: str) -> None:
     """Poll all running agents, over HTTP or Serf's RPC, until they report this status for the named members."""
     agents = [agent for agent in cluster.status().agents if agent.is_running]
     began, expected = time.monotonic(), dict.fromkeys(names, status)
-    goal = f"all {len(agents)} agents see {names[0] if len(names) == 1 else 'each other'} as {status}"
+    goal = f"all {len(agents)} agents list {names[0] if len(names) == 1 else 'each other'} as {status}"
     _wait_until(goal, lambda: all(expected.items() <= _members(agent).items() for agent in agents))
     click.echo(f"  ok: {goal} after {time.monotonic() - began:.1f} s")
 

@@ -174,10 +174,12 @@ def explore(
     shifts their steps, and shuffles interchangeable members. Without --program, moot's own agents run in the
     simulator.
 
-    Failures are grouped by their symptom and by what last happened to the member, and each finding is shrunk. Ctrl-C
-    keeps the findings so far. The exit code is 1 if a finding is not known. It is 2 after an error, if a kind of
-    request always failed, and if half of the runs, or any simulated run of a scenario that you have named, had no
-    verdict.
+    Failures form one finding if they have the same symptom after the same kind of event, such as a pause. Each
+    finding is shrunk. Ctrl-C keeps the findings so far.
+
+    The exit code is 1 if there is a new finding. It is 2 after an error, if a kind of request always failed, or if
+    half of the runs were inconclusive or invalid. If you simulate scenarios that you have named, one such run is
+    enough.
     """
     scenarios = _adapted(scenarios_of(names, everything), program, binary) if names or everything else []
     setting = _Setting(_real_programs(scenarios, program), speed, jobs, dask)
@@ -224,10 +226,10 @@ def explore(
         return 1
     if search.broken_requests:
         return 2
-    doubtful = search.categories[Category.INCONCLUSIVE] + search.categories[Category.INVALID]
-    # some generated cases leave a checker nothing to judge, and some real runs are disturbed
+    undecided = search.categories[Category.INCONCLUSIVE] + search.categories[Category.INVALID]
+    # some generated cases leave a check with nothing to test, and some real runs are disturbed
     is_strict = bool(scenarios) and not setting.programs
-    return 2 if 2 * doubtful >= search.categories.total() or (is_strict and doubtful) else 0
+    return 2 if 2 * undecided >= search.categories.total() or (is_strict and undecided) else 0
 
 
 def _examine(program: str, binary: str | None, dask: str | None) -> cases.Target:
@@ -259,20 +261,20 @@ def _few_cases_warning(search: Search, setting: _Setting, *, wanted: float) -> s
     """Why a search has finished few cases in its time, and what would help. Empty if it has finished enough."""
     if not search.is_out_of_time or search.categories.total() >= min(wanted, FEW_CASES):
         return ""
-    reason, cures = "the time ran out", ["a longer --for"]
+    reason, remedies = "the time ran out", ["a longer --for"]
     if setting.programs:
         at_once = f"{text.count(search.most_running, 'run')} at a time"
         if not search.categories:
             reason = "a run on real members can take several minutes"
         elif setting.jobs or setting.dask:
             reason += f" with at most {at_once}"
-            cures.append("more workers" if setting.dask else "more --jobs")
+            remedies.append("more workers" if setting.dask else "more --jobs")
         else:
             reason += f", and this machine had room for at most {at_once}"
-            cures.append(f"--jobs {2 * search.most_running}")
+            remedies.append(f"--jobs {2 * search.most_running}")
         if setting.speed == 1 and not any(kind_of_program(program).is_native for program in setting.programs):
-            cures.insert(0, "--speed 5")
-    return f"too few cases to rely on: {reason}; try {' or '.join(cures)}"
+            remedies.insert(0, "--speed 5")
+    return f"too few cases to rely on: {reason}; try {' or '.join(remedies)}"
 
 
 def _conclude(
@@ -404,4 +406,4 @@ def _why_nothing(search: Search, symptom: str | None) -> str:
     if search.findings:
         return f"shows {', '.join(finding.name for finding in search.findings)}, but not {symptom}"
     outcomes = format_categories(search.categories.elements()) or "no run has finished"
-    return f"has no violation to shrink ({'; '.join([outcomes, *search.reasons.values()])})"
+    return f"has no failure to shrink ({'; '.join([outcomes, *search.reasons.values()])})"

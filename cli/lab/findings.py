@@ -182,9 +182,9 @@ def command_for(finding: Finding, file: Path) -> str:
 def print_finding(
     finding: Finding, file: Path, report: Path, remarks: list[str], *, is_variant: bool = False
 ) -> None:
-    """Print a finding's title, how often it failed, its story, and how to repeat it.
+    """Print a finding's title, how often it failed, its timeline, and how to repeat it.
 
-    A variant goes under the heading of the finding before it, without a story.
+    A variant goes under the heading of the finding before it, without a timeline.
     """
     case = finding.reported
     rate = (

@@ -55,7 +55,7 @@ def runnable_scenario(name: str) -> Scenario:
 
 
 def valid_scenario(name: str) -> Scenario:
-    """Load a scenario with its own checkers and its recipes, so that mistakes show early. Raises ConfigError."""
+    """Load a scenario with its own checks and its recipes, so that mistakes show early. Raises ConfigError."""
     note_hidden_file(name)
     scenario = library.scenario(name, import_checkers=True)
     checks_of_recipes(scenario, import_checkers=True)

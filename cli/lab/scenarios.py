@@ -79,7 +79,7 @@ def _outlive_readers(ctx: click.Context, _param: click.Parameter, folder: Path |
 
 sim_option = click.option("--sim", "simulated", is_flag=True, help="Simulate the members, in virtual time.")
 verbose_option = click.option(
-    "--verbose", "-v", is_flag=True, help="Print each checker's verdict, its evidence, and what it has excused."
+    "--verbose", "-v", is_flag=True, help="Give every check a line, with its evidence and what it has excused."
 )
 report_option = click.option(
     "--report",
@@ -92,7 +92,7 @@ report_option = click.option(
 
 @click.group(commands=[explore, shrink, sweep, trace])
 def lab() -> None:
-    """Run scenarios. Each defines a pool, faults and expected results.
+    """Run scenarios. Each describes a cluster, steps and checks.
 
     `moot lab list` shows the built-in scenarios, and `moot lab new` writes one to start from.
 
@@ -156,7 +156,7 @@ def run(
     verbose: bool,
     as_json: bool,
 ) -> int:
-    """Run scenarios, and judge what happened. Progress goes to stderr, verdicts to stdout.
+    """Run scenarios, and judge what happened. Progress goes to stderr, results to stdout.
 
     Each run has its own members and addresses. They exit when the run ends, even after Ctrl-C (exit code 130).
     The report then shows what happened so far.
@@ -388,7 +388,7 @@ def _evidence_json(evidence: Evidence) -> dict[str, Any]:
 
 @lab.command("judge")
 @click.argument("files", nargs=-1, required=True, type=click.Path(path_type=Path), metavar="HISTORY...")
-@click.option("--scenario", metavar="NAME|FILE", help="The expectations to check.  [default: the history's scenario]")
+@click.option("--scenario", metavar="NAME|FILE", help="Use this scenario's checks.  [default: the history's]")
 @report_option
 @verbose_option
 @json_option
@@ -396,7 +396,7 @@ def _evidence_json(evidence: Evidence) -> dict[str, Any]:
 def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, verbose: bool, as_json: bool) -> int:
     """Judge saved histories, such as those in a report. Exit codes are the same as for `moot lab run`.
 
-    Your own checkers are code, so they run only if you name the scenario with --scenario.
+    Your own checks are code, so they run only if you name the scenario with --scenario.
     """
     if scenario:
         note_hidden_file(scenario)
@@ -456,7 +456,7 @@ def _list_entry(scenario: Scenario, skip_reason: str) -> dict[str, object]:
 
 
 def _first_sentence(scenario: Scenario) -> str:
-    """The first sentence of a scenario's story, on one line."""
+    """The first sentence of a scenario's description, on one line."""
     description = " ".join(scenario.description.split())
     return description.partition(". ")[0].rstrip(".")
 
@@ -495,6 +495,6 @@ def validate(files: tuple[str, ...], simulated: bool, program: str | None, netwo
             echo(f"moot: {place}{error}", err=True)
             code = 1
         else:
-            expectations = text.count(len(scenario.expects), "expectation")
-            echo(f"{place}{scenario.name}, {describe_size(Size.of(scenario))}, {expectations}")
+            checks = text.count(len(scenario.expects), "check")
+            echo(f"{place}{scenario.name}, {describe_size(Size.of(scenario))}, {checks}")
     return code

@@ -39,7 +39,7 @@ def _complete_setting(_ctx: click.Context, _param: click.Parameter, incomplete: 
     help="A setting, with values such as 2..8 or 0%,10%; repeatable.",
 )
 @click.option("--seeds", type=click.IntRange(min=1), default=20, show_default=True, help="Runs for each combination.")
-@click.option("--metrics", metavar="NAME,NAME", help="Measurements to show, such as detection.last.  [default: all]")
+@click.option("--metrics", metavar="NAME,NAME", help="Metrics to show, such as detection.last.  [default: all]")
 @click.option(
     "--print-config",
     "row_number",
@@ -83,8 +83,8 @@ def sweep(
     Latency and loss last for the whole run, and the scenario's faults add to them.
 
     Each combination is a row, which is printed when it is finished. The closing table has the medians of the
-    checkers' measurements and of the traffic; `--json` adds the minimum and the maximum. Ctrl-C prints the table so
-    far. The exit code is 0 even if some runs are violated, but 2 if no run at all was decided.
+    checks' metrics and of the traffic; `--json` adds the minimum and the maximum. Ctrl-C prints the table so
+    far. The exit code is 0 even if some runs fail, but 2 if no run has either passed or failed.
     """
     scenario = check_simulated(runnable_scenario(name))
     with usage_errors():
@@ -137,7 +137,7 @@ def _simulate(rows: Sequence[Row], seeds: int, timeout: float | None, jobs: int,
 
 
 def _row_line(row: Row, wanted: Sequence[str]) -> str:
-    """A finished row, and the reasons why any of its runs did not hold."""
+    """A finished row, and the reasons why any of its runs did not pass."""
     title = f"row {row.number} ({_settings_text(row)})"
     if row.error:
         return f"{title}: invalid: {row.error}"
@@ -153,7 +153,7 @@ def _settings_text(row: Row) -> str:
 
 
 def _print_results(rows: Sequence[Row], seeds: int, wanted: Sequence[str], *, as_json: bool) -> None:
-    """Print the `wanted` figures. If one was not measured, print all of them, and then raise UsageError."""
+    """Print the `wanted` metrics. If one was not measured, print all of them, and then raise UsageError."""
     names = dict.fromkeys(name for row in rows for run in row.runs for name in run.metrics)
     measured = sorted(names, key=lambda name: name.startswith("traffic."))
     unknown = [name for name in wanted if name not in measured]
@@ -169,7 +169,7 @@ def _print_results(rows: Sequence[Row], seeds: int, wanted: Sequence[str], *, as
     if unknown:
         raise click.UsageError(f"no run measured {unknown[0]}; choose --metrics from {', '.join(measured)}")
     if not as_json:
-        echo("Figures are medians. Times are in seconds, and traffic is per member and second.", err=True)
+        echo("Metrics are medians. Times are in seconds, and traffic is per member and second.", err=True)
         echo("For the agent's configuration of a row, add --print-config ROW to this command.", err=True)
 
 

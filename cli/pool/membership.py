@@ -188,7 +188,7 @@ def _force_leave_by_api(client: ApiClient, names: Sequence[str], *, prune: bool,
     names = [full_name(client.url, listed.node, listed.members, name, to_remove=True) for name in names]
     alive = [member["Name"] for member in listed.members if member["Name"] in names and member["Status"] == "alive"]
     if prune and alive and not force:
-        raise _refusal_to_prune(f"{listed.observer} sees {', '.join(alive)} as alive")
+        raise _refusal_to_prune(f"{listed.observer} lists {', '.join(alive)} as alive")
     return client.force_leave_each(names, prune=prune)
 
 

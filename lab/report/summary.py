@@ -48,7 +48,7 @@ _OWN_HOSTS: Final = (
     "loopback address below. On a shared host, connections can leave from another address, such as 127.0.0.1, "
     "and so escape the network faults."
 )
-_VIOLATIONS: Final = (RunOutcome.FAILED, RunOutcome.FAILED_AS_EXPECTED)
+_FAILURES: Final = (RunOutcome.FAILED, RunOutcome.FAILED_AS_EXPECTED)
 
 
 class Reported(NamedTuple):
@@ -139,8 +139,8 @@ class _Experiment(NamedTuple):
 def summary(runs: Sequence[Reported]) -> str:
     """The text of `summary.md`: a bug report for each of the first symptoms, or why runs were inconclusive."""
     repeats: dict[tuple[RunOutcome, _Experiment, str], list[Reported]] = {}
-    has_violation = any(run.result.outcome in _VIOLATIONS for run in runs)
-    for outcome in _VIOLATIONS if has_violation else (RunOutcome.INCONCLUSIVE,):
+    has_failure = any(run.result.outcome in _FAILURES for run in runs)
+    for outcome in _FAILURES if has_failure else (RunOutcome.INCONCLUSIVE,):
         for run in runs:
             if run.result.outcome is outcome:
                 repeats.setdefault((outcome, _Experiment.of(run.result), _symptom_name(run.result)), []).append(run)

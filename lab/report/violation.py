@@ -18,10 +18,13 @@ _WRONG_ON_ANY_NETWORK: Final = frozenset({Claim.of(Status.LEAVING), Claim.WRONG_
 
 
 class Violation(NamedTuple):
-    """The checker found the violation at time `at`. `members` are the names in its symptom, with the observer first.
+    """The check found the violation at time `at`. `members` are the names in its symptom, with the observer first.
 
     If an entry is wrong, it went wrong at `since`. From then to `until`, nothing changed in that entry, in the two
     members' processes, or in the links on which it depends. For other violations, both times equal `at`.
+
+    For example, c crashes at 10 s, but b lists it as alive until 50 s. With a limit of 30 s, `since` is 10, `at` is
+    40, and `until` is 50.
     """
 
     at: float

@@ -49,13 +49,13 @@ class WrongView:
 
     @property
     def title(self) -> str:
-        """A sentence such as `a server sees a running client as leaving`."""
+        """A sentence such as `a server lists a running client as leaving`."""
         observer, subject = role_of(self.world, self.symptom.observer), role_of(self.world, self.symptom.subject)
         return self.symptom.claim.sentence(f"a {observer}", _SUBJECTS[self.symptom.truth][0].format(subject))
 
     @property
     def sentence(self) -> str:
-        """A sentence such as `a sees c as leaving, although c is running`."""
+        """A sentence such as `a lists c as leaving, although c is running`."""
         claim, subject = self.symptom.claim, self.symptom.subject
         return f"{claim.sentence(self.symptom.observer, subject)}, although {subject} {self.symptom.truth.predicate}"
 

@@ -40,14 +40,14 @@ def prepare_check(
         return partial(_by_default_checks, scenario)
     if not isinstance(checker, Checker) or type(checker) not in CHECKERS.values() or args or kwargs:
         raise TypeError(
-            "check takes a built-in checker with its bounds, as in check(Convergence(within=30)), "
+            "check takes a built-in check with its parameters, as in check(Convergence(within=30)), "
             "or a function with the decorator @checker"
         )
     return partial(_by_expect, scenario, expect_for(checker), {})
 
 
 def unexpected_exits(scenario: Scenario, history: History) -> Sequence[Evidence]:
-    """The exits that break the standing promise `no-unexpected-exits`."""
+    """The exits that would fail the default check `no-unexpected-exits`."""
     if not any(life.what is LifeEvent.ENDED or life.is_unasked for life in history.of(Life)):
         return ()  # most tests need not pay for a verdict
     expect = Expect(check="no-unexpected-exits", lenient=True)

@@ -1,4 +1,4 @@
-"""Run clusters of real or simulated agents in your own tests, and judge what happened with the lab's checkers.
+"""Run clusters of real or simulated agents in your own tests, and test what happened with the lab's checks.
 
 `AsyncCluster` requires anyio. See docs/guides/testing.md for examples.
 """
@@ -30,43 +30,43 @@ from moot.lab.testing.options import ClusterOptions, Group, SimulatedGroup, Simu
 from moot.lab.testing.real import BlockingCluster
 from moot.lab.testing.simulated import SimulatedCluster
 
-__all__ = [  # noqa: RUF022  # grouped by purpose
+__all__ = [
     "Accuracy",
-    "HttpResponds",
     "ApiClient",
     "ApiError",
+    "AsyncCluster",
     "AtMost",
     "BaseCluster",
     "BlockingCluster",
     "CheckFailed",
     "ClusterError",
     "ClusterOptions",
-    "OperationsSucceed",
     "ConfigError",
     "Convergence",
     "Delivery",
     "Detection",
-    "NoUnexpectedExits",
-    "MootError",
+    "GoalsReached",
     "Group",
     "History",
-    "SameKeys",
+    "HttpResponds",
     "LeftStaysLeft",
-    "AsyncCluster",
     "MonotonicIncarnations",
+    "MootError",
+    "NoResurrection",
+    "NoUnexpectedExits",
     "NotReached",
     "OperationResult",
-    "TrafficSettles",
-    "GoalsReached",
+    "OperationsSucceed",
+    "PruneIsFinal",
+    "PruneRemovesDead",
     "Responsiveness",
-    "NoResurrection",
+    "SameKeys",
     "SameValue",
     "Settings",
     "SimulatedCluster",
     "SimulatedGroup",
     "SimulatedOptions",
-    "PruneIsFinal",
+    "TrafficSettles",
     "Verdict",
     "Views",
-    "PruneRemovesDead",
 ]

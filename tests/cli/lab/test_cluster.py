@@ -429,10 +429,10 @@ def test_the_demo_passes_without_serf(own_state_folder: Path) -> None:
     done = moot("demo", PATH=os.path.dirname(sys.executable))
     assert (done.returncode, done.stderr) == (0, "")
     for line in (
-        "all 5 agents see each other as alive",
-        "all 6 agents see demo-6 as alive",
-        "all 5 agents see demo-3 as failed",
-        "all 5 agents see demo-3 as left",
+        "all 5 agents list each other as alive",
+        "all 6 agents list demo-6 as alive",
+        "all 5 agents list demo-3 as failed",
+        "all 5 agents list demo-3 as left",
         "all steps passed",
     ):
         assert line in done.stdout
@@ -445,4 +445,4 @@ def test_the_demo_passes_without_serf(own_state_folder: Path) -> None:
 def test_the_demo_passes_with_a_real_serf_agent(serf_binary: str) -> None:
     done = moot("demo")
     assert done.returncode == 0
-    assert "all 6 agents see demo-3 as failed" in done.stdout
+    assert "all 6 agents list demo-3 as failed" in done.stdout

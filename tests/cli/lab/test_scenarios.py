@@ -45,7 +45,7 @@ until = "agreed"
 [[expect]]
 check = "goals-reached"
 """
-FAILED = SOUND + "must_fail = true\n"
+MUST_FAIL = SOUND + "must_fail = true\n"
 IDLE = 'name = "idle"\n[[expect]]\ncheck = "detection"'
 HASTY = """
 name = "hasty"
@@ -68,7 +68,7 @@ within = "100ms"
 def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A directory with scenarios, in which the commands run."""
     monkeypatch.chdir(tmp_path)
-    for name, text in {"sound": SOUND, "failed": FAILED, "hasty": HASTY, "idle": IDLE}.items():
+    for name, text in {"sound": SOUND, "failed": MUST_FAIL, "hasty": HASTY, "idle": IDLE}.items():
         Path(f"{name}.toml").write_text(text)
     Path("undecided.toml").write_text(SOUND + '[[expect]]\ncheck = "detection"\n')
     Path("bad.toml").write_text(SOUND.replace('"agreed"', '"happy"'))
@@ -92,10 +92,10 @@ def test_the_library_is_listed_and_printed() -> None:
     assert lab_prints(0, "show", "tcp-cut") == library.text("tcp-cut")
 
 
-def test_a_check_reports_mistakes_with_line_and_key() -> None:
+def test_validate_reports_mistakes_with_line_and_key() -> None:
     done = moot("lab", "validate", "--sim", "sound.toml", "bad.toml", "missing.toml")
     assert done.returncode == 1
-    assert done.stdout == "sound.toml: sound, 3 members, 1 step, 0 operations, 1 expectation\n"
+    assert done.stdout == "sound.toml: sound, 3 members, 1 step, 0 operations, 1 check\n"
     assert "bad.toml:6: step.1.until: " in done.stderr
     assert "missing.toml: No such file" in done.stderr
 
@@ -149,7 +149,7 @@ def test_json_has_the_symptom_of_each_piece_of_evidence(monkeypatch: pytest.Monk
     }
 
 
-def test_an_exception_in_the_engine_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_exception_in_the_engine_fails_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(self: Swim, *_: object) -> None:
         raise AssertionError("planted")
 
@@ -182,12 +182,12 @@ def test_an_exception_in_a_checker_is_an_error_and_no_finding(monkeypatch: pytes
         ("cluster.size = 2000", [], "use the simulator"),
     ],
 )
-def test_check_and_run_refuse_the_same_files(text: str, options: list[str], reason: str) -> None:
+def test_validate_and_run_refuse_the_same_files(text: str, options: list[str], reason: str) -> None:
     Path("idle.toml").write_text('command = "sleep 600"')
     Path("mine.toml").write_text(f'name = "mine"\n{text}')
-    checked, ran = (moot("lab", command, "mine.toml", *options) for command in ("validate", "run"))
-    assert (checked.returncode, ran.returncode) == (1, 2)
-    assert reason in checked.stderr
+    validated, ran = (moot("lab", command, "mine.toml", *options) for command in ("validate", "run"))
+    assert (validated.returncode, ran.returncode) == (1, 2)
+    assert reason in validated.stderr
     assert reason in ran.stdout + ran.stderr
 
 
@@ -326,7 +326,7 @@ def test_each_run_has_a_name_of_its_own() -> None:
 # searches
 
 
-def test_a_violation_is_found_shrunk_and_reproduced() -> None:
+def test_a_failure_is_found_shrunk_and_reproduced() -> None:
     printed = lab_prints(1, "explore", "hasty.toml", "--from", "4", "--seeds", "3", "--jobs", "2")
     assert printed.startswith("moot, simulated: 3 runs (3 failed), 1 finding")
     assert "3 of 3 runs; this case in 6 of 6 repeats" in printed
@@ -377,7 +377,7 @@ def test_a_search_that_stops_early_cancels_its_remaining_runs() -> None:
 
 
 @pytest.mark.slow
-def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
+def test_sound_scenarios_and_expected_failures_are_not_findings() -> None:
     printed = lab_prints(0, "explore", "dead-seed", "--seeds", "4", "--jobs", "1")
     assert printed == "moot, simulated: 4 runs (4 passed), 0 findings\n"
     Path("expected.toml").write_text(HASTY + "must_fail = true")
@@ -414,7 +414,7 @@ def test_a_broken_request_is_not_a_fix(command: str, monkeypatch: pytest.MonkeyP
     assert re.search("`force-leave` never succeeded .*out of order", lab_prints(2, *arguments))
     if "--report" in command:
         assert Path("report/junit.xml").read_text().count("<error ") == 3
-        assert "0 passed" in Path("report/index.html").read_text()
+        assert "<h1>3 inconclusive</h1>" in Path("report/index.html").read_text()
 
 
 def test_a_search_says_when_its_time_was_too_short() -> None:

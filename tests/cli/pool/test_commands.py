@@ -57,7 +57,7 @@ def test_filters_match_whole_values(three: list[Agent], options: list[str], name
     assert found["observer"] == {"name": "n1", "region": "global", "datacenter": "dc1", "address": three[0].url}
 
 
-def test_info_shows_the_agent_and_its_figures(three: list[Agent]) -> None:
+def test_info_shows_the_agent_and_its_counters(three: list[Agent]) -> None:
     output = ask(three[0], "info")
     assert {"agent", "  gossip_name = n1.global", "  members = 3"} <= set(output.splitlines())
     assert " = 0\n" not in output.partition("counters\n")[2].partition("\nhttp")[0]
@@ -196,7 +196,7 @@ def test_a_live_member_is_pruned_only_by_force() -> None:
         third.process.kill()
         first.wait_for_status("n3.global", "failed")
         refused = ask(first, "force-leave", "--prune", "n3", "n2", code=1)
-        assert "nothing was changed, because n1.global sees n2.global as alive" in refused
+        assert "nothing was changed, because n1.global lists n2.global as alive" in refused
         assert "--force" in refused
         assert first.statuses() == {"n1.global": "alive", "n2.global": "alive", "n3.global": "failed"}
         moot("force-leave", "--prune", "--force", "n2", "--address", first.url)

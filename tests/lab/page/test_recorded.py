@@ -80,7 +80,7 @@ async def test_the_verdict_is_the_headline_even_if_the_members_agree(browser: Ch
     await browser.key("0")
     await shows(browser, ".verdict", "All 6 members agree")
     header = await text(browser, "header")
-    assert header.partition("✗ Failed ")[2].partition(" At ")[0].endswith("(convergence)")
+    assert "✗ Failed convergence: " in header
     assert "✓" not in header
 
 

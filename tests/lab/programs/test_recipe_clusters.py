@@ -171,7 +171,7 @@ def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
     up = moot("cluster", "up", "1", "--program", recipe, "--clients", "1", "--network", "loopback", "--detach")
     try:
         assert re.search(
-            r"moot-1 +running +alive in 1 view .* server +\[\] +nothing\nmoot-client-1 +running +alive in 1 view .* client",
+            r"moot-1 .* alive in 1 view .* server +\[\] +nothing\nmoot-client-1 .* alive in 1 view .* client",
             up.stdout,
         )
         assert "web interface of my: none; this build lacks it" in up.stdout

@@ -202,7 +202,7 @@ def test_names_are_escaped(tmp_path: Path) -> None:
     Xml.parse(tmp_path / "junit.xml")
 
 
-def test_junit_distinguishes_violated_unknown_and_expected_verdicts(tmp_path: Path) -> None:
+def test_junit_distinguishes_failures_inconclusive_checks_and_expected_failures(tmp_path: Path) -> None:
     failed = library.scenario("tcp-cut"), History(seed=7)
     page = write_report(
         [
@@ -254,7 +254,7 @@ def test_an_aborted_run_has_a_page_that_says_so(tmp_path: Path) -> None:
     assert not page.exists()
 
 
-def test_an_expected_violation_is_not_green_and_a_skipped_run_has_its_reason(tmp_path: Path) -> None:
+def test_an_expected_failure_is_not_green_and_a_skipped_run_has_its_reason(tmp_path: Path) -> None:
     whole = failed_run()
     expected = ran(whole.history, whole.scenario.expects[0], Expect(check="detection", off=True))
     skipped = Result(library.scenario("udp-cut"), History(), skip_reason="it needs UDP")

@@ -144,7 +144,7 @@ def test_a_force_leave_reports_what_it_has_achieved(cluster: SimulatedCluster) -
     assert (done.result, done.problem) == ("moot-3: failed -> left, as moot-1 sees it", "")
 
 
-# checkers
+# checks
 
 
 def test_a_check_continues_until_it_is_decided(cluster: SimulatedCluster) -> None:
@@ -153,14 +153,14 @@ def test_a_check_continues_until_it_is_decided(cluster: SimulatedCluster) -> Non
     assert cluster.check(Convergence()).metrics["slowest"] > 1
 
 
-def test_a_violation_shows_its_evidence(cluster: SimulatedCluster) -> None:
+def test_a_failed_check_shows_its_evidence(cluster: SimulatedCluster) -> None:
     cluster.do("cut 3")
     cluster.do("kill 3")
     with pytest.raises(CheckFailed, match=r"(?s)^FAILED detection: moot-1 .*\n  at [\d.]+s: moot-2 "):
         cluster.check(Detection(within=0.5))
 
 
-def test_only_a_verdict_that_holds_passes(cluster: SimulatedCluster) -> None:
+def test_inconclusive_and_skipped_checks_raise_too(cluster: SimulatedCluster) -> None:
     for check, outcome in [(Detection(), "inconclusive"), (SameValue(), "skipped")]:
         with pytest.raises(CheckFailed) as error:
             cluster.check(check)
@@ -175,13 +175,13 @@ def test_a_check_sees_the_latest_keys(cluster: SimulatedCluster) -> None:
 
 def test_an_own_checker_gets_its_arguments(cluster: SimulatedCluster) -> None:
     @checker
-    def small(run: Run, *, most: int) -> Verdict:
-        return passed("few members") if len(run.history.names) <= most else failed("too many members")
+    def small(run: Run, *, max_members: int) -> Verdict:
+        return passed("few members") if len(run.history.names) <= max_members else failed("too many members")
 
-    cluster.check(small, most=3)
+    cluster.check(small, max_members=3)
     cluster.do("add 1")
     with pytest.raises(CheckFailed, match=r"^FAILED small: too many members\n  simulated with seed 1$"):
-        cluster.check(small, most=3)
+        cluster.check(small, max_members=3)
 
 
 @pytest.mark.parametrize("wrong", ["accuracy", Accuracy, len])
@@ -194,7 +194,7 @@ def test_all_checkers_are_exported() -> None:
     assert {kind.__name__ for kind in CHECKERS.values()} <= set(testing.__all__)
 
 
-def test_only_a_bound_that_the_test_leaves_out_follows_the_profile() -> None:
+def test_only_a_parameter_that_the_test_leaves_out_follows_the_profile() -> None:
     with SimulatedCluster(20, profile="wan") as cluster:
         cluster.sleep(2)
         cluster.do("pause 3")
@@ -203,7 +203,7 @@ def test_only_a_bound_that_the_test_leaves_out_follows_the_profile() -> None:
             cluster.check(Detection(within=Detection.within))
 
 
-def test_without_a_checker_the_standing_promises_judge(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_an_argument_the_default_checks_run(monkeypatch: pytest.MonkeyPatch) -> None:
     def check_a_pause() -> str:
         with SimulatedCluster() as cluster:
             cluster.do("pause 3")
