@@ -33,7 +33,7 @@ def pattern_for(line: str) -> str:
 
 
 def exit_code_for(documented: str) -> int:
-    return 1 if re.search(r"^moot: |\), \w+: failed$|and 1 problem", documented, re.MULTILINE) else 0
+    return 1 if re.search(r"^moot: |^FAILED |and 1 problem", documented, re.MULTILINE) else 0
 
 
 def run(script: str, documented: str) -> str:

@@ -76,7 +76,7 @@ def needs_attention(result: Result, expect: Expect, verdict: Verdict) -> bool:
 
 
 def outcome_of_check(result: Result, expect: Expect, verdict: Verdict) -> RunOutcome:
-    """What a verdict means for its run. With `must_fail`, a verdict of `passed` counts as a failure."""
+    """A check's outcome as its run counts it. With `must_fail`, a verdict of `passed` counts as a failure."""
     if result.is_failure(expect, verdict):
         return RunOutcome.FAILED
     if verdict.outcome in UNDECIDED:

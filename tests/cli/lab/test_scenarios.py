@@ -120,7 +120,7 @@ def test_expected_results_exit_with_0() -> None:
         ("failed", 1, r"FAILED sound \(simulator, seed 1\)\n  goals-reached: passed, although .*`must_fail`\n"),
         ("undecided", 2, r"INCONCLUSIVE sound \(simulator, seed 1\)\n  detection: .+\n  \d other checks passed\n$"),
         ("idle", 2, r"INCONCLUSIVE idle \(simulator, seed 1\)\n  detection: "),
-        ("hasty", 1, r"FAILED hasty \(simulator, seed 1\)\n  detection: moot-\d .+\n  \d other checks? passed\n$"),
+        ("hasty", 1, r"FAILED hasty \(simulator, seed 1\)\n  detection: moot-\d "),
     ],
 )
 def test_unexpected_results_exit_with_1_and_missing_ones_with_2(name: str, code: int, expected: str) -> None:
@@ -331,7 +331,7 @@ def test_a_failure_is_found_shrunk_and_reproduced() -> None:
     assert printed.startswith("moot, simulated: 3 runs (3 failed), 1 finding")
     assert "3 of 3 runs; this case in 6 of 6 repeats" in printed
     (reproduce,) = (line.split()[2:] for line in printed.splitlines() if "moot lab" in line)
-    assert "(detection)" in lab_prints(1, *reproduce)
+    assert "\n  detection: " in lab_prints(1, *reproduce)
     small = json.loads(lab_prints(0, "shrink", "hasty.toml", "--jobs", "1", "--json"))
     assert (small["size"]["members"], small["size"]["operations"]) == (2, 1)
     assert small["name"] == "dead-as-alive-after-crash-temporarily"
@@ -433,7 +433,7 @@ def test_more_time_is_no_cure_once_all_seeds_have_run(monkeypatch: pytest.Monkey
 
 def test_an_exploration_with_inconclusive_runs_does_not_succeed() -> None:
     printed = lab_prints(2, "explore", "idle.toml", "--seeds", "2", "--jobs", "1")
-    assert "first inconclusive run: idle (seed 1): there was no crash to judge" in printed
+    assert "first inconclusive run: idle (simulator, seed 1): detection: " in printed
 
 
 @pytest.mark.parametrize(

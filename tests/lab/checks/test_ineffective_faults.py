@@ -73,4 +73,4 @@ def test_a_real_run_and_its_saved_history_name_only_the_idle_fault(tmp_path: Pat
     reason = "`cut moot-1 port http` had no effect, because no packet between members used the port http"
     for done in (ran, judged):
         assert done.returncode == 2, done
-        assert f"inconclusive\n  {reason} (faults)" in done.stdout
+        assert f"\n  faults: {reason}\n" in done.stdout

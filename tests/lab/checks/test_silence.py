@@ -113,7 +113,7 @@ def test_a_run_does_not_end_while_a_member_is_silent() -> None:
 def test_a_new_process_has_no_view_until_it_answers() -> None:
     never = run_of(RESTART, silent(12))
     assert str(headline_of(judged(never))).startswith(
-        "inconclusive: responsiveness: c has not answered since its start at 10.0s: the poll's error"
+        "inconclusive: convergence: c has not answered since its start at 10.0s: the poll's error"
     )
     assert list(Run(never).at(11).views) == list(Run(never).at(END).views) == ["a", "b"]
     assert judged(run_of(RESTART, first_answer(30), silent(12, 30))).outcome == "passed"

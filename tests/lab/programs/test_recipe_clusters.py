@@ -448,7 +448,7 @@ def test_scenarios_that_do_not_apply_are_skipped_and_optional_steps_are_omitted(
 def test_a_missing_executable_is_an_error_even_if_the_scenario_does_not_apply(tmp_path: Path) -> None:
     recipe = write_service(tmp_path, SERVICE.replace("$python", "no-such-python"))
     done = moot("lab", "run", "key-rotation", "--network", "loopback", "--program", recipe)
-    assert re.search("inconclusive\n  .* is not installed", done.stdout)
+    assert re.search("INCONCLUSIVE .*\n  .* is not installed", done.stdout)
 
 
 STORE = """

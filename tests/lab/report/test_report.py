@@ -260,7 +260,7 @@ def test_an_expected_failure_is_not_green_and_a_skipped_run_has_its_reason(tmp_p
     skipped = Result(library.scenario("udp-cut"), History(), skip_reason="it needs UDP")
     index = write_report([expected, skipped], tmp_path).read_text()
     assert '<td class="bad">FAILED AS EXPECTED<td>' in index
-    assert "SKIPPED<td>udp-cut (real, seed 0)<td>it needs UDP" in index
+    assert f"SKIPPED<td>{skipped}<td>it needs UDP" in index
     assert '"mark": "bad"' in (tmp_path / "by-hand-real-1.jsonl").read_text()
     root = Xml.parse(tmp_path / "junit.xml").getroot()
     assert [root.get(key) for key in ("tests", "skipped")] == ["4", "2"]

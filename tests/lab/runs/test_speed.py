@@ -183,4 +183,4 @@ def test_serf_detects_a_crash_on_its_own_clock(tmp_path: Path) -> None:
 
     write_report([result], tmp_path)
     assert "speed 10" in (tmp_path / "junit.xml").read_text()
-    assert str(library.judge_file(tmp_path / "fast-real-1.jsonl")) == "fast (seed 1, speed 10)"
+    assert str(library.judge_file(tmp_path / "fast-real-1.jsonl")) == "fast (real, seed 1, speed 10)"

@@ -188,7 +188,7 @@ def test_the_report_of_a_failed_test_has_the_operations_the_views_and_the_path_o
     assert len(runs) == report.count("\nFinal views:") == 4
     assert " s  event deploy by moot-1\nFinal views:\n  view of moot-1: moot-1 alive\n" in report
     assert "member joined" not in report
-    reasons = ["waiting for `1 failed`", "Error: ", "after the block", "one is paused, for 3s (all_run)"]
+    reasons = ["waiting for `1 failed`", "Error: ", "after the block", "all_run: one is paused, for 3s"]
     for run, reason in zip(runs, reasons, strict=True):
         (page,) = run.glob("*.html")
         assert f"Report: {page}\n" in report
