@@ -1,4 +1,4 @@
-"""`moot agent` runs an agent, and `moot config` checks and shows its configuration."""
+"""`moot agent` runs an agent, and `moot config` validates and shows its configuration."""
 
 import gc
 import os
@@ -92,7 +92,7 @@ def agent(paths: tuple[Path, ...], dev: bool, **values: Any) -> int:
 
 @click.group("config")
 def config() -> None:
-    """Check and show the configuration of an agent.
+    """Validate and show the configuration of an agent.
 
     PATH is an HCL, JSON or TOML file, or a directory of such files, as for `moot agent --config`.
     """
@@ -118,5 +118,8 @@ def validate(paths: tuple[Path, ...], dev: bool) -> None:
 @click.argument("paths", metavar="[PATH...]", nargs=-1, type=click.Path(path_type=Path))
 @click.option("--dev", is_flag=True, help="Use the defaults of `moot agent --dev`.")
 def show_command(paths: tuple[Path, ...], dev: bool) -> None:
-    """Show the configuration from these files as JSON, without secrets. Environment variables apply, too."""
+    """Show the configuration from these files as JSON.
+
+    Environment variables apply, too. Secrets are hidden.
+    """
     print_json(written_form(load(paths, dev=dev, environment=os.environ)))

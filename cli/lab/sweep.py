@@ -6,7 +6,7 @@ from typing import Final
 
 import click
 
-from moot.cli.console import echo, json_option, parsed_by, print_json, print_table, usage_errors
+from moot.cli.console import echo, json_option, parsed_by, print_json, print_table, table_width, usage_errors
 from moot.cli.lab.run_options import check_simulated, dask_option, jobs_option, runnable_scenario, scenario_argument
 from moot.common import text
 from moot.common.errors import ConfigError
@@ -18,7 +18,7 @@ from moot.lab.runs.workers import with_progress, workers
 from moot.lab.search.categories import Category, count_categories, format_categories
 from moot.lab.search.sweep import TIMEOUT, TIMEOUT_EACH, TYPES, Axis, Row, measure, parse_axis, plan, without_effect
 
-WIDTH_MAX: Final = 120
+WIDTH_MAX: Final = 118
 """A table with more characters per line is transposed, if that makes it narrower."""
 
 
@@ -39,7 +39,7 @@ def _complete_setting(_ctx: click.Context, _param: click.Parameter, incomplete: 
     help="A setting, with values such as 2..8 or 0%,10%; repeatable.",
 )
 @click.option("--seeds", type=click.IntRange(min=1), default=20, show_default=True, help="Runs for each combination.")
-@click.option("--metrics", metavar="NAME,NAME", help="Measurements to show, such as detection.last.  [default: all]")
+@click.option("--metrics", metavar="NAME,NAME", help="Metrics to show, such as detection.last.  [default: all]")
 @click.option(
     "--print-config",
     "row_number",
@@ -83,8 +83,8 @@ def sweep(
     Latency and loss last for the whole run, and the scenario's faults add to them.
 
     Each combination is a row, which is printed when it is finished. The closing table has the medians of the
-    checkers' measurements and of the traffic; `--json` adds the minimum and the maximum. Ctrl-C prints the table so
-    far. The exit code is 0 even if some runs are violated, but 2 if no run at all was decided.
+    checks' metrics and of the traffic; `--json` adds the minimum and the maximum. Ctrl-C prints the table so
+    far. The exit code is 0 even if some runs fail, but 2 if no run has either passed or failed.
     """
     scenario = check_simulated(runnable_scenario(name))
     with usage_errors():
@@ -137,7 +137,7 @@ def _simulate(rows: Sequence[Row], seeds: int, timeout: float | None, jobs: int,
 
 
 def _row_line(row: Row, wanted: Sequence[str]) -> str:
-    """A finished row, and the reasons why any of its runs did not hold."""
+    """A finished row, and the reasons why any of its runs did not pass."""
     title = f"row {row.number} ({_settings_text(row)})"
     if row.error:
         return f"{title}: invalid: {row.error}"
@@ -153,7 +153,7 @@ def _settings_text(row: Row) -> str:
 
 
 def _print_results(rows: Sequence[Row], seeds: int, wanted: Sequence[str], *, as_json: bool) -> None:
-    """Print the `wanted` figures. If one was not measured, print all of them, and then raise UsageError."""
+    """Print the `wanted` metrics. If one was not measured, print all of them, and then raise UsageError."""
     names = dict.fromkeys(name for row in rows for run in row.runs for name in run.metrics)
     measured = sorted(names, key=lambda name: name.startswith("traffic."))
     unknown = [name for name in wanted if name not in measured]
@@ -169,7 +169,7 @@ def _print_results(rows: Sequence[Row], seeds: int, wanted: Sequence[str], *, as
     if unknown:
         raise click.UsageError(f"no run measured {unknown[0]}; choose --metrics from {', '.join(measured)}")
     if not as_json:
-        echo("Figures are medians. Times are in seconds, and traffic is per member and second.", err=True)
+        echo("Metrics are medians. Times are in seconds, and traffic is per member and second.", err=True)
         echo("For the agent's configuration of a row, add --print-config ROW to this command.", err=True)
 
 
@@ -190,13 +190,9 @@ def _print_table(rows: Sequence[Row], columns: Sequence[str]) -> None:
         medians = [_format_median(metrics.get(column)) for column in columns]
         table.append([str(row.number), *settings, outcome, *medians])
     transposed = [list(column) for column in zip(*table, strict=True)]
-    if _width(table) > WIDTH_MAX and _width(transposed) < _width(table):
+    if table_width(table) > WIDTH_MAX and table_width(transposed) < table_width(table):
         table = transposed
     print_table(table[0], table[1:])
-
-
-def _width(table: Sequence[Sequence[str]]) -> int:
-    return sum(max(map(len, column)) + 2 for column in zip(*table, strict=True))
 
 
 def _format_median(metric: dict[str, float | None] | None) -> str:

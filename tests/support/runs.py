@@ -99,7 +99,7 @@ def symptoms(run: History, checker: str, **parameters: float | str) -> list[str]
     return [f"{symptom.observer} {symptom.subject} {symptom.name}" for symptom in found if symptom]
 
 
-def covered(run: History, capabilities: Capabilities, names: Sequence[str] = NAMES) -> History:
+def with_capabilities(run: History, capabilities: Capabilities, names: Sequence[str] = NAMES) -> History:
     """A copy of a history in which the named members run another program."""
     records = [
         replace(record, capabilities=capabilities) if isinstance(record, Life) and record.agent in names else record

@@ -45,7 +45,7 @@ until = "agreed"
 [[expect]]
 check = "goals-reached"
 """
-FAILED = SOUND + "must_fail = true\n"
+MUST_FAIL = SOUND + "must_fail = true\n"
 IDLE = 'name = "idle"\n[[expect]]\ncheck = "detection"'
 HASTY = """
 name = "hasty"
@@ -68,9 +68,9 @@ within = "100ms"
 def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A directory with scenarios, in which the commands run."""
     monkeypatch.chdir(tmp_path)
-    for name, text in {"sound": SOUND, "failed": FAILED, "hasty": HASTY, "idle": IDLE}.items():
+    for name, text in {"sound": SOUND, "failed": MUST_FAIL, "hasty": HASTY, "idle": IDLE}.items():
         Path(f"{name}.toml").write_text(text)
-    Path("unknown.toml").write_text(SOUND + '[[expect]]\ncheck = "detection"\n')
+    Path("undecided.toml").write_text(SOUND + '[[expect]]\ncheck = "detection"\n')
     Path("bad.toml").write_text(SOUND.replace('"agreed"', '"happy"'))
 
 
@@ -92,10 +92,10 @@ def test_the_library_is_listed_and_printed() -> None:
     assert lab_prints(0, "show", "tcp-cut") == library.text("tcp-cut")
 
 
-def test_a_check_reports_mistakes_with_line_and_key() -> None:
+def test_validate_reports_mistakes_with_line_and_key() -> None:
     done = moot("lab", "validate", "--sim", "sound.toml", "bad.toml", "missing.toml")
     assert done.returncode == 1
-    assert done.stdout == "sound.toml: sound, 3 members, 1 step, 0 operations, 1 expectation\n"
+    assert done.stdout == "sound.toml: sound, 3 members, 1 step, 0 operations, 1 check\n"
     assert "bad.toml:6: step.1.until: " in done.stderr
     assert "missing.toml: No such file" in done.stderr
 
@@ -104,10 +104,10 @@ def test_a_check_reports_mistakes_with_line_and_key() -> None:
 def test_expected_results_exit_with_0() -> None:
     printed = lab_prints(0, "run", "sound.toml", "--sim", "--repeat", "2", "--seed", "3", "--verbose")
     for expected in (
-        "sound (seed 3), simulator: passed",
+        "PASSED sound (simulator, seed 3)\n  PASSED  goals-reached: ",
         f"digest  {run(load(SOUND), 3).digest}",
-        "sound (seed 4), simulator: passed",
-        "2 passed, 0 failed, 0 skipped",
+        "\n\nPASSED sound (simulator, seed 4)",
+        "\n\n2 passed\n",
     ):
         assert expected in printed
     answer = json.loads(lab_prints(0, "run", "sound.toml", "--sim", "--json"))
@@ -120,26 +120,29 @@ NO_CRASH = "no member crashed. Add a step such as `kill 3`, or remove this check
 @pytest.mark.parametrize(
     ("name", "code", "expected"),
     [
-        ("failed", 1, "failed\n  goals-reached holds, but the scenario expects a violation\n"),
-        ("unknown", 2, f"inconclusive\n  {NO_CRASH} (detection)\n"),
-        ("idle", 2, f"inconclusive\n  {NO_CRASH} (detection)\n"),
+        ("failed", 1, r"FAILED sound \(simulator, seed 1\)\n  goals-reached: passed, although .*`must_fail`\n"),
+        ("undecided", 2, r"INCONCLUSIVE sound \(simulator, seed 1\)\n  detection: .+\n  \d other checks passed\n$"),
+        ("idle", 2, r"INCONCLUSIVE idle \(simulator, seed 1\)\n  detection: "),
+        ("hasty", 1, r"FAILED hasty \(simulator, seed 1\)\n  detection: moot-\d "),
     ],
 )
 def test_unexpected_results_exit_with_1_and_missing_ones_with_2(name: str, code: int, expected: str) -> None:
-    assert lab_prints(code, "run", f"{name}.toml", "--sim").endswith(f"(seed 1), simulator: {expected}")
+    assert re.match(expected, lab_prints(code, "run", f"{name}.toml", "--sim"))
 
 
 def test_a_passed_run_says_so_if_its_end_was_not_judged() -> None:
     steps = '[[step]]\ndo = "loss 20%"\n[[expect]]\ncheck = "accuracy"\n'
     Path("noisy.toml").write_text(f'name = "noisy"\nsettle = "5s"\ncluster = {{ size = 3 }}\n{steps}')
-    assert "kept, but the end of the run could not be judged" in lab_prints(0, "run", "noisy.toml", "--sim")
+    note = run(load(Path("noisy.toml").read_text()), 1).unchecked_end
+    assert f". However, {note}\n" in lab_prints(0, "run", "noisy.toml", "--sim")
+    assert f"  note    {note}\n" in lab_prints(0, "run", "noisy.toml", "--sim", "-v")
 
 
 def test_json_has_the_symptom_of_each_piece_of_evidence(monkeypatch: pytest.MonkeyPatch) -> None:
-    evidence = Evidence(1.0, "a sees b as leaving", symptom=Symptom("a", "b", Truth.RUNNING, Claim.LEAVING))
+    evidence = Evidence(1.0, "a lists b as leaving", symptom=Symptom("a", "b", Truth.RUNNING, Claim.LEAVING))
     monkeypatch.setattr(GoalsReached, "judge", lambda *_: failed("wrong", [evidence]))
     (result,) = json.loads(lab_prints(1, "run", "sound", "--sim", "--json"))["runs"]
-    assert (result["outcome"], result["reason"]) == ("failed", "a sees b as leaving (goals-reached)")
+    assert (result["outcome"], result["reason"]) == ("failed", "goals-reached: a lists b as leaving")
     assert result["checks"][0]["evidence"][0]["symptom"] == {
         "observer": "a",
         "subject": "b",
@@ -149,18 +152,20 @@ def test_json_has_the_symptom_of_each_piece_of_evidence(monkeypatch: pytest.Monk
     }
 
 
-def test_an_exception_in_the_engine_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_exception_in_the_engine_fails_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(self: Swim, *_: object) -> None:
         raise AssertionError("planted")
 
     monkeypatch.setattr(Swim, "on_packet", broken)
-    assert "failed\n  AssertionError in broken: planted" in lab_prints(1, "run", "dead-seed", "--sim")
+    assert "FAILED dead-seed (simulator, seed 1)\n  AssertionError in broken: planted" in lab_prints(
+        1, "run", "dead-seed", "--sim"
+    )
     assert "crash-AssertionError-in-broken.toml" in lab_prints(1, "explore", "dead-seed", "--seeds=1", "--jobs=1")
 
 
 def test_an_exception_in_a_checker_is_an_error_and_no_finding(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(GoalsReached, "judge", lambda *_: {"": 0}["planted"])
-    assert re.search(r"has a bug: .* KeyError: 'planted' \(goals-reached\)", lab_prints(2, "run", "sound", "--sim"))
+    assert re.search(r"goals-reached: .* KeyError: 'planted'", lab_prints(2, "run", "sound", "--sim"))
     assert "(1 invalid), 0 findings" in lab_prints(2, "explore", "sound", "--seeds=1", "--jobs=1")
 
 
@@ -180,12 +185,12 @@ def test_an_exception_in_a_checker_is_an_error_and_no_finding(monkeypatch: pytes
         ("cluster.size = 2000", [], "use the simulator"),
     ],
 )
-def test_check_and_run_refuse_the_same_files(text: str, options: list[str], reason: str) -> None:
+def test_validate_and_run_refuse_the_same_files(text: str, options: list[str], reason: str) -> None:
     Path("idle.toml").write_text('command = "sleep 600"')
     Path("mine.toml").write_text(f'name = "mine"\n{text}')
-    checked, ran = (moot("lab", command, "mine.toml", *options) for command in ("validate", "run"))
-    assert (checked.returncode, ran.returncode) == (1, 2)
-    assert reason in checked.stderr
+    validated, ran = (moot("lab", command, "mine.toml", *options) for command in ("validate", "run"))
+    assert (validated.returncode, ran.returncode) == (1, 2)
+    assert reason in validated.stderr
     assert reason in ran.stdout + ran.stderr
 
 
@@ -195,7 +200,7 @@ def test_a_run_that_could_not_start_is_in_its_report(tmp_path: Path, monkeypatch
 
     monkeypatch.setattr(Cluster, "start", fails)
     printed = lab_prints(2, "run", "tcp-cut", "--report", str(tmp_path))
-    assert "tcp-cut (seed 1), real: inconclusive\n  no free addresses" in printed
+    assert "INCONCLUSIVE tcp-cut (real, seed 1)\n  no free addresses" in printed
     for file, expected in (
         ("junit.xml", 'errors="1"'),
         ("junit.xml", "no free"),
@@ -224,7 +229,7 @@ def test_a_built_in_scenario_mentions_the_file_that_it_hides() -> None:
 @pytest.mark.slow
 def test_a_resized_run_is_repeated_from_its_report() -> None:
     done = moot("lab", "run", "partition-heals", "--sim", "--size", "8", "--report", "out")
-    assert "partition-heals with 8 members (seed 1), simulator: passed" in done.stdout
+    assert "PASSED partition-heals with 8 members (simulator, seed 1)" in done.stdout
     assert "has sides of 4 and 4 members" in done.stderr
     assert lab_prints(0, "run", "out/partition-heals-with-8-members-simulator-1.toml", "--sim") == done.stdout
 
@@ -237,7 +242,7 @@ def test_an_interrupted_simulation_reports_all_runs(monkeypatch: pytest.MonkeyPa
 
     monkeypatch.setattr("moot.cli.lab.scenarios.run_trial", interrupted_second)
     printed = lab_prints(143, "run", "sound", "--sim", "--repeat", "3", "--jobs", "1", "--report", "out")
-    assert "1 passed, 0 failed, 2 inconclusive" in printed
+    assert "1 passed, 2 inconclusive" in printed
     assert Path("out/index.html").read_text().count("interrupted") == 2
     assert 'errors="2"' in Path("out/junit.xml").read_text()
 
@@ -252,7 +257,7 @@ def test_a_history_without_a_scenario_needs_one() -> None:
 def test_a_saved_history_is_judged_again() -> None:
     history = Path("sound.jsonl")
     history.write_text("".join(f"{line}\n" for line in run(load(SOUND), 1).history.dump()))
-    assert "sound (seed 1), simulator: passed" in lab_prints(0, "judge", str(history))
+    assert "PASSED sound (simulator, seed 1)" in lab_prints(0, "judge", str(history))
     failed = moot("lab", "judge", str(history), "--scenario", "failed.toml", "--report", "out")
     assert failed.returncode == 1
     assert Path(failed.stderr.partition("before you publish it): ")[2].strip()).is_file()
@@ -324,12 +329,12 @@ def test_each_run_has_a_name_of_its_own() -> None:
 # searches
 
 
-def test_a_violation_is_found_shrunk_and_reproduced() -> None:
+def test_a_failure_is_found_shrunk_and_reproduced() -> None:
     printed = lab_prints(1, "explore", "hasty.toml", "--from", "4", "--seeds", "3", "--jobs", "2")
     assert printed.startswith("moot, simulated: 3 runs (3 failed), 1 finding")
     assert "3 of 3 runs; this case in 6 of 6 repeats" in printed
     (reproduce,) = (line.split()[2:] for line in printed.splitlines() if "moot lab" in line)
-    assert "(detection)" in lab_prints(1, *reproduce)
+    assert "\n  detection: " in lab_prints(1, *reproduce)
     small = json.loads(lab_prints(0, "shrink", "hasty.toml", "--jobs", "1", "--json"))
     assert (small["size"]["members"], small["size"]["operations"]) == (2, 1)
     assert small["name"] == "dead-as-alive-after-crash-temporarily"
@@ -375,7 +380,7 @@ def test_a_search_that_stops_early_cancels_its_remaining_runs() -> None:
 
 
 @pytest.mark.slow
-def test_sound_scenarios_and_expected_violations_are_not_findings() -> None:
+def test_sound_scenarios_and_expected_failures_are_not_findings() -> None:
     printed = lab_prints(0, "explore", "dead-seed", "--seeds", "4", "--jobs", "1")
     assert printed == "moot, simulated: 4 runs (4 passed), 0 findings\n"
     Path("expected.toml").write_text(HASTY + "must_fail = true")
@@ -412,7 +417,7 @@ def test_a_broken_request_is_not_a_fix(command: str, monkeypatch: pytest.MonkeyP
     assert re.search("`force-leave` never succeeded .*out of order", lab_prints(2, *arguments))
     if "--report" in command:
         assert Path("report/junit.xml").read_text().count("<error ") == 3
-        assert "0 passed" in Path("report/index.html").read_text()
+        assert "<h1>3 inconclusive</h1>" in Path("report/index.html").read_text()
 
 
 def test_a_search_says_when_its_time_was_too_short() -> None:
@@ -431,7 +436,7 @@ def test_more_time_is_no_cure_once_all_seeds_have_run(monkeypatch: pytest.Monkey
 
 def test_an_exploration_with_inconclusive_runs_does_not_succeed() -> None:
     printed = lab_prints(2, "explore", "idle.toml", "--seeds", "2", "--jobs", "1")
-    assert "first inconclusive run: idle (seed 1): no member crashed" in printed
+    assert "first inconclusive run: idle (simulator, seed 1): detection: " in printed
 
 
 @pytest.mark.parametrize(

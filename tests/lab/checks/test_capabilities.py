@@ -11,7 +11,19 @@ from moot.lab.history.history import History
 from moot.lab.history.records import Life, LifeEvent, Overload, Record, Sample
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.runs.recipes import checks_of_recipes
-from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, life, outcome, prune, saw, verdict
+from tests.support.runs import (
+    NAMES,
+    POLLED,
+    crash,
+    fault,
+    history,
+    life,
+    outcome,
+    prune,
+    saw,
+    verdict,
+    with_capabilities,
+)
 
 HIDDEN = Capabilities("hidden", ())
 LIVE_ONLY = replace(POLLED, has_left=False)
@@ -25,11 +37,11 @@ def detected(after: float, end: float = 100.0) -> History:
     "checker", sorted(CHECKERS.keys() - {"operations-succeed", "no-unexpected-exits", "goals-reached"})
 )
 def test_a_check_is_skipped_for_a_program_that_reveals_nothing(checker: str) -> None:
-    assert outcome(covered(detected(1), HIDDEN), checker) is Outcome.SKIPPED
+    assert outcome(with_capabilities(detected(1), HIDDEN), checker) is Outcome.SKIPPED
 
 
 def test_a_limit_on_suspicions_needs_a_program_that_reveals_them() -> None:
-    run = covered(history(), POLLED)
+    run = with_capabilities(history(), POLLED)
     assert "false_suspicions" not in verdict(run, "accuracy").metrics
     assert verdict(run, "accuracy", max_false_suspicions=0).in_full == "the lab cannot observe suspicions of polled"
 
@@ -39,7 +51,7 @@ def test_a_limit_on_suspicions_needs_a_program_that_reveals_them() -> None:
 )
 def test_a_run_needs_one_check_that_is_not_skipped(checks: list[str], exit_code: int) -> None:
     scenario = Scenario(name="polled", expects=tuple(Expect(check=check) for check in checks))
-    run = covered(history(), POLLED)
+    run = with_capabilities(history(), POLLED)
     assert judge(scenario, run, checks_of_recipes).exit_code == exit_code
 
 
@@ -48,7 +60,7 @@ def test_members_without_a_view_and_clients_are_not_observers(checker: str) -> N
     client = Life(0.0, "client", LifeEvent.STARTED, is_client=True)
     run = history(client, crash(10, "c"), saw(11, "a", "c", "failed"))
     assert outcome(run, checker) is Outcome.FAILED
-    assert outcome(covered(run, HIDDEN, ["b"]), checker) is Outcome.PASSED
+    assert outcome(with_capabilities(run, HIDDEN, ["b"]), checker) is Outcome.PASSED
 
 
 @pytest.mark.parametrize(("checker", "parameter"), [("detection", "within"), ("convergence", "within")])
@@ -56,31 +68,35 @@ def test_members_without_a_view_and_clients_are_not_observers(checker: str) -> N
 def test_a_limit_within_the_polling_interval_is_undecided(
     checker: str, parameter: str, after: float, expected: str
 ) -> None:
-    assert outcome(covered(detected(after), POLLED), checker, **{parameter: 5.0}) == expected
+    assert outcome(with_capabilities(detected(after), POLLED), checker, **{parameter: 5.0}) == expected
 
 
 @pytest.mark.parametrize("checker", ["detection", "convergence"])
 def test_a_run_that_ends_too_early_learns_how_long_to_continue(checker: str) -> None:
     def decided_at(end: float) -> float | None:
         run = history(crash(10, "c"), saw(11, "a", "c", "failed"), end=end)
-        return verdict(covered(run, POLLED), checker, within=5.0).decided_at
+        return verdict(with_capabilities(run, POLLED), checker, within=5.0).decided_at
 
     assert [decided_at(12), decided_at(15.2), decided_at(16)] == [15.0, 15.5, None]
 
 
 def test_a_program_that_lists_only_live_peers_declares_a_failure_by_dropping_one() -> None:
     dropped = [saw(50, "a", "c", "none"), saw(55, "a", "c", "alive")]
-    assert outcome(covered(history(dropped), LIVE_ONLY), "accuracy") is Outcome.FAILED
-    assert outcome(covered(history(crash(45, "c"), dropped), LIVE_ONLY), "no-resurrection") is Outcome.FAILED
-    assert outcome(covered(history(prune(49, "c"), dropped), LIVE_ONLY), "accuracy") is Outcome.PASSED
-    assert outcome(covered(history(fault(45, 54, "cut c"), dropped), LIVE_ONLY), "accuracy") is Outcome.PASSED
+    assert outcome(with_capabilities(history(dropped), LIVE_ONLY), "accuracy") is Outcome.FAILED
+    assert (
+        outcome(with_capabilities(history(crash(45, "c"), dropped), LIVE_ONLY), "no-resurrection") is Outcome.FAILED
+    )
+    assert outcome(with_capabilities(history(prune(49, "c"), dropped), LIVE_ONLY), "accuracy") is Outcome.PASSED
+    assert (
+        outcome(with_capabilities(history(fault(45, 54, "cut c"), dropped), LIVE_ONLY), "accuracy") is Outcome.PASSED
+    )
 
 
 def test_failed_counts_as_left_unless_the_program_has_that_status() -> None:
     def judged(capabilities: Capabilities, status: str) -> Verdict:
         leave = [life(9, "c", "leaving"), life(10, "c", "left")]
         run = history(leave, saw(11, "a", "c", "failed"), saw(11, "b", "c", status))
-        return verdict(covered(run, capabilities), "left-stays-left")
+        return verdict(with_capabilities(run, capabilities), "left-stays-left")
 
     assert judged(LIVE_ONLY, "failed").in_full.endswith("`failed` counts as `left`, which polled never showed")
     assert judged(LIVE_ONLY, "failed").outcome is Outcome.PASSED
@@ -92,7 +108,7 @@ def test_failed_counts_as_left_unless_the_program_has_that_status() -> None:
 def test_a_program_may_forget_a_dead_member_at_any_time() -> None:
     run = history(crash(10, "c"), saw(11, "a", "c", "failed"), saw(11, "b", "c", "none"), saw(80, "a", "c", "none"))
     assert outcome(run, "convergence", same_status=True) is Outcome.FAILED
-    assert outcome(covered(run, POLLED), "convergence", same_status=True) is Outcome.PASSED
+    assert outcome(with_capabilities(run, POLLED), "convergence", same_status=True) is Outcome.PASSED
 
 
 @pytest.mark.parametrize(
@@ -106,7 +122,10 @@ def test_traffic_must_return_to_the_idle_rate(loud_until: int, end: int, expecte
         sent += 17 if 10 < second <= loud_until else 2
         samples += [Sample(second, name, messages=sent) for name in NAMES]
     run = history(samples, prune(10, "c"), end=end)
-    assert outcome(covered(run, replace(POLLED, observables=(Observable.TRAFFIC,))), "traffic-settles") == expected
+    assert (
+        outcome(with_capabilities(run, replace(POLLED, observables=(Observable.TRAFFIC,))), "traffic-settles")
+        == expected
+    )
 
 
 @pytest.mark.parametrize(("added", "expected"), [("", "failed"), ("de", "passed")])

@@ -21,7 +21,7 @@ from moot.lab.runs.simulated import run as simulate
 from moot.lab.runs.simulated import run_trial
 from moot.lab.search.categories import Category, category_of
 from tests.cli.commands import moot
-from tests.support.runs import NAMES, POLLED, covered, crash, fault, history, life, outcome, saw, verdict
+from tests.support.runs import NAMES, POLLED, crash, fault, history, life, outcome, saw, verdict, with_capabilities
 from tests.support.simulated import do, scenario_of, wait
 
 ROLES = [Value(1, name, "role", "follower") for name in NAMES]
@@ -59,7 +59,7 @@ def back(at: float) -> Value:
     ],
 )
 def test_a_problem_could_hide_while_a_value_is_unreadable(records: list[Record], expected: str) -> None:
-    assert no_leader(covered(history(ROLES, records), POLLED)).outcome == expected
+    assert no_leader(with_capabilities(history(ROLES, records), POLLED)).outcome == expected
 
 
 @pytest.mark.parametrize(
@@ -68,21 +68,25 @@ def test_a_problem_could_hide_while_a_value_is_unreadable(records: list[Record],
 )
 def test_an_outdated_view_is_no_evidence(records: list[Record], expected: str) -> None:
     gap = Listing(10, "a", is_readable=False)
-    run = covered(history(gap, records, Waited(50, Agreed(), 0, reached=True)), POLLED)
+    run = with_capabilities(history(gap, records, Waited(50, Agreed(), 0, reached=True)), POLLED)
     assert [outcome(run, "accuracy"), outcome(run, "goals-reached"), has_views(run).outcome] == [expected] * 3
-    assert outcome(covered(history(gap, records, saw(50, "b", "c", "failed")), POLLED), "accuracy") == "failed"
+    assert (
+        outcome(with_capabilities(history(gap, records, saw(50, "b", "c", "failed")), POLLED), "accuracy") == "failed"
+    )
 
 
 def test_a_value_that_was_never_found_is_no_evidence() -> None:
     defaults = [replace(role, is_default=True) for role in ROLES]
-    run = covered(history(defaults, fault(5, 6, "cut a")), POLLED)
+    run = with_capabilities(history(defaults, fault(5, 6, "cut a")), POLLED)
     assert "never found" in no_leader(run).in_full
     assert "never found" in verdict(run, "same-value", name="role").in_full
-    assert no_leader(covered(history(defaults, back(5)), POLLED))
+    assert no_leader(with_capabilities(history(defaults, back(5)), POLLED))
 
 
 def test_empty_values_do_not_agree() -> None:
-    run = covered(history(ROLES, [Value(4, name, "role", "") for name in NAMES], fault(5, 6, "cut a")), POLLED)
+    run = with_capabilities(
+        history(ROLES, [Value(4, name, "role", "") for name in NAMES], fault(5, 6, "cut a")), POLLED
+    )
     assert outcome(run, "same-value", name="role") == "failed"
 
 
@@ -116,7 +120,7 @@ def test_a_failed_strict_step_fails_a_run(steps: list[Step], fails: bool) -> Non
 
 def test_a_goal_that_was_reached_does_not_replace_the_stated_checks() -> None:
     scenario = scenario_of(wait("agreed"), expects=(Expect(check="delivery"),))
-    run = covered(history(Waited(5, Agreed(), 0, reached=True)), POLLED)
+    run = with_capabilities(history(Waited(5, Agreed(), 0, reached=True)), POLLED)
     assert judge(scenario, run, checks_of_recipes).exit_code == 2
 
 

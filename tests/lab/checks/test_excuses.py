@@ -15,7 +15,19 @@ from moot.lab.language.operations import Custom, ForceLeave, Join, Joined, Start
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.recipes import checks_of_recipes
-from tests.support.runs import POLLED, at_the_end, covered, crash, fault, history, life, pause, prune, saw, started
+from tests.support.runs import (
+    POLLED,
+    at_the_end,
+    crash,
+    fault,
+    history,
+    life,
+    pause,
+    prune,
+    saw,
+    started,
+    with_capabilities,
+)
 
 FOR_GOOD = 9999
 
@@ -157,7 +169,7 @@ def test_a_member_that_never_gets_ready_passes_no_run_even_with_allow_failure() 
     run = slow_start(joined_at=30, error="c is not ready after 180 s", is_excused=True, is_unready=True)
     assert (
         str(headline_of(judged(run)))
-        == "inconclusive: c is not ready after 180 s. Look at that member's log, and at the recipe's `ready`. (ready)"
+        == "inconclusive: ready: c is not ready after 180 s. Look at that member's log, and at the recipe's `ready`."
     )
 
 
@@ -169,7 +181,7 @@ def test_two_pools_may_have_a_leader_each_until_they_join(resigned_at: float, ex
         saw(51, "a", "b", "alive"),
         saw(51, "b", "a", "alive"),
     ]
-    run = covered(history(roles, join, names="ab"), POLLED)
+    run = with_capabilities(history(roles, join, names="ab"), POLLED)
     apart = [
         each
         for each in run.records
@@ -180,7 +192,7 @@ def test_two_pools_may_have_a_leader_each_until_they_join(resigned_at: float, ex
 
 @pytest.mark.parametrize("polled", ["a", "abc"])
 def test_a_check_that_cannot_judge_a_member_replaces_no_default(polled: str) -> None:
-    run = covered(history(saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive")), POLLED, polled)
+    run = with_capabilities(history(saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive")), POLLED, polled)
     assert judged(run, Expect(check="accuracy", parameters={"max_false_suspicions": 0})).outcome == "failed"
 
 
@@ -207,9 +219,9 @@ def test_a_leader_needs_a_majority_of_all_servers_until_a_repair(down: str, call
     restart: list[Record] = [Command(6, Custom(call, by=("a",))), started(7, "a"), Value(8, "a", "leader", "a")]
     run = history(votes, [crash(5, name) for name in f"a{down}"], restart)
     assert (
-        at_the_end(covered(run, replace(POLLED, disturbing=("look",), resetting_voters=("repair",)))).is_reached(
-            HasLeader()
-        )
+        at_the_end(
+            with_capabilities(run, replace(POLLED, disturbing=("look",), resetting_voters=("repair",)))
+        ).is_reached(HasLeader())
         is expected
     )
 
@@ -239,7 +251,7 @@ def test_a_leader_needs_a_majority_of_all_servers_until_a_repair(down: str, call
 )
 def test_a_passed_run_names_a_view_that_is_wrong_in_the_end(records: list[Record], expected: str) -> None:
     headline = headline_of(judged(history(records)))
-    assert (headline.outcome, headline.reason.partition(", but ")[2]) == ("passed", expected)
+    assert (headline.outcome, headline.reason.partition(". However, ")[2]) == ("passed", expected)
 
 
 def test_in_a_lasting_partition_only_a_view_with_the_other_side_alive_is_wrong() -> None:

@@ -10,7 +10,6 @@ from moot.lab.language.goals import parse_goal
 from tests.support.runs import (
     POLLED,
     at_the_end,
-    covered,
     crash,
     fault,
     history,
@@ -20,6 +19,7 @@ from tests.support.runs import (
     saw,
     started,
     symptoms,
+    with_capabilities,
 )
 
 CLIENT = Capabilities(POLLED.program, (), is_exact=False, sends_heartbeats=True, failover=300.0)
@@ -28,7 +28,7 @@ CLIENT = Capabilities(POLLED.program, (), is_exact=False, sends_heartbeats=True,
 def run_of(*records: Record, end: float = 200.0) -> History:
     run = history(Waited(2, parse_goal("agreed"), 1, reached=True, is_startup=True), records, names="abcx", end=end)
     without_view = [each for each in run.records if not (isinstance(each, Seen) and each.observer == "x")]
-    return covered(covered(replace(run, records=without_view), POLLED, "abc"), CLIENT, "x")
+    return with_capabilities(with_capabilities(replace(run, records=without_view), POLLED, "abc"), CLIENT, "x")
 
 
 def listed(at: float, status: str, servers: str = "abc") -> list[Record]:
@@ -105,7 +105,7 @@ def test_a_client_spreads_no_accusations(records: list[Record]) -> None:
 
 def test_a_server_that_starts_alone_need_not_list_the_clients() -> None:
     run = run_of(*pause(5, 8, "x"), started(10, "d"), saw(11, "d", "d", "alive"))
-    assert outcome(covered(run, POLLED, "d"), "convergence") == "passed"
+    assert outcome(with_capabilities(run, POLLED, "d"), "convergence") == "passed"
 
 
 def test_a_client_that_leaves_need_not_be_listed_as_left() -> None:

@@ -18,7 +18,7 @@ from moot.lab.runs import library
 from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.runs.simulated import run as simulate
 from tests.support.engine_bugs import no_probes
-from tests.support.runs import POLLED, covered, crash, fault, history, life, saw, started
+from tests.support.runs import POLLED, crash, fault, history, life, saw, started, with_capabilities
 from tests.support.simulated import do, scenario_of
 
 FALSE_FAILURE = [saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive")]
@@ -81,8 +81,8 @@ def test_a_default_check_whose_precondition_never_lasted_says_nothing() -> None:
 
 def test_a_run_is_inconclusive_if_moot_could_not_see_or_nothing_was_judged() -> None:
     denied = Listing(10, "a", is_readable=False, failure=PollFailure.DENIED)
-    assert result_of(covered(history(denied), POLLED)).exit_code == 2
-    assert result_of(covered(history(crash(10, "c")), Capabilities("hidden", ()))).exit_code == 2
+    assert result_of(with_capabilities(history(denied), POLLED)).exit_code == 2
+    assert result_of(with_capabilities(history(crash(10, "c")), Capabilities("hidden", ()))).exit_code == 2
 
 
 @pytest.mark.parametrize("operation", ["loss 5%", "mtu 600", "cut c udp", "delay 1s"])
@@ -103,7 +103,7 @@ def test_a_scenario_changes_a_limit_or_switches_a_default_check_off(expect: Expe
 
 
 def test_the_time_factor_and_the_profile_stretch_the_limits() -> None:
-    assert failures(result_of(covered(history(SLOW_DETECTION), replace(POLLED, time_factor=2)))) == []
+    assert failures(result_of(with_capabilities(history(SLOW_DETECTION), replace(POLLED, time_factor=2)))) == []
     wan = Timing(probe_interval=5.0, suspicion_mult=6, gossip_to_the_dead_time=60.0)
     run = history(SLOW_DETECTION)
     run.records = [replace(each, timing=wan) if isinstance(each, Life) else each for each in run.records]
@@ -134,7 +134,7 @@ def test_a_recipe_adds_checks_and_changes_limits(
     tmp_path: Path, table: str, records: list[Record], stated: Sequence[Expect], expected: list[str]
 ) -> None:
     program = recipe(tmp_path, f"[[expect]]\n{table}")
-    assert failures(result_of(covered(history(records), POLLED), *stated, program=program)) == expected
+    assert failures(result_of(with_capabilities(history(records), POLLED), *stated, program=program)) == expected
 
 
 def test_a_recipe_can_have_a_checker_of_its_own(tmp_path: Path) -> None:
@@ -190,7 +190,7 @@ def test_noise_lasts_until_the_last_delayed_message_has_arrived(revived_at: floa
 def test_a_default_check_asks_for_no_leader_on_a_noisy_network(operation: str, expected: list[str]) -> None:
     leaders = [Value(1, name, "leader", "a") for name in "abc"]
     election = [Value(80, "b", "leader", ""), Value(82, "b", "leader", "a")]
-    run = covered(history(leaders, fault(5, 90, operation), election), POLLED)
+    run = with_capabilities(history(leaders, fault(5, 90, operation), election), POLLED)
     assert failures(result_of(run, Expect(check="same-value", lenient=True))) == expected
 
 

@@ -12,7 +12,18 @@ from moot.lab.language.operations import Start
 from moot.lab.language.scenario import Expect
 from moot.lab.programs.list_gaps import ListGaps
 from moot.lab.runs.headlines import headline_of
-from tests.support.runs import POLLED, covered, crash, fault, force_leave, history, life, pause, saw, started
+from tests.support.runs import (
+    POLLED,
+    crash,
+    fault,
+    force_leave,
+    history,
+    life,
+    pause,
+    saw,
+    started,
+    with_capabilities,
+)
 from tests.support.simulated import scenario_of
 
 END = 400.0
@@ -34,7 +45,7 @@ def removed(began: float, ended: float) -> list[Record]:
 
 
 def run_of(*parts: list[Record], needs_majority: bool = False, end: float = END) -> History:
-    return covered(history(*parts, end=end), replace(POLLED, needs_majority=needs_majority))
+    return with_capabilities(history(*parts, end=end), replace(POLLED, needs_majority=needs_majority))
 
 
 def judged(run: History, *in_recipe: Expect) -> Result:
@@ -69,8 +80,8 @@ def test_the_deadline_starts_again_when_an_excuse_ends(excuse: str) -> None:
     assert headline(95).startswith("passed")
     assert "c was not judged while it did not answer" in headline(95)
     assert headline(105) == (
-        "failed: c was running, but did not answer for 35s (limit: 30s, last answer at 11.5s): "
-        "the poll's error (responsiveness)"
+        "failed: responsiveness: c was running, but did not answer for 35s "
+        "(limit: 30s, last answer at 11.5s): the poll's error"
     )
 
 
@@ -114,7 +125,7 @@ def test_a_run_does_not_end_while_a_member_is_silent() -> None:
 def test_a_new_process_has_no_view_until_it_answers() -> None:
     never = run_of(RESTART, silent(12))
     assert str(headline_of(judged(never))).startswith(
-        "inconclusive: c has not answered since its start at 10.0s: the poll's error"
+        "inconclusive: convergence: c has not answered since its start at 10.0s: the poll's error"
     )
     assert list(Run(never).at(11).views) == list(Run(never).at(END).views) == ["a", "b"]
     assert judged(run_of(RESTART, first_answer(30), silent(12, 30))).outcome == "passed"

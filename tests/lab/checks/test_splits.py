@@ -10,7 +10,7 @@ from moot.lab.history.records import Command
 from moot.lab.language.operations import Start
 from moot.lab.language.scenario import Expect, Step
 from moot.lab.runs.simulated import run
-from tests.support.runs import covered, crash, force_leave, history, pause, saw, started, verdict
+from tests.support.runs import crash, force_leave, history, pause, saw, started, verdict, with_capabilities
 from tests.support.simulated import do, scenario_of
 
 
@@ -53,7 +53,9 @@ def test_a_member_may_stay_alone_only_if_the_lab_has_failed_to_add_it(
 ) -> None:
     noticed = saw(8, "a", "c", "failed"), saw(8, "b", "c", "failed")
     start = started(11, "c"), saw(11, "c", "c", "alive"), Command(12, Start(("c",), fresh=True), 2, error)
-    alone = covered(history(crash(5, "c"), *noticed, *start), replace(MOOT, needs_admission=needs_admission))
+    alone = with_capabilities(
+        history(crash(5, "c"), *noticed, *start), replace(MOOT, needs_admission=needs_admission)
+    )
     assert verdict(alone, "convergence", lenient=True).outcome is outcome
 
 

@@ -24,7 +24,6 @@ from moot.lab.language.goals import Agreed
 from moot.lab.language.operations import Join, Joined
 from tests.support.runs import (
     POLLED,
-    covered,
     crash,
     fault,
     force_leave,
@@ -37,13 +36,14 @@ from tests.support.runs import (
     started,
     symptoms,
     verdict,
+    with_capabilities,
 )
 
 FALSE_FAILURE = saw(44, "a", "c", "failed")
 
 
 def polled(*records: Record, time_factor: float = 1.0) -> History:
-    return covered(history(records, names="abcd"), replace(POLLED, time_factor=time_factor), "abcd")
+    return with_capabilities(history(records, names="abcd"), replace(POLLED, time_factor=time_factor), "abcd")
 
 
 def lasting(began: float, operation: str) -> Record:
@@ -185,7 +185,7 @@ def test_a_member_that_never_existed_is_a_violation(check: str) -> None:
     assert symptoms(listing("phantom"), check) == ["a phantom nonexistent-as-alive"]
     assert outcome(listing("ghost-1"), check) == "failed"
     assert outcome(listing("ghost-1", *fault(5, 30, "flood a")), check) == "passed"
-    on_loopback = verdict(covered(listing("api-1"), replace(MOOT, admits_outsiders=True)), check)
+    on_loopback = verdict(with_capabilities(listing("api-1"), replace(MOOT, admits_outsiders=True)), check)
     assert on_loopback.outcome == "passed"
     assert on_loopback.in_full.endswith("not judged: 1 member that the cluster did not start")
 

@@ -9,7 +9,18 @@ from moot.lab.checks.judge import judge
 from moot.lab.history.history import History
 from moot.lab.history.records import Ended, Overload, Record
 from moot.lab.runs.simulated import run
-from tests.support.runs import POLLED, covered, crash, fault, history, outcome, pause, saw, symptoms, verdict
+from tests.support.runs import (
+    POLLED,
+    crash,
+    fault,
+    history,
+    outcome,
+    pause,
+    saw,
+    symptoms,
+    verdict,
+    with_capabilities,
+)
 from tests.support.simulated import do, scenario_of
 
 FIVE = "abcde"
@@ -52,7 +63,7 @@ def test_a_run_waits_for_the_deadline_only_until_its_timeout() -> None:
 
 
 def test_a_list_that_needs_a_majority_may_stay_as_it_is() -> None:
-    frozen = covered(partitioned(minority_at=499), replace(POLLED, needs_majority=True), FIVE)
+    frozen = with_capabilities(partitioned(minority_at=499), replace(POLLED, needs_majority=True), FIVE)
     assert outcome(frozen, "convergence") == "passed"
 
 

@@ -9,7 +9,7 @@ from moot.lab.history.history import History
 from moot.lab.history.records import Command, HttpProbe, Record, Value
 from moot.lab.language.syntax import format_operation, parse_operation
 from moot.lab.page.commentary import Commentary, notes_on
-from tests.support.runs import POLLED, at_the_end, covered, crash, fault, history, pause, saw, started
+from tests.support.runs import POLLED, at_the_end, crash, fault, history, pause, saw, started, with_capabilities
 
 
 def notes(run: History, kind: str) -> list[dict[str, Any]]:
@@ -51,7 +51,7 @@ def test_the_page_learns_when_the_pools_have_agreed(records: list[Record], expec
 
 def test_the_page_learns_the_leader_and_the_agent_that_a_value_names() -> None:
     votes = [Value(5, "b", "id", "7"), *(Value(6, voter, "leader", "7") for voter in "abc")]
-    run = covered(history(votes, fault(10, 20, "cut b")), POLLED)
+    run = with_capabilities(history(votes, fault(10, 20, "cut b")), POLLED)
     assert [(note["at"], note["agent"]) for note in notes(run, "leader")] == [(6, "b"), (10, ""), (20, "b")]
     assert [(note["value"], note["agent"]) for note in notes(run, "named")] == [("7", "b")]
 

@@ -35,7 +35,7 @@ from tests.cli.responses import event
 from tests.lab.page.pages import ERROR_EVENTS, recorded, shows, text, until
 from tests.lab.report.test_report import failed_run, ran, with_logs
 from tests.support.chromium import Chromium
-from tests.support.runs import POLLED, covered, crash, fault, history, life, saw
+from tests.support.runs import POLLED, crash, fault, history, life, saw, with_capabilities
 
 NAMES = ("a", "b", "c", "d")
 HOSTILE = ("</script><script>alert(1)</script>", '"><img src=x onerror=alert(1)>', "\x1b[31m\u202ered", "x" * 128)
@@ -91,7 +91,7 @@ async def test_the_outcome_is_the_headline_even_if_the_members_agree(browser: Ch
     await browser.key("0")
     await shows(browser, ".verdict", "All 6 members agree")
     header = await text(browser, "header")
-    assert header.partition("✗ Failed ")[2].partition(" At ")[0].endswith("(convergence)")
+    assert "✗ Failed convergence: " in header
     assert "✓" not in header
 
 
@@ -218,7 +218,7 @@ async def test_without_member_lists_the_page_has_values_and_failovers(browser: C
     records += [Value(1, "c", "term", "bb"), life(18, "a", "started"), Value(19, "a", "leader", "bb")]
     records += [crash(20, "b"), life(20.1, "b", "started")]  # a and c have not noticed
     run = History(list("abc"), records=sorted(records, key=lambda record: record.at))
-    async with recorded(browser, tmp_path, run=covered(run, Capabilities("raft", (Observable.VALUES,)))):
+    async with recorded(browser, tmp_path, run=with_capabilities(run, Capabilities("raft", (Observable.VALUES,)))):
         await shows(browser, ".verdict", "No majority names a running leader")
         await browser.run("page.seek(15)")
         await shows(browser, ".verdict", "b leads")
@@ -229,7 +229,7 @@ async def test_without_member_lists_the_page_has_values_and_failovers(browser: C
 
 @pytest.mark.slow
 async def test_no_force_leave_is_advised_for_a_client_with_heartbeats(browser: Chromium, tmp_path: Path) -> None:
-    run = covered(
+    run = with_capabilities(
         history(crash(90, "c"), FAILED, names=NAMES), Capabilities("nomad", (), sends_heartbeats=True), ["c"]
     )
     async with recorded(browser, tmp_path, run=run):
@@ -424,9 +424,12 @@ async def test_programs_values_and_members_without_a_view(browser: Chromium, tmp
     values = [Value(2, "a", "leader", "<b>"), Value(2, "b", "leader", ""), Value(50, "b", "leader")]
     run = history(values)
     run.records = [record for record in run.records if not (isinstance(record, Seen) and record.observer == "c")]
-    mixed = covered(covered(run, POLLED), hidden, ["c"])
+    mixed = with_capabilities(with_capabilities(run, POLLED), hidden, ["c"])
     async with recorded(
-        browser, tmp_path, mixed=mixed, viewless=covered(History(["a"], records=[life(0, "a", "started")]), hidden)
+        browser,
+        tmp_path,
+        mixed=mixed,
+        viewless=with_capabilities(History(["a"], records=[life(0, "a", "started")]), hidden),
     ):
         assert await text(browser, ".verdict b") == "Both members agree"
         for key, facts in (

@@ -171,7 +171,8 @@ def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
     up = moot("cluster", "up", "1", "--program", recipe, "--clients", "1", "--network", "loopback", "--detach")
     try:
         assert re.search(
-            r"moot-1 +alive +1/1 .* server +\[\] +nothing\nmoot-client-1 +alive +1/1 .* client", up.stdout
+            r"moot-1 .* alive in 1 view .* server +\[\] +nothing\nmoot-client-1 .* alive in 1 view .* client",
+            up.stdout,
         )
         assert "web interface of my: none; this build lacks it" in up.stdout
         assert "MY_ADDR=http://" in moot("cluster", "env").stdout
@@ -437,8 +438,8 @@ def test_scenarios_that_do_not_apply_are_skipped_and_unsupported_steps_are_omitt
     done = moot("lab", "run", *files, "key-rotation", "--verbose", *options)
     assert done.returncode == 0, done
     assert "omitted  event deploy" in done.stdout
-    assert "b (seed 1), real: skipped\n  the scenario needs UDP" in done.stdout
-    assert done.stdout.endswith("1 passed, 0 failed, 2 skipped\n")
+    assert "SKIPPED b (real, seed 1)\n  the scenario needs UDP" in done.stdout
+    assert done.stdout.endswith("1 passed, 2 skipped\n")
     sockets = history_of(tmp_path / "a-real-1.jsonl").of(Sockets)
     assert [record.transports for record in sockets] == [("stream",), ("stream",)]
 
@@ -447,7 +448,7 @@ def test_scenarios_that_do_not_apply_are_skipped_and_unsupported_steps_are_omitt
 def test_a_missing_executable_is_an_error_even_if_the_scenario_does_not_apply(tmp_path: Path) -> None:
     recipe = write_service(tmp_path, SERVICE.replace("$python", "no-such-python"))
     done = moot("lab", "run", "key-rotation", "--network", "loopback", "--program", recipe)
-    assert re.search("inconclusive\n  .* is not installed", done.stdout)
+    assert re.search("INCONCLUSIVE .*\n  .* is not installed", done.stdout)
 
 
 STORE = """

@@ -19,7 +19,6 @@ from moot.lab.search.failures import failures_of
 from tests.support.runs import (
     NAMES,
     POLLED,
-    covered,
     crash,
     fault,
     force_leave,
@@ -30,6 +29,7 @@ from tests.support.runs import (
     prune,
     saw,
     started,
+    with_capabilities,
 )
 
 GO = """[INFO] serf: EventMemberJoin: c
@@ -178,7 +178,7 @@ def test_a_crash_is_named_after_its_message(log: str, name: str) -> None:
 )
 def test_a_member_that_was_removed_may_exit_but_not_crash(log: str, expected: str) -> None:
     end = Life(12, "c", LifeEvent.ENDED, exit_code=1, output=last_output(log))
-    assert outcome(covered(history(prune(10, "c"), end), POLLED), "no-unexpected-exits") == expected
+    assert outcome(with_capabilities(history(prune(10, "c"), end), POLLED), "no-unexpected-exits") == expected
 
 
 @pytest.mark.parametrize(

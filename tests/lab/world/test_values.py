@@ -17,7 +17,7 @@ from moot.lab.runs.scenario_file import load
 from moot.lab.world.goals import GoalCheck
 from moot.lab.world.values import CurrentValues, Reporter
 from moot.testing import SimulatedCluster
-from tests.support.runs import POLLED, at_the_end, covered, crash, history
+from tests.support.runs import POLLED, at_the_end, crash, history, with_capabilities
 
 NAMES = ["m-1", "m-2", "m-3"]
 
@@ -76,7 +76,7 @@ def state_with(values: CurrentValues, faults: ActiveFaults = ()) -> GoalCheck:
             Value(3, agent, name, UNSET if value is None else value) for agent, value in values.of(name).items()
         ]
     records += [FaultBegan(4, fault) for fault in faults]
-    return at_the_end(covered(history(records, names=NAMES), POLLED, NAMES))
+    return at_the_end(with_capabilities(history(records, names=NAMES), POLLED, NAMES))
 
 
 @pytest.mark.parametrize(

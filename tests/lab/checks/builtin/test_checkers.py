@@ -29,7 +29,6 @@ from moot.lab.language.goals import Agreed
 from moot.lab.language.operations import Join, Leave, Start
 from tests.support.runs import (
     POLLED,
-    covered,
     crash,
     fault,
     history,
@@ -40,6 +39,7 @@ from tests.support.runs import (
     saw,
     symptoms,
     verdict,
+    with_capabilities,
 )
 
 PASSED, FAILED, INCONCLUSIVE = Outcome.PASSED, Outcome.FAILED, Outcome.INCONCLUSIVE
@@ -142,7 +142,9 @@ def test_a_member_that_nobody_can_hear_must_be_marked_as_gone(records: list[Reco
     [([], ["a d dead-as-alive", "b d dead-as-alive", "c d dead-as-alive"]), ([crash(10, "c")], [])],
 )
 def test_a_list_that_needs_a_majority_is_judged_only_with_one(records: list[Record], expected: list[str]) -> None:
-    run = covered(history(crash(10, "d"), records, names="abcd"), replace(POLLED, needs_majority=True), "abcd")
+    run = with_capabilities(
+        history(crash(10, "d"), records, names="abcd"), replace(POLLED, needs_majority=True), "abcd"
+    )
     assert symptoms(run, "detection") == symptoms(run, "convergence") == expected
 
 
@@ -150,14 +152,16 @@ def test_a_list_that_needs_a_majority_is_judged_only_with_one(records: list[Reco
 def test_a_majority_needs_most_of_the_voters(masters: str, is_judged: bool) -> None:
     roles = [Value(1, name, "role", "master" if name in masters else "replica") for name in "abcde"]
     capabilities = replace(POLLED, needs_majority=True, voters=(("role", "master"),))
-    run = covered(history(roles, crash(10, "d"), crash(10, "e"), names="abcde"), capabilities, "abcde")
+    run = with_capabilities(history(roles, crash(10, "d"), crash(10, "e"), names="abcde"), capabilities, "abcde")
     assert bool(symptoms(run, "detection")) is is_judged
 
 
 @pytest.mark.parametrize(("error", "is_judged"), [("", True), ("the pool did not take b", False)])
 def test_a_process_that_was_turned_away_does_not_count_for_a_majority(error: str, is_judged: bool) -> None:
     restart = [crash(5, "b"), life(6, "b", "started"), Command(7, Start(("b",)), seconds=2, error=error)]
-    run = covered(history(restart, crash(10, "c")), replace(POLLED, needs_majority=True, needs_admission=True))
+    run = with_capabilities(
+        history(restart, crash(10, "c")), replace(POLLED, needs_majority=True, needs_admission=True)
+    )
     assert ("a c dead-as-alive" in symptoms(run, "detection")) is is_judged
 
 

@@ -7,7 +7,6 @@ from moot.lab.history.records import Command, Life, LifeEvent, Overload, Record
 from moot.lab.language.operations import Join, Prune, Start
 from tests.support.runs import (
     POLLED,
-    covered,
     crash,
     fault,
     force_leave,
@@ -17,6 +16,7 @@ from tests.support.runs import (
     prune,
     saw,
     symptoms,
+    with_capabilities,
 )
 
 DROPPED = [prune(10, "c"), saw(10.1, "a", "c", "none"), saw(11, "b", "c", "none")]
@@ -39,7 +39,7 @@ DOWN_MEANWHILE = [crash(5, "b"), *DROPPED[:2], life(30, "b", "started"), saw(31,
     ],
 )
 def test_a_pruned_member_stays_out_until_it_is_asked_back(records: list[Record], expected: list[str]) -> None:
-    run = covered(history(records), POLLED)
+    run = with_capabilities(history(records), POLLED)
     assert symptoms(run, "prune-is-final", within=5.0) == expected
     assert outcome(run, "prune-is-final", within=5.0) == ("failed" if expected else "passed")
 
@@ -50,7 +50,7 @@ def test_a_pruned_member_stays_out_until_it_is_asked_back(records: list[Record],
     ids=["too early", "stall"],
 )
 def test_a_view_that_had_no_time_is_not_blamed(records: list[Record]) -> None:
-    assert outcome(covered(history(records), POLLED), "prune-is-final", within=5.0) == "inconclusive"
+    assert outcome(with_capabilities(history(records), POLLED), "prune-is-final", within=5.0) == "inconclusive"
 
 
 @pytest.mark.parametrize(
@@ -70,7 +70,7 @@ def test_a_view_that_had_no_time_is_not_blamed(records: list[Record]) -> None:
     ],
 )
 def test_a_member_may_exit_when_it_learns_of_its_removal(records: list[Record], expected: str) -> None:
-    assert outcome(covered(history(records), POLLED), "no-unexpected-exits") == expected
+    assert outcome(with_capabilities(history(records), POLLED), "no-unexpected-exits") == expected
     assert outcome(history(records), "no-unexpected-exits") == "failed"  # moot's agents never may
 
 
@@ -132,7 +132,7 @@ def test_a_prune_takes_the_place_of_a_force_leave() -> None:
 
 def test_a_prune_is_judged_in_a_list_that_has_dropped_the_member_already() -> None:
     run = history(crash(5, "c"), saw(8, "a", "c", "none"), saw(8, "b", "c", "none"), prune(20, "c"))
-    assert outcome(covered(run, replace(POLLED, has_left=False)), "prune-removes-dead") == "passed"
+    assert outcome(with_capabilities(run, replace(POLLED, has_left=False)), "prune-removes-dead") == "passed"
 
 
 @pytest.mark.parametrize(("healed_at", "expected"), [(30, "inconclusive"), (15, "failed")])

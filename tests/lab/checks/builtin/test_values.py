@@ -9,7 +9,6 @@ from moot.lab.history.records import Command, Life, Overload, Record, Value
 from moot.lab.language.operations import Custom
 from tests.support.runs import (
     POLLED,
-    covered,
     crash,
     fault,
     history,
@@ -19,6 +18,7 @@ from tests.support.runs import (
     started,
     symptoms,
     verdict,
+    with_capabilities,
 )
 
 
@@ -27,7 +27,7 @@ def leader(at: float, value: str | None, agents: str = "abc") -> list[Record]:
 
 
 def led_by_c(*records: Record) -> History:
-    return covered(history(leader(1, "c"), records), POLLED)
+    return with_capabilities(history(leader(1, "c"), records), POLLED)
 
 
 def lasting(operation: str) -> Record:
@@ -81,7 +81,7 @@ def test_a_value_can_name_a_member_in_many_ways(value: str) -> None:
     run = history(
         crash(5, "c"), started(6, "c", address="10.0.0.3:1", pool_name="node-3"), leader(7, value), crash(10, "c")
     )
-    assert symptoms(covered(run, POLLED), "same-value") == ["a c dead-as-named", "b c dead-as-named"]
+    assert symptoms(with_capabilities(run, POLLED), "same-value") == ["a c dead-as-named", "b c dead-as-named"]
 
 
 def replaced(old: str, new: str, at: float) -> list[Record]:
@@ -92,14 +92,14 @@ def replaced(old: str, new: str, at: float) -> list[Record]:
 def test_a_member_stops_counting_if_it_was_removed_while_a_majority_ran() -> None:
     run = history(leader(1, "c"), replaced("a", "d", 10), replaced("b", "e", 20), replaced("c", "f", 30))
     expected = [f"{agent} c dead-as-named" for agent in "def"]
-    assert symptoms(covered(run, POLLED, "abcdef"), "same-value", within=5.0) == expected
+    assert symptoms(with_capabilities(run, POLLED, "abcdef"), "same-value", within=5.0) == expected
 
 
 @pytest.mark.parametrize(("stopped_after", "expected"), [(1, "failed"), (40, "inconclusive")])
 def test_a_server_that_is_removed_and_then_stopped_no_longer_counts(stopped_after: float, expected: str) -> None:
     removed = [prune(5, "e"), crash(5 + stopped_after, "e"), prune(10, "d"), crash(10 + stopped_after, "d")]
     run = history(leader(1, "c", "abcde"), removed, crash(60, "c"), names="abcde")
-    assert outcome(covered(run, POLLED, "abcde"), "same-value", within=5.0) == expected
+    assert outcome(with_capabilities(run, POLLED, "abcde"), "same-value", within=5.0) == expected
 
 
 @pytest.mark.parametrize("removals", [[], [prune(60, "b"), prune(61, "c")]])
@@ -113,31 +113,33 @@ def test_a_run_that_ends_without_a_majority_is_not_judged(removals: list[Record]
 def test_a_call_starts_the_time_again_if_the_recipe_says_so(disturbing: tuple[str, ...], expected: str) -> None:
     call = Command(51, Custom("failover", by=("c",)), seconds=1.0)
     run = history(leader(1, "c"), call, leader(50.5, ""), leader(53, "a"))
-    assert outcome(covered(run, replace(POLLED, disturbing=disturbing)), "same-value", within=5.0) == expected
+    assert (
+        outcome(with_capabilities(run, replace(POLLED, disturbing=disturbing)), "same-value", within=5.0) == expected
+    )
 
 
 def test_a_value_must_not_be_an_address_that_the_member_has_left() -> None:
     run = history(
         crash(5, "c"), started(6, "c", address="old:1"), crash(10, "c"), started(11, "c"), leader(12, "old")
     )
-    assert symptoms(covered(run, POLLED), "same-value")[0] == "a c running-as-old-address"
+    assert symptoms(with_capabilities(run, POLLED), "same-value")[0] == "a c running-as-old-address"
 
 
 def test_only_members_of_one_program_and_location_are_compared() -> None:
     run = led_by_c(lasting("delay 1ms"), *leader(2, "a", "ab"))
     assert outcome(run, "same-value") == "failed"
-    assert outcome(covered(run, replace(POLLED, program="other"), ["c"]), "same-value") == "passed"
+    assert outcome(with_capabilities(run, replace(POLLED, program="other"), ["c"]), "same-value") == "passed"
     records = [
         replace(each, location="west") if isinstance(each, Life) and each.agent == "c" else each
         for each in run.records
     ]
     assert outcome(replace(run, records=records), "same-value") == "passed"
-    without = covered(history(leader(1, "a", "ab"), lasting("delay 1ms")), POLLED)
-    assert outcome(covered(without, replace(POLLED, program="other"), ["c"]), "same-value") == "passed"
+    without = with_capabilities(history(leader(1, "a", "ab"), lasting("delay 1ms")), POLLED)
+    assert outcome(with_capabilities(without, replace(POLLED, program="other"), ["c"]), "same-value") == "passed"
 
 
 def test_the_verdict_shows_the_value_and_can_require_one() -> None:
-    run = covered(history(leader(1, "fail"), lasting("delay 1ms")), POLLED)
+    run = with_capabilities(history(leader(1, "fail"), lasting("delay 1ms")), POLLED)
     assert verdict(run, "same-value").in_full.endswith("the last one was 'fail', which names no member")
     assert (
         "a reported the leader 'fail' for at least 90s after `delay 1ms` began, but it should be 'ok' (limit: 60s)"
@@ -147,7 +149,7 @@ def test_the_verdict_shows_the_value_and_can_require_one() -> None:
 
 
 def test_a_value_can_name_a_member_by_its_id() -> None:
-    run = covered(history(Value(1, "c", "id", "77"), leader(1, "77"), crash(10, "c")), POLLED)
+    run = with_capabilities(history(Value(1, "c", "id", "77"), leader(1, "77"), crash(10, "c")), POLLED)
     assert symptoms(run, "same-value", within=5.0) == ["a c dead-as-named", "b c dead-as-named"]
 
 
@@ -178,7 +180,7 @@ SECOND = role(20, "b", "leader")
     ],
 )
 def test_at_most_one_member_leads(records: list[Record], expected: str) -> None:
-    run = covered(history(ONE_LEADER, records), POLLED)
+    run = with_capabilities(history(ONE_LEADER, records), POLLED)
     assert outcome(run, "at-most", grace=2.0) == expected
     if expected == "failed":
         assert symptoms(run, "at-most", grace=2.0) == ["b role running-as-repeated"]
@@ -188,20 +190,20 @@ def test_at_most_one_member_leads(records: list[Record], expected: str) -> None:
 def test_elections_are_not_judged_while_a_member_has_a_clone() -> None:
     clone = [started(10, "a~2", member="a", address="clone:1"), role(11, "a~2", "leader"), crash(90, "a~2")]
     leaders = [*leader(1, "a"), *leader(11, "", "bc"), Value(11, "a~2", "leader", "a"), *leader(92, "a")]
-    run = covered(history(ONE_LEADER, clone, leaders), POLLED, ["a", "b", "c", "a~2"])
+    run = with_capabilities(history(ONE_LEADER, clone, leaders), POLLED, ["a", "b", "c", "a~2"])
     assert outcome(run, "at-most") == outcome(run, "same-value") == "passed"
     lasting_split = history(ONE_LEADER, clone[:2], crash(20, "a~2"), role(15, "b", "leader"))
-    assert outcome(covered(lasting_split, POLLED, ["a", "b", "c", "a~2"]), "at-most") == "failed"
+    assert outcome(with_capabilities(lasting_split, POLLED, ["a", "b", "c", "a~2"]), "at-most") == "failed"
 
 
 @pytest.mark.parametrize(("speed", "expected"), [(1, "inconclusive"), (10, "passed")])
 def test_a_start_may_take_longer_on_a_faster_clock(speed: float, expected: str) -> None:
-    run = covered(history(ONE_LEADER, crash(10, "b"), started(11, "b"), role(60, "b", "follower")), POLLED)
+    run = with_capabilities(history(ONE_LEADER, crash(10, "b"), started(11, "b"), role(60, "b", "follower")), POLLED)
     assert outcome(replace(run, speed=speed), "at-most") == expected
 
 
 def test_a_value_that_no_member_ever_had_proves_nothing() -> None:
-    assert outcome(covered(history(ONE_LEADER), POLLED), "at-most", equals="master") == "inconclusive"
+    assert outcome(with_capabilities(history(ONE_LEADER), POLLED), "at-most", equals="master") == "inconclusive"
 
 
 def test_with_calm_only_the_leader_is_judged_once_all_servers_are_back() -> None:

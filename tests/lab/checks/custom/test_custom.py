@@ -13,7 +13,7 @@ from moot.lab.history.values import Json
 from moot.lab.language.views import Status
 from moot.lab.page.recorded import find_histories
 from tests.cli.commands import moot
-from tests.support.runs import POLLED, covered, crash, fault, history, life, saw
+from tests.support.runs import POLLED, crash, fault, history, life, saw, with_capabilities
 
 
 @checker
@@ -28,7 +28,9 @@ def one_leader(run: Run, *, overlap: float = 1.0) -> Verdict:
 def two_leaders(seconds: float, end: float = 100.0) -> History:
     roles = [Value(1, "a", "role", "leader"), Value(10, "b", "role", "leader"), Value(10 + seconds, "a", "role", "")]
     roles += [Value(1, name, "role", "follower") for name in "bc"]
-    return covered(history([role for role in roles if role.at < end], saw(11, "a", "b", "failed"), end=end), POLLED)
+    return with_capabilities(
+        history([role for role in roles if role.at < end], saw(11, "a", "b", "failed"), end=end), POLLED
+    )
 
 
 @pytest.mark.parametrize(
@@ -66,7 +68,7 @@ def test_a_check_is_skipped_without_what_it_needs() -> None:
 def test_a_state_has_only_what_running_members_report() -> None:
     roles = [Value(2, name, "role", name) for name in "abc"]
     changes = [life(10, "a", "paused"), crash(20, "b"), life(30, "b", "started"), Value(40, "c", "role")]
-    run = Run(covered(history(roles, changes, fault(5, 10, "partition c")), POLLED))
+    run = Run(with_capabilities(history(roles, changes, fault(5, 10, "partition c")), POLLED))
     assert [list(run.at(at).values("role")) for at in (3, 10, 20, 30, 40)] == [[*"abc"], [*"bc"], ["c"], ["c"], []]
     assert (run.at(30).running, run.at(30).paused) == (["b", "c"], ["a"])
     assert run.at(30).views == {"c": dict.fromkeys("abc", Status.ALIVE)}
@@ -77,7 +79,7 @@ def test_a_state_has_only_what_running_members_report() -> None:
 @pytest.mark.parametrize("value", [True, "true", None, 0, 1e-9, 2**64 - 1, {"shards": list(range(128))}])
 def test_a_value_reaches_a_checker_unchanged_through_the_history_file(value: Json) -> None:
     records = [decode_record(encode_record(Value(2, "a", "x", value))), Value(2, "b", "x")]
-    assert repr(Run(covered(history(records), POLLED)).at(3).values("x")) == repr({"a": value})
+    assert repr(Run(with_capabilities(history(records), POLLED)).at(3).values("x")) == repr({"a": value})
 
 
 CHECKS = """\
