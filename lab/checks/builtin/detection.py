@@ -20,6 +20,7 @@ from moot.lab.checks.properties import (
     WrongSpan,
     evaluate,
 )
+from moot.lab.checks.returns import Absence, Returns
 from moot.lab.checks.verdicts import Verdict, nothing_to_judge, passed, took
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import Seen
@@ -40,7 +41,7 @@ class Detection(Checker):
     Gone means failed, left or unlisted. If moot-3 is killed at 10 s, all others must list it as gone by 55 s. The
     same applies if it is paused, or if its messages to all others are blocked. If a view takes such a member back,
     its time starts again. Unless this check is lenient, the larger side of a partition must also list the other side
-    as gone.
+    as gone, and keep it so.
 
     The metrics are the minimum, median, 99th percentile and maximum latency in seconds. If several members are lost,
     each metric is the highest of them.
@@ -91,6 +92,24 @@ class ListedAsGone(ViewProperty):
     def truth(self, window: CheckWindow, member: str) -> Truth:
         truth = window.epoch.truth(member)
         return Truth.UNREACHABLE if truth is Truth.RUNNING else truth
+
+    def timed_from_excused_returns(
+        self, wrong_spans: Iterable[WrongSpan], window: CheckWindow, member: str
+    ) -> Iterator[WrongSpan]:
+        """Like `timed_from_returns`, but a return gains no time unless late news of the member can explain it."""
+        wrong_spans = list(wrong_spans)
+        has_changed = any(wrong.span.began > window.span.began for wrong in wrong_spans)
+        until = self._first_unexcused_return(window, member) if has_changed else inf
+        return timed_from_returns(wrong_spans, window, until)
+
+    def _first_unexcused_return(self, window: CheckWindow, member: str) -> float:
+        started = [process for process in self.world.by_member[member] if process.began <= window.span.began]
+        if not started:
+            return -inf
+        absence = Absence(started[-1], Span(window.disturbance.at, window.span.ended), self.truth(window, member))
+        returns = Returns(self.context.leniently(), self.world.aftermath)
+        seen = returns.first_wrong(window.observer, member, window.span, GONE, absence)
+        return inf if seen is None else seen.at
 
 
 class MarkedAsGone(ListedAsGone):
@@ -165,7 +184,11 @@ class LossIsNoticed(MarkedAsGone):
         return epoch.silence_of(member)
 
     def wrong_spans(self, window: CheckWindow, subject: str) -> Iterator[WrongSpan]:
-        return timed_from_returns(super().wrong_spans(window, subject), window)
+        wrong_spans = super().wrong_spans(window, subject)
+        if self.loss(window.epoch, subject) is None:
+            # `no-resurrection` does not judge the other side of a partition, so a view that flaps must fail here
+            return self.timed_from_excused_returns(wrong_spans, window, subject)
+        return timed_from_returns(wrong_spans, window)
 
 
 def timed_from_returns(

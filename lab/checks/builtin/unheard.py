@@ -2,17 +2,15 @@
 
 from collections.abc import Iterable, Iterator
 from functools import cache
-from math import inf, prod
+from math import prod
 from typing import Final
 
-from moot.lab.checks.builtin.detection import DETECTION_TIME, ListedAsGone, timed_from_returns
+from moot.lab.checks.builtin.detection import DETECTION_TIME, ListedAsGone
 from moot.lab.checks.properties import CheckWindow, Precondition, TimeLimit, WrongSpan
-from moot.lab.checks.returns import Absence, Returns
 from moot.lab.language import operations as op
-from moot.lab.language.views import GONE
 from moot.lab.world.epochs import Epoch
 from moot.lab.world.excuses import longest_delay
-from moot.lab.world.processes import Process, Span
+from moot.lab.world.processes import Process
 
 MESSAGES_PER_PROBE: Final = 4
 """An indirect probe goes to a peer, on to its target, and back the same way."""
@@ -35,20 +33,7 @@ class UnheardIsGone(ListedAsGone):
         """No lost packet makes a silent member look alive, so noise only extends the deadline."""
 
     def wrong_spans(self, window: CheckWindow, subject: str) -> Iterator[WrongSpan]:
-        wrong_spans = list(super().wrong_spans(window, subject))
-        has_changed = any(wrong.span.began > window.span.began for wrong in wrong_spans)
-        return timed_from_returns(
-            wrong_spans, window, self._first_unexcused_return(window, subject) if has_changed else inf
-        )
-
-    def _first_unexcused_return(self, window: CheckWindow, member: str) -> float:
-        started = [process for process in self.world.by_member[member] if process.began <= window.span.began]
-        if not started:
-            return -inf
-        absence = Absence(started[-1], Span(window.disturbance.at, window.span.ended), self.truth(window, member))
-        returns = Returns(self.context.leniently(), self.world.aftermath)
-        seen = returns.first_wrong(window.observer, member, window.span, GONE, absence)
-        return inf if seen is None else seen.at
+        return self.timed_from_excused_returns(super().wrong_spans(window, subject), window, subject)
 
     def limit_for(self, observer: Process, limit: TimeLimit) -> TimeLimit:
         def slowdown(epoch: Epoch) -> float:

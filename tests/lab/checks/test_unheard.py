@@ -97,6 +97,16 @@ def test_an_explicit_detection_check_judges_only_the_larger_side() -> None:
     assert verdict(late, "detection", within=15, lenient=True).is_vacuous
 
 
+def test_the_larger_side_gains_time_from_a_return_only_if_late_news_explains_it() -> None:
+    flapping = [
+        each for at in range(21, 61, 10) for each in (saw(at, "c", "a", "alive"), saw(at + 9, "c", "a", "failed"))
+    ]
+    assert symptoms(partitioned(flapping), "detection", within=15) == ["c a unreachable-as-alive"]
+    delayed = fault(5, 15, "reorder 50% 12s")
+    assert outcome(partitioned(delayed, flapping[:2]), "detection", within=15) == "passed"
+    assert outcome(partitioned(flapping[:2]), "detection", within=15) == "failed"
+
+
 def test_an_overload_leaves_the_names_and_the_duration_in_the_sentence() -> None:
     summary = verdict(partitioned([Overload(20, 5, "machine")], majority_at=30), "detection", within=15).summary
     assert "may explain this: c listed a as alive for 20s after" in summary
