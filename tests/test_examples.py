@@ -24,7 +24,10 @@ FILE = re.compile(r"^```\w+\n# ([\w-]+\.\w+)\n(.*?)^```$", re.MULTILINE | re.DOT
 VARIABLE = re.compile(r"\b[0-9a-f]{8,}\b|\d[\d.]*|…")
 OMITTED = ("moot lab explore", "moot cluster up 3 --program nomad")
 """A search of a real program takes minutes, and Nomad has its own tests."""
+TOUR, OTHER_PROGRAMS = (DOCS.parent / "README.md").read_text().split("## Other programs")
 END_OF_COMMAND = "exit code of the command:"
+IN_OWN_TERMINAL = "({}\n) > agent.log & until grep -s started agent.log || ! kill -0 $!; do sleep 0.1; done"
+"""Leaves an agent running, and waits as a reader would, until it has started or exited."""
 
 
 def pattern_for(line: str) -> str:
@@ -49,17 +52,15 @@ def run(script: str, documented: str) -> str:
 
 
 @pytest.mark.usefixtures("user_namespaces")
-def test_the_readme_works_when_it_is_pasted(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("text", "tool"), [(TOUR, "curl"), (OTHER_PROGRAMS, "nomad")], ids=["tour", "nomad"])
+def test_the_readme_works_when_it_is_pasted(text: str, tool: str, tmp_path: Path) -> None:
     """One shell runs each command once, in a private network. Its processes end with it."""
-    for tool in ("curl", "jq", "nomad"):
-        require_tool(tool, tool)
-    text = (DOCS.parent / "README.md").read_text()
-    for file, content in FILE.findall(text):
-        (tmp_path / file).write_text(content)
-    (tmp_path / ".venv").symlink_to(sys.prefix)
+    require_tool(tool, tool)
     examples = EXAMPLE.findall(text)
     script = [f"{require_tool('ip', 'iproute2')} link set lo up", "exec 2>&1"]
-    script += [f"{command}\necho {END_OF_COMMAND} $?" for command, _ in examples]
+    for command, _ in examples:
+        typed = IN_OWN_TERMINAL.format(command) if command.startswith("moot agent") else command
+        script += [typed, f"echo {END_OF_COMMAND} $?"]
     unshare = ["unshare", "--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"]
     printed = subprocess.check_output([*unshare, "bash", "-c", "\n".join(script)], cwd=tmp_path, text=True)
     results = re.findall(rf"(.*?){END_OF_COMMAND} (\d+)\n", printed, re.DOTALL)
@@ -67,6 +68,13 @@ def test_the_readme_works_when_it_is_pasted(tmp_path: Path) -> None:
         assert int(code) == exit_code_for(documented), f"{command}\n{output}"
         for line in documented.splitlines():
             assert re.search(pattern_for(line), re.sub("[ \t]+", " ", output)), f"{command}\n{output}"
+
+
+@pytest.mark.usefixtures("user_namespaces")
+def test_the_pytest_example_in_the_readme_passes(tmp_path: Path) -> None:
+    shutil.copytree(EXAMPLE_SERVICE, tmp_path, dirs_exist_ok=True)
+    (tmp_path / "test_failover.py").write_text(dict(FILE.findall(OTHER_PROGRAMS))["test_failover.py"])
+    subprocess.run([sys.executable, "-m", "pytest", "-q", "test_failover.py"], cwd=tmp_path, check=True)
 
 
 @pytest.mark.parametrize(
