@@ -8,6 +8,7 @@ import os
 import re
 import shutil
 import sys
+import tarfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -26,6 +27,21 @@ def site_path(source: Path) -> Path:
     """The path of a file's copy, relative to PAGES. Everything except an image becomes a page."""
     path = source.relative_to(ROOT)
     return path if path.suffix in (".md", *IMAGES) else Path(f"{path}.md")
+
+
+def pack(folder: Path) -> str:
+    """Write an archive of a folder beside its page, and return a paragraph that links to it."""
+    path = folder.relative_to(ROOT)
+    name = f"{folder.name}.tar.gz"
+
+    def publishable(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
+        hidden = Path(entry.name).name.startswith((".", "_"))
+        entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""
+        return None if hidden else entry
+
+    with tarfile.open(PAGES / path.with_name(name), "w:gz") as archive:
+        archive.add(folder, path, filter=publishable)
+    return f"\n[Download this folder]({name}). `tar xf {name}` unpacks it as `{path}`.\n"
 
 
 def markdown(source: Path) -> str:
@@ -58,7 +74,8 @@ def collect(source: Path) -> Path:
         if source.suffix in IMAGES:
             shutil.copyfile(source, copy)
         else:
-            copy.write_text(CODE_OR_LINK.sub(convert, markdown(source)))
+            download = pack(source) if source.is_dir() else ""
+            copy.write_text(CODE_OR_LINK.sub(convert, markdown(source)) + download)
     return copy
 
 

@@ -4,7 +4,7 @@ docs_dir: pages
 site_dir: site
 theme:
   font: false  # the default fonts come from another host
-  features: [navigation.sections, navigation.footer, search.highlight]
+  features: [content.code.copy, navigation.sections, navigation.footer, search.highlight]
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default}
     - {media: "(prefers-color-scheme: dark)", scheme: slate}
