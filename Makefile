@@ -13,7 +13,7 @@
 #   make lab-quick  run their quick versions, with two seeds each (QUICK_SEEDS)
 #   make lab-programs  run one short scenario on each of moot, Serf, Nomad, Consul and Alertmanager (PROGRAMS)
 #   make findings   run eight scenarios three times on each of them, and the examples, and write docs/background/findings.md (FINDINGS_ARGS)
-#   make explore    search for violations and crashes for 50 minutes (EXPLORE_SEEDS, EXPLORE_EXAMPLES, FUZZ_SECONDS)
+#   make explore    search for failing checks and crashes for 50 minutes (EXPLORE_SEEDS, EXPLORE_EXAMPLES, FUZZ_SECONDS)
 #   make fuzz       run only the fuzzers, for 10 minutes (FUZZ_SECONDS for each of the FUZZ_TARGETS)
 #   make bench      compare moot with serf and write docs/background/benchmarks.md (BENCH_ARGS)
 PYTHON ?= python3
@@ -98,7 +98,7 @@ dist: runtime
 lab: runtime
 	$(BIN)/moot lab run --all $(LAB_ARGS)
 
-# fails unless every scenario gets the verdicts that its file expects
+# fails unless every check passes, or fails as its scenario expects
 lab-quick: runtime
 	$(BIN)/moot lab run --all --quick --repeat $(QUICK_SEEDS) $(LAB_ARGS)
 
@@ -141,7 +141,7 @@ validate:
 	actionlint .github/workflows/*.yml
 	MOOT_ENCRYPT=key MOOT_TOKEN=token docker-compose --file deploy/container/compose.yaml config --quiet
 
-# regenerate the tables of keys, metrics, operations and checkers, the references of commands and Python, and the output of simulated runs, in docs/
+# regenerate the tables of keys, metrics, operations and checks, the references of commands and Python, and the output of simulated runs, in docs/
 docs: env
 	$(BIN)/python -m pytest -q tests/test_docs.py tests/deploy/test_deploy.py tests/cli/lab/test_swim_page.py \
 	    tests/gossip/library/test_pages.py -k "table_of_metrics or is_generated or simulated" --rewrite
