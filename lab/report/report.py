@@ -162,7 +162,7 @@ def _setup(history: History, replay: str) -> str:
 
 
 def _verdict(result: Result, expect: Expect, verdict: Verdict) -> str:
-    words = _text(verdict.in_full)
+    words = _text(verdict.in_full.removesuffix("."))
     note = " The scenario says that this check must fail." if expect.must_fail else ""
     mark = ' class="wrong"' if needs_attention(result, expect, verdict) else ""
     evidence = [

@@ -194,6 +194,11 @@ def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> No
     assert "and &lt;b&gt;no&lt;/b&gt; `more`" in verdicts
 
 
+def test_advice_ends_with_one_full_stop(tmp_path: Path) -> None:
+    page = write_report([ran(history(), Expect(check="detection"))], tmp_path).read_text()
+    assert "or remove this check.</p>" in page
+
+
 def test_names_are_escaped(tmp_path: Path) -> None:
     run = history(crash(10, HOSTILE), saw(11, "a", HOSTILE, "failed"), names=("a", "b", HOSTILE))
     text = write_report([ran(run, Expect(check="detection", parameters={}), name=HOSTILE)], tmp_path).read_text()
