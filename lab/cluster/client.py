@@ -190,7 +190,7 @@ class Cluster:
         return self._ask(control.OpenPage(host, port), str)
 
     def history(self) -> History:
-        """All records so far. Raises ClusterError."""
+        """All records so far. Raises ClusterError or ConfigError."""
         location = self._ask(control.GetHistory(), HistoryLocation)
         try:
             return location.read(self.folder)
@@ -276,7 +276,12 @@ class Cluster:
             line = lines.readline()
         if not line.endswith(b"\n"):
             raise self._why_no_response()
-        response: Response[T] = decode_line(line, Response[kind])  # type: ignore[valid-type]  # known at run time
+        try:
+            response: Response[T] = decode_line(line, Response[kind])  # type: ignore[valid-type]  # known at run time
+        except ValueError as error:
+            raise ClusterError(
+                f"cannot read the answer of cluster {self.name} ({error}); did another version of moot start it?"
+            ) from None
         if response.failure is None:
             return response.result
         raise response.failure.as_error()

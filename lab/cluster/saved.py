@@ -45,10 +45,7 @@ class SavedRun:
     def history(self) -> History:
         """If the cluster has died, the history says that the run was aborted. Raises ConfigError or OSError."""
         names = [agent.name for agent in self.status().members]
-        try:
-            history = HistoryLocation(None, names, self.status().clock).read(self.folder)
-        except ConfigError as error:
-            raise ConfigError(f"{self.folder / discovery.HISTORY} has a damaged line ({error}); remove it") from None
+        history = HistoryLocation(None, names, self.status().clock).read(self.folder)
         if cause := self.cause_of_death:
             end = history.records[-1].at if history.records else 0.0
             history.add(Ended(end, f"the cluster died, because {cause}"))

@@ -8,6 +8,7 @@ from uuid import uuid4
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from moot.common.errors import ConfigError
 from moot.gossip.address import Transport
 from moot.lab.cluster.clock import ClusterClock
 from moot.lab.cluster.discovery import HISTORY
@@ -274,10 +275,19 @@ class HistoryLocation(Struct):
     clock: ClusterClock
 
     def read(self, folder: Path) -> History:
-        """Client agents are omitted, because checkers would mistake them for missing members. Raises OSError."""
+        """Raises ConfigError or OSError.
+
+        Client agents are omitted, because checkers would mistake them for missing members.
+        """
         with (folder / HISTORY).open("rb") as file:
             *lines, _unfinished = file.read(self.size).split(b"\n")
-        decoded = [decode_record(line) for line in lines]
+        try:
+            decoded = [decode_record(line) for line in lines]
+        except ConfigError as error:
+            raise ConfigError(
+                f"cannot read {folder / HISTORY} ({error}). If another version of moot wrote it, use that version. "
+                "Otherwise a line is damaged; remove that line"
+            ) from None
         records = [record for record in decoded if not isinstance(record, Life) or record.agent in self.names]
         records.sort(key=lambda record: record.at)  # busy agents report late
         return History(self.names, backend="real", began=self.clock.began_at, records=records, speed=self.clock.speed)

@@ -13,7 +13,9 @@ import pytest
 
 from moot.lab.cluster import client
 from moot.lab.cluster.client import find
-from moot.lab.cluster.discovery import PID, Phase, clusters_in, running_clusters, state_folder
+from moot.lab.cluster.discovery import HISTORY, PID, Phase, clusters_in, running_clusters, state_folder
+from moot.lab.cluster.status import HostLocation
+from moot.lab.language.errors import ClusterError
 from tests.cli.commands import moot
 from tests.support.processes import MOOT, TIMEOUT, Piped, is_running, until
 from tests.support.stopping import low_networks_taken
@@ -197,6 +199,22 @@ def test_a_paused_supervisor_is_reported_and_gets_no_request(monkeypatch: pytest
     finally:
         os.kill(supervisor(), signal.SIGCONT)
     assert cluster.status().agents[0].is_running
+
+
+def test_a_cluster_of_another_version_is_an_error_and_keeps_its_history(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert moot("cluster", "up", "1", "--detach").returncode == 0
+    cluster = find()
+    with monkeypatch.context() as patch:
+        patch.setattr(client, "HistoryLocation", HostLocation)  # the answer lacks a field that is required here
+        with pytest.raises(ClusterError, match="did another version of moot start it"):
+            cluster.history()
+    assert moot("cluster", "stop").returncode == 0
+    file = cluster.folder / HISTORY
+    file.write_text(file.read_text().replace('"capabilities"', '"coverage"'))
+    saved = moot("cluster", "save", str(tmp_path / "run.jsonl"))
+    assert "If another version of moot wrote it, use that version" in saved.stderr
 
 
 @pytest.mark.usefixtures("user_namespaces")
