@@ -28,7 +28,7 @@ class SameKeys(Checker):
         last = {state.agent: state for state in context.history.of(KeyState)}
         states = [last[agent] for agent in context.observers if agent in last and agent in context.epochs.last.up]
         if not states:
-            return inconclusive("no member reported its keys. Turn on encryption, or remove this check.")
+            return inconclusive("no member reported its keys. Set `keys` in [cluster], or remove this check.")
         by_agent = {state.agent: state for state in states}
         others = []
         keyrings = []
