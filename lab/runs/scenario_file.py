@@ -130,7 +130,9 @@ def _read_expect(expect: TomlValue, folder: Path) -> Expect:
     check = table["check"].parse(lambda text: _locate_checker(text, folder))
     given = TomlValue({key: value.raw for key, value in table.items() if key not in EXPECT_KEYS}, expect.place)
     if check in CHECKERS:
-        parameters = given.typed_table(CHECKERS[check].parameter_types())
+        types = CHECKERS[check].parameter_types()
+        expect.table([*types, *EXPECT_KEYS])  # so that the error for an unknown key offers both kinds
+        parameters = given.typed_table(types)
     else:
         parameters = {key: value.convert(_Scalar | list[_Scalar]) for key, value in given.table().items()}
     plain = {key: value.raw for key, value in table.items() if key in EXPECT_KEYS}
