@@ -146,9 +146,11 @@ class Returns:
         )
 
     def _last_news_at(self, absence: Absence, back: Seen) -> float:
-        """Until when a process can have got news of a member that looks new to an observer.
+        """The last time at which a peer can have picked up news that would bring an absent member back to a list.
 
-        Usually that is the member's last message. But to a view that has forgotten the member, any news looks new.
+        If moot-3 crashes at 10 s, that is just after 10 s, when its last message arrives. But suppose that moot-1
+        lists it as failed at 16 s, and later forgets it. Even outdated news then brings it back, so the result is 16
+        s.
         """
         claims, since = self._world.claims, absence.span.began
         last_message_at = since + self._context.shortest

@@ -83,7 +83,7 @@ def _replaces(expect: Expect, default: Expect, context: CheckContext) -> bool:
     """Whether a check replaces a default one. It must be able to judge every member that the default one can.
 
     For example, `accuracy` with `max_false_suspicions` cannot judge a program that hides its suspicions, so the
-    default `accuracy` runs as well.
+    default `accuracy` runs as well. With `off = true`, a check always replaces the default one.
     """
     if not is_same_check(default, expect):
         return False

@@ -40,9 +40,9 @@ class Trigger(NamedTuple):
 
 
 class Causes:
-    """Finds the trigger of a record. Each method returns None if there is none.
+    """Finds the request, fault or change of a process that most likely led to a record.
 
-    Make a new instance when the world's facts change.
+    Each method returns None if there is none. Make a new instance when the world's facts change.
     """
 
     def __init__(self, world: World) -> None:
@@ -119,7 +119,8 @@ class Causes:
     def _cause_of_departure(self, seen: Seen, excuses: list[Excuse], alive_at: float) -> Cause | None:
         """Why a member is listed as leaving or left, or is unlisted: its latest `SILENCE` or `REMOVAL`.
 
-        A removal counts until the observer has listed the member as alive again.
+        A silence counts while it lasts. A removal counts until the observer has listed the member as alive again, but
+        for at least `SPREADING` seconds.
         """
         silences = (each for each in excuses if each.kind is ExcuseKind.SILENCE and each.span.ended >= seen.at)
         since = min(alive_at, seen.at - SPREADING)
@@ -192,9 +193,9 @@ def _is_accusation(seen: Seen) -> bool:
 def _likeliest(excuses: Iterable[Excuse], at: float, involved: set[str]) -> Cause | None:
     """The cause that best explains something at time `at`.
 
-    The first choice is a cause that is still in effect, then the most direct kind, and then a fault on the `involved`
-    agents. After its end, a cause stays in effect for as long as it has lasted, up to `SPREADING` seconds. So a pause
-    from 10 s to 12 s is in effect until 14 s.
+    That is a cause which is still in effect, or else the one whose effect ended last. After its end, a cause stays in
+    effect for as long as it has lasted, up to `SPREADING` seconds. So a pause from 10 s to 12 s is in effect until
+    14 s. In a tie, the most direct kind wins, and noise that touches none of the `involved` agents comes last.
     """
 
     def distance(excuse: Excuse) -> tuple[float, int, bool, float]:

@@ -108,13 +108,13 @@ class Excuses:
         return (excuse for excuse in self.about(member) if excuse.span.overlaps(since, until + RESOLUTION))
 
     def explaining(self, accusation: Seen, excusing: Set[ExcuseKind], grace: float) -> Iterator[Excuse]:
-        """Yield the excuses for an accusation, first those that have the observer in their origin.
+        """Yield the observer's own excuses for an accusation, then those of the accusers that it can have heard.
 
         An excuse expires `grace` seconds after its cause ends. If moot-3 is paused from 10 s to 20 s, and `grace` is
         30, moot-1 may list it as failed at 45 s, but not at 55 s. A force-leave or a prune expires earlier if the
         observer has seen the member refute it.
 
-        `excusing` are the kinds that the caller accepts for any accusation.
+        The kinds in `excusing` always count. `REMOVAL` and `LOST_REFUTATION` also count if they fit the status.
         """
         observer, since = accusation.observer, accusation.at - grace
         kinds = {*excusing, *self._kinds_for(accusation)}

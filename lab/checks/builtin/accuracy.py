@@ -92,7 +92,7 @@ class Accuracy(Checker):
         }
         if not any(Observable.SUSPICIONS in world.capabilities[agent].observables for agent in context.observers):
             del metrics["false_suspicions"]
-        parts = [f"{count(len(failures.false), 'false failure')} in {count(watched, 'view')}"]
+        parts = [f"{count(len(failures.false), 'false failure')} in {count(watched, 'pair')} of observer and member"]
         if suspicions.false:
             parts.append(count(len(suspicions.false), "false suspicion"))
         if phantoms:

@@ -52,7 +52,8 @@ class NoResurrection(Checker):
             summary = f"{count(len(evidence), 'view')} listed a lost member as running again"
             verdict = failed(summary, evidence, views=len(evidence))
         elif returns.judged:
-            verdict = passed(f"{count(returns.judged, 'view')} never took a lost member back", views=returns.judged)
+            summary = f"no lost member was listed as running again ({count(returns.judged, 'case')} checked)"
+            verdict = passed(summary, views=returns.judged)
         else:
             verdict = nothing_to_judge(
                 "no member was listed as gone. Add a step such as `kill 3` and wait, or remove this check."
