@@ -21,8 +21,8 @@ def wait_until_agreed(*members: Member) -> None:
     until(lambda: all_agree(members), "all members see each other as alive")
 
 
-def findings(agent: HostAgent) -> list[dict[str, Any]]:
+def problems(agent: HostAgent) -> list[dict[str, Any]]:
     """The problems that `moot why` finds on the agent's host."""
     result = agent.host.run(*MOOT, "why", "--json")
     assert result.returncode in (0, 1), result.stderr
-    return list(json.loads(result.stdout)["findings"])
+    return list(json.loads(result.stdout)["problems"])

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.networks.pools import findings, wait_until_agreed
+from tests.networks.pools import problems, wait_until_agreed
 from tests.support.networks.agents import Member, start_member
 from tests.support.networks.hosts import Rule
 from tests.support.networks.network import Network
@@ -40,4 +40,4 @@ def test_a_member_that_cannot_reach_its_own_public_address_is_healthy(network: N
 
     lines = inside.run(*MOOT, "query", "load", "--timeout=15s", "--json").stdout.splitlines()
     assert {reply["from"] for reply in map(json.loads, lines) if reply["type"] == "response"} == {"h1", "h2"}
-    assert findings(hidden) == findings(peer) == []
+    assert problems(hidden) == problems(peer) == []

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from tests.networks.pools import findings, start_pool, wait_until_agreed
+from tests.networks.pools import problems, start_pool, wait_until_agreed
 from tests.support.networks.agents import start_member
 from tests.support.networks.network import Network
 from tests.support.processes import until, within
@@ -24,7 +24,7 @@ def test_a_replaced_pod_takes_over_its_name_once_the_old_entry_has_failed(networ
     until(lambda: is_replaced() or all(old.name in peer.failures() for peer in peers), "the old entry has failed")
     assert within(15, is_replaced)  # a periodic push/pull or reconnect would take 30 s
     wait_until_agreed(*peers, new)
-    assert "name" not in [finding["situation"] for finding in findings(peers[0])]
+    assert "name" not in [problem["situation"] for problem in problems(peers[0])]
 
 
 def test_a_paused_member_keeps_its_name(network: Network) -> None:

@@ -34,11 +34,11 @@ def statuses(*options: str, **variables: str) -> dict[str, str]:
     return {member["Name"]: member["Status"] for member in members}
 
 
-def findings(*options: str, **variables: str) -> dict[str, Mapping[str, str]]:
+def problems(*options: str, **variables: str) -> dict[str, Mapping[str, str]]:
     """The problems that `moot why` finds, by situation."""
     done = moot("why", "--json", *options, **variables)
     assert done.returncode in (0, 1), done.stderr
-    return {finding["situation"]: finding for finding in json.loads(done.stdout)["problems"]}
+    return {problem["situation"]: problem for problem in json.loads(done.stdout)["problems"]}
 
 
 def test_nomad_with_a_token_from_a_healthy_cluster_to_a_lost_leader(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -53,7 +53,7 @@ def test_nomad_with_a_token_from_a_healthy_cluster_to_a_lost_leader(monkeypatch:
             assert "set NOMAD_TOKEN" in moot("members", NOMAD_ADDR=observer.url).stderr
             monkeypatch.setenv("NOMAD_TOKEN", token)
             until(lambda: statuses(NOMAD_ADDR=observer.url) == statuses(NOMAD_ADDR=client.url) == all_alive, "lists")
-            assert findings(NOMAD_ADDR=observer.url) == findings(NOMAD_ADDR=client.url) == {}
+            assert problems(NOMAD_ADDR=observer.url) == problems(NOMAD_ADDR=client.url) == {}
             for command in ("force-leave --prune s1", "join 127.0.0.1", "leave", "keys rotate", "event deploy"):
                 assert "real Nomad" in moot(*command.split(), NOMAD_ADDR=observer.url).stderr
             row = {"observer": f"{observer.name}.global", "subject": f"{other.name}.global", "status": "alive"}
@@ -61,7 +61,7 @@ def test_nomad_with_a_token_from_a_healthy_cluster_to_a_lost_leader(monkeypatch:
 
             leader.pause()
             other.kill()
-            problem = findings(NOMAD_ADDR=observer.url)["leaderless"]
+            problem = problems(NOMAD_ADDR=observer.url)["leaderless"]
             assert statuses(NOMAD_ADDR=observer.url) == all_alive  # gossip needs at least 30 s to notice
         assert f"{leader.name}.global ({leader.host}:4648) does not answer" in problem["evidence"]
         assert f"{other.name}.global ({other.host}:4648) refuses connections" in problem["evidence"]
@@ -91,7 +91,7 @@ def test_consul_with_a_token_from_a_healthy_cluster_to_a_lost_leader(
         with only_reads(observer):
             assert "set CONSUL_HTTP_TOKEN" in moot("members").stderr
             monkeypatch.setenv("CONSUL_HTTP_TOKEN", CONSUL_TOKEN)
-            assert findings() == {}
+            assert problems() == {}
             rows = [line.split() for line in moot("members").stdout.splitlines()[2:]]
             assert sorted(row[3] for row in rows) == ["client", "server", "server", "server"]
             assert "real Consul" in moot("force-leave", "c4").stderr
@@ -105,11 +105,11 @@ def test_consul_with_a_token_from_a_healthy_cluster_to_a_lost_leader(
                 client.url,
             ]  # one of them is down
             served(*addresses, wanted=lambda record: row.items() <= record.items())
-            assert findings()["failed"]["command"] == f"consul force-leave -http-addr={observer.url} c4"
+            assert problems()["failed"]["command"] == f"consul force-leave -http-addr={observer.url} c4"
 
             leader.pause()
             other.pause()
-            problem = findings()["leaderless"]
+            problem = problems()["leaderless"]
         assert f"{leader.name} ({leader.host}:8301) does not answer" in problem["evidence"]
         assert problem["command"] == f"consul operator raft list-peers -http-addr={observer.url} -stale"
 

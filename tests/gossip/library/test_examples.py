@@ -94,7 +94,7 @@ def test_a_cache_that_was_cut_off_catches_up() -> None:
         cluster.do("call write blue by 1")
         until_all_get(cluster, [1, 2, 3], "/keys/sky", "blue")
         cluster.do("partition 1,2 3")
-        cluster.until("groups 2", within=TIMEOUT)
+        cluster.until("pools 2", within=TIMEOUT)
         cluster.do("call write grey by 1")
         until_all_get(cluster, [1, 2], "/keys/sky", "grey")
         cluster.do("heal")
