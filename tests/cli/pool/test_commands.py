@@ -291,7 +291,8 @@ def test_halves_that_forced_each_other_to_leave_are_joined_by_the_command(own_st
     assert "moot-4 is running; moot has injected `partition moot-1,moot-2`\n" in done.stdout
     heal, join = done.stdout.partition("Run: ")[2].splitlines()[0].split("; ")
     assert moot(*heal.split()[1:]).returncode == 0
-    assert "`partition moot-1,moot-2` ended " in moot("why").stdout
+    healed = moot("why")  # a ping to a removed member can reunite the halves first
+    assert "`partition moot-1,moot-2` ended " in healed.stdout or healed.stdout.endswith(" and no problem\n")
     assert moot(*join.split()[1:]).returncode == 0
     until(lambda: moot("why").stdout == "moot-1.global sees 4 members and no problem\n", "a healthy pool")
 
