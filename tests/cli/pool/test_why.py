@@ -5,12 +5,15 @@ from typing import Any, Literal
 
 import pytest
 
+from moot.cli.pool.causes import _after_fault
 from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, Process, find_problems
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.http.client.nomad import Member
 from moot.http.schema import Contact, Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation
 from moot.lab.interpreter.backend import ProcessState
+from moot.lab.language.operations import Pause
+from moot.lab.world.current_state import EndedFault
 from tests.cli.responses import TIME, event, member_view
 
 HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}
@@ -180,3 +183,12 @@ def test_commands_quote_names_and_go_to_the_agent_that_was_asked() -> None:
     assert split.command(consul) == "consul join -http-addr=x 10.0.0.2:4648"
     assert Problem(Situation.ID, ["b", "c"], "").command(nomad) == ""
     assert Problem(Situation.ACCUSING, ["b"], "").command(moot) == "moot why --address 10.0.0.2"
+
+
+@pytest.mark.parametrize(
+    ("seconds_ago", "is_recent", "evidence"),
+    [(3.0, True, "no answer; `pause b` ended 3 s ago"), (600.0, False, "no answer")],
+)
+def test_a_fault_is_named_while_members_recover_from_it(seconds_ago: float, is_recent: bool, evidence: str) -> None:
+    problem = Problem(Situation.FAILED, ["b"], "no answer")
+    assert _after_fault(problem, EndedFault(Pause(("b",)), seconds_ago, is_recent)).evidence == evidence
