@@ -30,7 +30,7 @@ def all_see(at: float, observers: Sequence[str], members: Sequence[str], status:
     return [saw(at, observer, member, status) for observer in observers for member in members]
 
 
-def partitioned(*more: list[Record], majority_at: float = 20, minority_at: float = 40) -> History:
+def partitioned(*more: Sequence[Record], majority_at: float = 20, minority_at: float = 40) -> History:
     """A partition from 10 s to 500 s, which the two sides notice at these times."""
     noticed = [*all_see(majority_at, "cde", "ab", "failed"), *all_see(minority_at, "ab", "cde", "failed")]
     healed = all_see(501, FIVE, FIVE, "alive")
