@@ -81,7 +81,7 @@ def _expect(cluster: Cluster, names: list[str], status: str) -> None:
 def _print_current_views(cluster: Cluster) -> None:
     def has_all_views() -> bool:
         status = cluster.status()
-        return all(status.views[agent.name] == _members(agent) for agent in status.members if agent.is_running)
+        return all(status.views.get(agent.name) == _members(agent) for agent in status.members if agent.is_running)
 
     _wait_until("the supervisor has all views", has_all_views)
     print_members(cluster.status())
