@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import PurePath
 from typing import Final, assert_never
 
-from moot.common.text import count
+from moot.common.text import count, joined
 from moot.gossip.faults.model import Clock
 from moot.lab.language import operations as op
 from moot.lab.language.selectors import ALL
@@ -22,7 +22,7 @@ def listed(names: Sequence[str]) -> str:
         return "any member"
     if len(names) > NAMES_MAX:
         return f"{', '.join(names[:NAMES_MAX])} and {len(names) - NAMES_MAX} more"
-    return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
+    return joined(names)
 
 
 def instruction(operation: op.Operation, world: World, groups: Mapping[str, Group]) -> str:
