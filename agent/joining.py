@@ -35,10 +35,10 @@ class Joiner:
         """The errors of the last attempt, by target. Hints for them have already been logged."""
 
     async def start_join(self, targets: Sequence[str]) -> None:
-        """Join once. Raises ConfigError if every target fails and the agent has no live peer."""
+        """Join once. Raises ConfigError if every target fails and the agent has never had a peer."""
         outcomes = await self._node.join(targets)
         self._report(outcomes)
-        if self._node.is_alone and all(outcome.error for outcome in outcomes):
+        if not self._node.serf.has_had_peer and all(outcome.error for outcome in outcomes):
             reasons = "; ".join(printable(str(outcome.error)) for outcome in outcomes)
             kinds = (failure.kind for failure in self.errors.values() if failure.kind.hint)
             raise ConfigError(f"could not join any address: {next(kinds, FailureKind.OTHER).add_hint(reasons)}")

@@ -30,7 +30,7 @@ class JoinPolicy:
     retry_interval: float = 30.0
     """The longest delay between attempts. The delay starts at one second and doubles after each attempt."""
     retry_max: int = 0
-    """Give up after this many consecutive failed retries; 0 means never."""
+    """Give up after this many failed retries of the first join; 0 means never."""
     rejoin: bool = True
     """Join whenever the member has no live peer. If false, stop after the first successful join."""
     check_interval: float = 1.0
@@ -82,8 +82,8 @@ class JoinSchedule:
         self._merge_at = now + self._policy.merge_interval
         return True
 
-    def record(self, *, has_reached_target: bool, is_alone: bool) -> None:
-        """Record the result of an attempt.
+    def record(self, *, has_reached_target: bool, is_alone: bool, has_had_peer: bool) -> None:
+        """Record the result of an attempt. As in Nomad and Serf, a member that has had a peer never gives up.
 
         A member that is one of its own targets always reaches that one. It never gives up, since others can find it.
         """
@@ -92,7 +92,7 @@ class JoinSchedule:
         if not self.must_join(is_alone=is_alone):
             return
         self.failures += 1
-        if not has_reached_target and 0 < self._policy.retry_max < self.failures:
+        if not (has_reached_target or has_had_peer) and 0 < self._policy.retry_max < self.failures:
             self.has_given_up = True
 
     def next_pause(self) -> float:
@@ -105,8 +105,7 @@ class JoinSchedule:
 class DepartureRetries:
     """Schedules extra attempts after a member at a join address has left or failed.
 
-    That member may restart, and know no address but its own. It is then alone until another member joins it. The
-    extra attempts do not count towards `retry_max`.
+    That member may restart, and know no address but its own. It is then alone until another member joins it.
     """
 
     def __init__(self, table: SerfTable, rng: Random) -> None:

@@ -60,8 +60,11 @@ async def keep_joining(
             return schedule.next_pause()
         is_merge = not schedule.must_join(is_alone=node.is_alone)
         outcomes = await join()
-        has_reached_target = any(outcome.error is None for outcome in outcomes)
-        schedule.record(has_reached_target=has_reached_target, is_alone=node.is_alone)
+        schedule.record(
+            has_reached_target=any(outcome.error is None for outcome in outcomes),
+            is_alone=node.is_alone,
+            has_had_peer=node.serf.has_had_peer,
+        )
         pause = schedule.next_pause()
         if not is_merge:
             will_retry = schedule.must_join(is_alone=node.is_alone) and not schedule.is_over

@@ -74,8 +74,12 @@ class Joiner:
 
     def _on_done(self, now: float, done: Done) -> None:
         assert isinstance(done, JoinDone)
-        has_reached_target = self._has_live_target or done.has_joined
-        self._schedule.record(has_reached_target=has_reached_target, is_alone=self._host.serf.is_alone)
+        serf = self._host.serf
+        self._schedule.record(
+            has_reached_target=self._has_live_target or done.has_joined,
+            is_alone=serf.is_alone,
+            has_had_peer=serf.has_had_peer,
+        )
         if self._schedule.has_given_up:
             self._give_up()
         elif not self._schedule.is_over:

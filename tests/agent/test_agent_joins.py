@@ -98,35 +98,15 @@ async def test_retries_are_unlimited_if_the_agent_itself_is_listed(nursery: trio
     await all_see(first, second)
 
 
-async def test_failed_joins_do_not_count_while_there_is_a_live_peer(
-    nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    class Table(dict[str, list[str]]):
-        lookups = 0
-
-        def __getitem__(self, name: str) -> list[str]:
-            self.lookups += 1
-            return super().__getitem__(name)
-
-    monkeypatch.setattr(joining, "MERGE_INTERVAL", 0.1)
-    net = Net()
-    own, table = net.host(), Table({"pool.example": [net.host()]})
-    trio.socket.set_custom_hostname_resolver(ScriptedResolver(table))
-    first = InProcessAgent(nursery, own, "pool.example", retry_max=20)
-    await first.wait_for("join failed, trying again")
-    await all_see(first, InProcessAgent(nursery, net.host(), own))
-    before = table.lookups
-    await until(lambda: table.lookups > before + 22)
-    assert not first.lines("max join retry exhausted, exiting")
-
-
 async def test_an_agent_that_lost_its_only_peer_joins_another_listed_address(nursery: trio.Nursery) -> None:
     net = Net()
     hosts = [net.host(), net.host()]
-    first, agent = InProcessAgent(nursery, hosts[0]), InProcessAgent(nursery, net.host(), *hosts)
+    first = InProcessAgent(nursery, hosts[0])
+    await first.wait_for("agent started")
+    agent = InProcessAgent(nursery, net.host(), *hosts, retry_max=1)
     await all_see(first, agent)
     first.agent.end(1)
-    await agent.wait_for("member failed")
+    await agent.wait_for("join failed, trying again", 2)  # the limit applies only to the first join
     await all_see(agent, InProcessAgent(nursery, hosts[1]))
 
 

@@ -11,10 +11,12 @@ def attempts(
     """Follow the schedule as a driver does, and return the times of the attempts."""
     times = []
     now = 0.0
+    has_had_peer = False
     while now < until and not schedule.is_over:
+        has_had_peer |= not is_alone(now)
         if schedule.is_due(now, is_alone=is_alone(now)):
             times.append(now)
-            schedule.record(has_reached_target=is_reachable(now), is_alone=is_alone(now))
+            schedule.record(has_reached_target=is_reachable(now), is_alone=is_alone(now), has_had_peer=has_had_peer)
         now += schedule.next_pause()
     return times
 
@@ -41,10 +43,11 @@ def test_a_member_gives_up_after_its_retries_unless_it_reaches_itself() -> None:
     assert not schedule.is_over
 
 
-def test_a_member_that_loses_its_peers_joins_again_and_counts_failures_from_zero() -> None:
+def test_a_member_that_loses_its_peers_joins_again_and_never_gives_up() -> None:
     schedule = JoinSchedule(JoinPolicy(retry_max=2))
     times = attempts(schedule, is_reachable=never, is_alone=lambda now: now < 2 or now >= 10, until=100)
-    assert times == [0, 1, 10, 12, 16]
+    assert times == [0, 1, 10, 12, 16, 24, 40, 70]
+    assert not schedule.is_over
 
 
 def test_a_member_with_peers_tries_to_merge_at_intervals() -> None:

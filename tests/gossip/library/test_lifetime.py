@@ -139,6 +139,16 @@ def test_a_later_refusal_is_raised_by_streams_and_calls_and_at_the_end(caplog: p
     assert "a: the member has stopped" in caplog.text
 
 
+def test_a_member_that_has_had_a_peer_outlasts_a_seed_with_a_wrong_key(caplog: pytest.LogCaptureFixture) -> None:
+    host = Net().host()
+    with moot.member("seed", bind=host) as seed, local_member("a", seed) as me:
+        seed.leave()
+        with moot.member("seed", bind=host, keys=[bytes(16)]):
+            until(lambda: "a: Failed to join" in caplog.text and "Hint: check `keys`" in caplog.text, "the warning")
+        with moot.member("seed", bind=host):
+            until(lambda: names(me.members(status="alive")) == ["a", "seed"], "the seed is back")
+
+
 def test_a_bug_in_the_thread_reaches_the_program(monkeypatch: pytest.MonkeyPatch) -> None:
     def record(self: View, event: object) -> None:
         assert not isinstance(event, UserEventReceived)

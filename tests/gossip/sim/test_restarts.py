@@ -107,8 +107,8 @@ def test_a_restart_causes_no_false_event(stop: Stop, removal: Removal, monkeypat
 
 # the member at the only join address
 
-POLICY = JoinPolicy(retry_max=1, check_interval=600.0)
-"""Regular attempts are too rare to help, and a member would give up if the extra ones counted."""
+POLICY = JoinPolicy(check_interval=600.0)
+"""Regular attempts are too rare to help."""
 
 
 def joined_through_first(size: int) -> tuple[VirtualPool, str]:
