@@ -73,6 +73,14 @@ def own_tags(tags: Mapping[str, str] | None, pool: PoolKind) -> dict[str, str]:
     return announced
 
 
+def read_names(names: Collection[str] | None) -> tuple[str, ...] | None:
+    """A copy of the names, or None."""
+    if names is None:
+        return None
+    check_list("names", names, str)
+    return tuple(names)
+
+
 def read_payload(payload: bytes | str) -> bytes:
     check_type("payload", payload, bytes, str)
     return payload.encode() if isinstance(payload, str) else payload

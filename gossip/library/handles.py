@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Literal
 
 from moot.gossip.library import commands
-from moot.gossip.library.arguments import read_tags
+from moot.gossip.library.arguments import read_names, read_tags, read_targets
 from moot.gossip.library.runner import Runner
 from moot.gossip.library.streams import AsyncStream, BlockingStream
 from moot.gossip.library.values import EventsLost, Member, MemberEvent, Query, Status, UserEvent
@@ -120,7 +120,7 @@ class AsyncHandle(_Handle):
         Raises `ConfigError` if the tags are reserved or take more than 512 bytes. Raises `CommandError` if gossiping
         them takes more than 5 s; the tags still change.
         """
-        await wait(self._runner.submit(commands.set_tags, tags))
+        await wait(self._runner.submit(commands.set_tags, read_tags(tags)))
 
     async def send_event(self, name: str, payload: bytes | str = b"", *, coalesce: bool = False) -> None:
         """Send a user event to all members. Delivery is very likely, but not confirmed.
@@ -150,6 +150,7 @@ class AsyncHandle(_Handle):
 
         Raises `MessageTooLarge` if the query exceeds about 900 bytes, and `CommandError` if it is invalid.
         """
+        names, tags = read_names(names), read_tags(tags)
         return await wait(self._runner.submit(commands.query, name, payload, names, tags, timeout, limit))
 
     async def respond(self, query: Query, payload: bytes | str) -> bool:
@@ -166,7 +167,8 @@ class AsyncHandle(_Handle):
         Raises `JoinFailed` if none responds, or `JoinRefused` if joining is not allowed; the member keeps running.
         Raises `NameTaken`, and stops the member, if this is its first pool and its name is taken there.
         """
-        return await wait(self._runner.submit(commands.join, addresses))
+        targets = read_targets("addresses", addresses, self._runner.node.settings.pool)
+        return await wait(self._runner.submit(commands.join, targets))
 
     async def force_leave(self, name: str, *, prune: bool = False) -> None:
         """Mark a failed member as left in the whole pool. With `prune`, also remove it from all member lists.
@@ -204,7 +206,7 @@ class BlockingHandle(_Handle):
 
     def set_tags(self, tags: Mapping[str, str]) -> None:
         """Replace all tags of this member. See `AsyncHandle.set_tags`."""
-        self._runner.submit(commands.set_tags, tags).result()
+        self._runner.submit(commands.set_tags, read_tags(tags)).result()
 
     def send_event(self, name: str, payload: bytes | str = b"", *, coalesce: bool = False) -> None:
         """Send a user event to all members. See `AsyncHandle.send_event`."""
@@ -221,6 +223,7 @@ class BlockingHandle(_Handle):
         limit: int | None = None,
     ) -> dict[str, bytes]:
         """Ask the members, and return their responses by name. See `AsyncHandle.query`."""
+        names, tags = read_names(names), read_tags(tags)
         return self._runner.submit(commands.query, name, payload, names, tags, timeout, limit).result()
 
     def respond(self, query: Query, payload: bytes | str) -> bool:
@@ -229,7 +232,8 @@ class BlockingHandle(_Handle):
 
     def join(self, addresses: Sequence[str]) -> list[str]:
         """Try once to join these addresses, and return those that responded. See `AsyncHandle.join`."""
-        return self._runner.submit(commands.join, addresses).result()
+        targets = read_targets("addresses", addresses, self._runner.node.settings.pool)
+        return self._runner.submit(commands.join, targets).result()
 
     def force_leave(self, name: str, *, prune: bool = False) -> None:
         """Mark a failed member as left in the whole pool. See `AsyncHandle.force_leave`."""

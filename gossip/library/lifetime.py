@@ -3,8 +3,8 @@
 import copy
 import os
 
-from moot.common.errors import MootError
-from moot.gossip.errors import NotRunning
+from moot.common.errors import ConfigError, MootError
+from moot.gossip.errors import JoinRefused, NameTaken, NotRunning
 
 
 class Lifetime:
@@ -46,7 +46,7 @@ class Lifetime:
         error: MootError
         if self.failure is None:
             return NotRunning(f"the member {self._name!r} has left: its block has ended, or leave() was called")
-        if isinstance(self.failure, MootError):
+        if isinstance(self.failure, ConfigError | JoinRefused | NameTaken):
             error = copy.copy(self.failure)
             error.__cause__ = self.failure.__cause__
         else:

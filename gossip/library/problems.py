@@ -1,6 +1,9 @@
 """Logs the problems that a program cannot see in the member list."""
 
 import logging
+import traceback
+from contextlib import suppress
+from typing import Any
 
 import trio
 
@@ -13,7 +16,20 @@ from moot.gossip.swim.events import MergeRefused, NameConflict, Paused, StreamPi
 REPEAT_AFTER = 60.0
 """Minimum number of seconds between two warnings of the same kind, because peers can cause any number of them."""
 
-log = logging.getLogger("moot")
+
+class _GuardedLogger(logging.LoggerAdapter[logging.Logger]):
+    """Prints the errors of the program's filters and handlers, which would otherwise end the member's thread."""
+
+    def log(self, level: int, msg: object, *args: object, **kwargs: Any) -> None:
+        try:
+            super().log(level, msg, *args, stacklevel=2, **kwargs)
+        except BaseException:  # also the SystemExit of a handler that calls sys.exit
+            if logging.raiseExceptions:
+                with suppress(Exception):  # standard error may be closed
+                    traceback.print_exc()
+
+
+log = _GuardedLogger(logging.getLogger("moot"))
 
 
 class ProblemLog:

@@ -7,15 +7,18 @@ import socket
 import sys
 import textwrap
 import threading
+from collections import UserDict
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
+from typing import NoReturn
 
 import anyio
 import pytest
 
 import moot
+from moot.gossip.errors import LabelMissing
 from moot.gossip.join_policy import JoinPolicy
 from moot.gossip.library.view import View
 from moot.gossip.serf.events import UserEventReceived
@@ -147,6 +150,35 @@ def test_a_member_that_has_had_a_peer_outlasts_a_seed_with_a_wrong_key(caplog: p
             until(lambda: "a: Failed to join" in caplog.text and "Hint: check `keys`" in caplog.text, "the warning")
         with moot.member("seed", bind=host):
             until(lambda: names(me.members(status="alive")) == ["a", "seed"], "the seed is back")
+
+
+def test_an_error_that_cannot_be_copied_releases_the_waiters(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def run_jobs(*_: object) -> None:
+        raise LabelMissing
+
+    monkeypatch.setattr("moot.gossip.library.runner.Runner._run_jobs", run_jobs)
+    with pytest.raises(moot.NotRunning, match="unexpected error"), local_member("a") as me:
+        me.send_event("deploy")
+
+
+@pytest.mark.parametrize("error", [LookupError, AssertionError, SystemExit])
+def test_the_programs_code_cannot_stop_the_member(
+    error: type[BaseException], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def fail(_: object) -> NoReturn:
+        raise error("in the program")
+
+    class Lazy(UserDict[str, str]):
+        __iter__ = fail
+
+    monkeypatch.setattr(logging.getLogger("moot"), "filters", [fail])
+    with local_member("a", join=[Net().host()]) as me:  # logs that the address refuses the connection
+        assert f"{error.__name__}: in the program" in capsys.readouterr().err
+        with pytest.raises(error):
+            me.set_tags(Lazy())
+        with pytest.raises(error):
+            me.query("load", names=Lazy())
+        me.send_event("deploy")
 
 
 def test_a_bug_in_the_thread_reaches_the_program(monkeypatch: pytest.MonkeyPatch) -> None:
