@@ -26,6 +26,7 @@ from moot.lab.history.capabilities import Observable
 from moot.lab.language.amounts import Seconds
 from moot.lab.language.scenario import TIME_DIGITS
 from moot.lab.language.toml import TomlValue
+from moot.lab.world.epochs import name_of_noise
 
 Count: TypeAlias = Annotated[int, Meta(ge=0)]
 _POLLED: Final = frozenset({Observable.MEMBERS, Observable.VALUES})
@@ -82,8 +83,8 @@ class Checker:
         if verdict.outcome is Outcome.FAILED:
             verdict = self._confirm(observed, verdict)
         if Observable.MEMBERS in self.needs():
-            if verdict and context.is_lenient and context.epochs.last.noise:
-                verdict = end_not_judged("noise in the network")
+            if verdict and context.is_lenient and (noise := context.epochs.last.noise):
+                verdict = end_not_judged(name_of_noise(context.world, next(iter(noise))))
             verdict = with_caveat(verdict, unreadable_list(observed)).noting(describe_list_gaps(observed))
         unobserved = set(context.observers).difference(observed.observers)
         if ignored := sum(not context.world.capabilities[agent].sends_heartbeats for agent in unobserved):

@@ -42,7 +42,7 @@ from moot.lab.checks.verdicts import (
 )
 from moot.lab.history.records import RESOLUTION, Seen
 from moot.lab.history.symptoms import Claim, Truth
-from moot.lab.world.epochs import Disturbance, Epoch, Epochs
+from moot.lab.world.epochs import Disturbance, Epoch, Epochs, name_of_noise
 from moot.lab.world.processes import Process, Span
 
 _ROUNDING: Final = 2 * RESOLUTION
@@ -140,7 +140,7 @@ class Property(ABC, Generic[Subject]):
     def noise_in(self, epoch: Epoch) -> Exemption | None:
         """The fault that makes the network unreliable, if the check is lenient and so accepts that as an excuse."""
         is_excused = self.context.is_lenient and epoch.noise
-        return Exemption(self.world.name_of(next(iter(epoch.noise)))) if is_excused else None
+        return Exemption(name_of_noise(self.world, next(iter(epoch.noise)))) if is_excused else None
 
 
 class ViewProperty(Property[str]):

@@ -39,6 +39,15 @@ _EXITS: Final = {LifeEvent.LEFT: "left", LifeEvent.KILLED: "was killed", LifeEve
 Trouble: TypeAlias = op.Fault | op.Pause
 
 
+class Outage(NamedTuple):
+    """A member on which others may depend is down; see `Epochs.dependencies`."""
+
+    member: str
+
+
+Noise: TypeAlias = Trouble | Outage
+
+
 class Disturbance(NamedTuple):
     """Something to which members must react. `text` can follow the word "after", as in `moot-2 was killed`."""
 
@@ -239,11 +248,11 @@ class Epoch:
         return {blip: span for span, blip in self._epochs.flapping if span.covers(self.began)}
 
     @cached_property
-    def noise(self) -> dict[Trouble, Span]:
-        """The faults and repeated pauses that make messages unreliable, and how long each lasts.
+    def noise(self) -> dict[Noise, Span]:
+        """The faults, repeated pauses and lost dependencies that make messages unreliable, and how long each lasts.
 
         Examples are `loss 10%`, `delay 500ms` and `cut 3 udp`. A plain `cut 3` is not noise, because its effect is
-        certain.
+        certain, unless it cuts a member off from a dependency.
         """
         found = []
         for fault in self.faults:
@@ -253,7 +262,28 @@ class Epoch:
         for agent in sorted(self.up) if self.intact_links.has_cuts else ():
             partly_blocked = self.intact_links.cuts(agent).either_way - self.links.cuts(agent).either_way
             found += self.intact_links.causes(agent, partly_blocked)
-        return self.flapping | {fault: self.faults[fault] for fault in found}
+        faults = {fault: self.faults[fault] for fault in found}
+        return dict([*self.flapping.items(), *faults.items(), *self._lost_dependencies(), *self.outages.items()])
+
+    def _lost_dependencies(self) -> Iterator[tuple[Trouble, Span]]:
+        """Yield the pauses and cuts that keep members with a list from a dependency that is up."""
+        for member in self._epochs.dependencies:
+            for process in self.processes_of(member):
+                if pause := self.pause_of(process):
+                    yield op.Pause((process.agent,)), pause
+                cut_off = self.intact_links.cuts(process.agent).either_way & self.agents_up
+                with_list = frozenset(agent for agent in cut_off if self._world.capabilities[agent].has_list)
+                for fault in self.intact_links.causes(process.agent, with_list):
+                    yield fault, self.faults[fault]
+
+    @cached_property
+    def outages(self) -> dict[Outage, Span]:
+        """The dependencies that are down, and for how long. One that has finished by itself was only a client."""
+        return {
+            Outage(member): Span(last.ended, self._world.next_start(member, last.ended))
+            for member in self._epochs.dependencies
+            if (last := self.last_exit(member)) and not last.has_finished
+        }
 
     @property
     def is_calm(self) -> bool:
@@ -376,6 +406,11 @@ class Epoch:
         return bool(quorum) and quorum.isdisjoint(self.intact_links.cuts(agent).either_way)
 
 
+def name_of_noise(world: World, noise: Noise) -> str:
+    """Noise as a verdict names it, such as `loss 10%`."""
+    return f"the exit of {noise.member}" if isinstance(noise, Outage) else world.name_of(noise)
+
+
 def _is_noise(fault: op.Fault, delay_min: float) -> bool:
     match fault:
         case op.Loss(share):
@@ -402,6 +437,8 @@ class Epochs:
         """The faults that have an effect, in the order in which they began."""
         self.flapping = list(_flapping(world, self.shortest))
         """Each series of blips that counts as noise, and its first blip."""
+        self.dependencies = _dependencies(world)
+        """The members through which the others may meet, such as a database: they have no list, and are in none."""
         startups = (process for process in world.processes if process.startup.seconds > RESOLUTION)
         self.slow_starters = [process for process in startups if process.startup.lasts(self.shortest)]
         disturbances = [*_disturbances(world, self), Disturbance(inf, "")]
@@ -439,6 +476,14 @@ def is_disturbing(world: World, command: Command) -> bool:
             return any(name in world.capabilities[agent].disturbing for agent in by if agent in world.capabilities)
         case operation:
             return isinstance(operation, op.Join | op.ForceLeave | op.Prune)
+
+
+def _dependencies(world: World) -> list[str]:
+    agents = world.capabilities
+    if not any(each.has_list for each in agents.values()):
+        return []
+    without_list = (agent for agent, each in agents.items() if not (each.has_list or each.sends_heartbeats))
+    return sorted({*map(original_of, without_list)} - world.claims.listed)
 
 
 def _lasting(faults: Sequence[tuple[Span, op.Fault]], shortest: float) -> list[tuple[Span, op.Fault]]:

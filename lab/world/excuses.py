@@ -23,7 +23,7 @@ from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import RESOLUTION, Command, Seen
 from moot.lab.language import operations as op
 from moot.lab.language.views import Status
-from moot.lab.world.epochs import Epoch, Epochs, Trouble, is_disturbing
+from moot.lab.world.epochs import Epoch, Epochs, Noise, Outage, is_disturbing, name_of_noise
 from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import World
 
@@ -248,6 +248,9 @@ class Excuses:
         yield from self._while(ExcuseKind.ISOLATED_OBSERVER, self._without_majority)
         for excuse in self._while(ExcuseKind.NOISE, self._noise):
             yield self._until_delivered(excuse)
+        for outage, span in dict.fromkeys(each for epoch in self._epochs for each in epoch.outages.items()):
+            if not span.lasts(self._epochs.shortest):  # even the quickest restart of a database can lose its data
+                yield self._throughout(ExcuseKind.NOISE, self._cause_of(outage, span))
 
     def _throughout(self, kind: ExcuseKind, cause: Cause, origin: Set[str] | None = None) -> Excuse:
         """An excuse that lasts as long as its cause. By default, all agents are in its origin."""
@@ -361,7 +364,10 @@ class Excuses:
         return {_MISSING_MAJORITY: agents} if agents else {}
 
     def _noise(self, epoch: Epoch) -> _Reasons:
-        return {Cause(self._name_of(each), span, each): self._everyone for each, span in epoch.noise.items()}
+        return {self._cause_of(each, span): self._everyone for each, span in epoch.noise.items()}
+
+    def _cause_of(self, noise: Noise, span: Span) -> Cause:
+        return Cause(name_of_noise(self._world, noise), span, noise.member if isinstance(noise, Outage) else noise)
 
     def _until_delivered(self, noise: Excuse) -> Excuse:
         """Extend an excuse until the last delayed message has arrived. The delays of several faults add up.
@@ -377,7 +383,7 @@ class Excuses:
         return replace(noise, span=Span(began, max(arrivals, default=ended)))
 
 
-def longest_delay(fault: Trouble) -> float:
+def longest_delay(fault: Noise) -> float:
     """For how many seconds a fault can hold up a message."""
     if not isinstance(fault, op.LinkOperation):
         return 0.0

@@ -98,6 +98,11 @@ class Process:
         return self.exit is not None and self.exit.what is LifeEvent.LEFT
 
     @property
+    def has_finished(self) -> bool:
+        """Whether it has exited by itself, and without an error."""
+        return self.exit is not None and self.exit.what is LifeEvent.ENDED and self.exit.exit_code == 0
+
+    @property
     def stopped_at(self) -> float:
         """When it began its last leave, unless that has failed, or else when it exited. `inf` if it did neither."""
         return self.leaves[-1].began if self.leaves and self.leaves[-1].ended == self.ended else self.ended

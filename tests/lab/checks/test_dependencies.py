@@ -1,0 +1,73 @@
+"""The default checks for members that meet through a database: a, b and c have lists, and d has none."""
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab.checks.judge import judge
+from moot.lab.history.capabilities import Capabilities
+from moot.lab.history.history import History
+from moot.lab.history.records import Life, LifeEvent, Record
+from moot.lab.language.scenario import Scenario
+from tests.support.runs import (
+    POLLED,
+    crash,
+    fault,
+    history,
+    life,
+    outcome,
+    pause,
+    saw,
+    started,
+    symptoms,
+    with_capabilities,
+)
+
+DATABASE = Capabilities("database", (), is_exact=False)
+LOSSES = {
+    "crash": [crash(10, "d"), started(20, "d")],
+    "leave": [life(10, "d", "leaving"), life(10.5, "d", "left"), started(20, "d")],
+    "quick restart": [crash(10, "d"), started(10.2, "d")],
+    "pause": pause(10, 20, "d"),
+    "cut": fault(10, 20, "cut b<>d"),
+    "one-way cut": fault(10, 20, "cut d>b"),
+}
+DROPPED = [saw(15, "a", "b", "failed"), saw(22, "a", "b", "alive")]
+
+
+def run_of(*records: Record, d: Capabilities = DATABASE) -> History:
+    run = replace(history(started(0, "d"), records, end=300), names=list("abcd"))
+    return with_capabilities(with_capabilities(run, POLLED), d, "d")
+
+
+@pytest.mark.parametrize("loss", LOSSES.values(), ids=LOSSES)
+def test_a_lost_database_excuses_the_views_until_it_is_back(loss: list[Record]) -> None:
+    correct = run_of(*loss, *DROPPED)
+    assert outcome(correct, "accuracy", lenient=True) == outcome(correct, "convergence", lenient=True) == "passed"
+
+    never_returns = run_of(*loss, DROPPED[0])
+    assert symptoms(never_returns, "convergence", lenient=True) == ["a b running-as-failed"]
+    assert outcome(run_of(*loss, saw(60, "a", "b", "failed")), "accuracy", lenient=True) == "failed"
+
+
+def test_a_check_that_the_scenario_names_accepts_no_such_excuse() -> None:
+    assert outcome(run_of(*LOSSES["crash"], *DROPPED), "accuracy") == "failed"
+
+
+@pytest.mark.parametrize(
+    "run",
+    [
+        run_of(Life(10, "d", LifeEvent.ENDED, exit_code=0), *DROPPED),
+        run_of(crash(10, "d"), *DROPPED, d=replace(DATABASE, sends_heartbeats=True)),
+        run_of(saw(1, "a", "d", "alive"), crash(10, "d"), *DROPPED),
+        run_of(crash(5, "c"), *fault(10, 20, "cut c<>d"), *DROPPED),
+    ],
+    ids=["a client that has finished", "a client with heartbeats", "a listed member", "a cut from a dead member"],
+)
+def test_other_losses_excuse_nothing(run: History) -> None:
+    assert symptoms(run, "accuracy", lenient=True) == ["a b running-as-failed"]
+
+
+@pytest.mark.parametrize("records", [[], DROPPED])
+def test_the_result_names_a_process_whose_exit_excuses_the_rest_of_the_run(records: list[Record]) -> None:
+    result = judge(Scenario(name="run"), run_of(crash(10, "d"), *records), lambda scenario: [])
+    assert "could not be judged, because of the exit of d" in result.unchecked_end
