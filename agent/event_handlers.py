@@ -31,6 +31,7 @@ from moot.common.system import signal_group
 from moot.gossip.errors import CommandError
 from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node
+from moot.gossip.net.threads import thread_errors_as_os_errors
 from moot.gossip.serf.events import Coalescer, MemberEvents, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import SerfMember
 
@@ -46,6 +47,7 @@ OUTPUT_MAX: Final = 8 * 1024
 SLOW_AFTER: Final = 1.0
 END_TIMEOUT: Final = 2.0
 """Seconds between SIGTERM and SIGKILL."""
+END_POLL_INTERVAL: Final = 0.02
 LATE_OUTPUT: Final = 0.2
 """How many seconds to keep reading after a script exits, in case its children still write output.
 Deviation: Serf waits until they all close the pipe, so a script that starts a daemon blocks every handler."""
@@ -281,14 +283,15 @@ async def run_script(
     After `limit` seconds, or when cancelled, the script and its process group are terminated. If the script exits by
     itself, its children keep running.
     """
-    process = await trio.lowlevel.open_process(
-        ["/bin/sh", "-c", script],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        env=variables,
-        start_new_session=True,
-    )
+    with thread_errors_as_os_errors():
+        process = await trio.lowlevel.open_process(
+            ["/bin/sh", "-c", script],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            env=variables,
+            start_new_session=True,
+        )
     stdin = process.stdin
     stdout = process.stdout
     assert stdin is not None
@@ -343,8 +346,9 @@ async def _terminate(process: trio.Process) -> None:
     signal_group(process.pid, signal.SIGTERM)
     with trio.move_on_after(END_TIMEOUT):
         if sys.platform == "linux":
-            how = os.WEXITED | os.WNOWAIT
-            await trio.to_thread.run_sync(os.waitid, os.P_PID, process.pid, how, abandon_on_cancel=True)
+            how = os.WEXITED | os.WNOWAIT | os.WNOHANG  # a blocking call would need a thread, which may not start
+            while os.waitid(os.P_PID, process.pid, how) is None:  # noqa: ASYNC110, ASYNC222 - it does not block
+                await trio.sleep(END_POLL_INTERVAL)
         else:
             await process.wait()
     signal_group(process.pid, signal.SIGKILL)
@@ -449,7 +453,7 @@ class Handlers:
             except* trio.Cancelled:
                 self._log.warn("event handler was terminated at shutdown", **fields)
                 raise
-        except (OSError, UnicodeEncodeError) as error:
+        except (OSError, ValueError) as error:  # ValueError: the script has a NUL byte, or cannot be encoded
             self._log.error("event handler cannot be run", **fields, reason=error)
             return
         self._report(outcome, fields)

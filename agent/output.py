@@ -58,10 +58,15 @@ class QueuedOutput(io.TextIOBase):
             else:
                 self._queue += data
             if self._thread is None:  # most agents never write to standard error
-                self._thread = threading.Thread(target=self._write_queue, name="output", daemon=True)
-                self._thread.start()
+                self._start_thread()
             self._changed.notify_all()
         return len(text)
+
+    def _start_thread(self) -> None:
+        thread = threading.Thread(target=self._write_queue, name="output", daemon=True)
+        with contextlib.suppress(RuntimeError):  # no thread can be started now, so the next write tries again
+            thread.start()
+            self._thread = thread
 
     def drain(self) -> None:
         """Wait until the queue is empty, within the limits of STALL_TIMEOUT and DRAIN_TIMEOUT."""

@@ -14,6 +14,7 @@ from moot.gossip.address import Address
 from moot.gossip.errors import WireError
 from moot.gossip.net.sockets import Zones
 from moot.gossip.net.streams import wrong_port
+from moot.gossip.net.threads import thread_errors_as_os_errors
 from moot.gossip.wire.pack import unpack_large
 from moot.http.errors import PERMISSION_DENIED, TOKEN_NOT_FOUND, AccessDenied, ServerError
 from moot.http.nomad_schema import MembersResponse
@@ -120,7 +121,8 @@ class NomadRpcClient:
         host = host.strip("[]")
         with contextlib.suppress(ValueError):  # a peer may have announced something other than an IP address
             host = self.zones.host(Address.parse(host, 0))
-        stream: trio.abc.Stream = await trio.open_tcp_stream(host, int(port))
+        with thread_errors_as_os_errors():
+            stream: trio.abc.Stream = await trio.open_tcp_stream(host, int(port))
         try:
             if self.tls is not None:
                 await stream.send_all(bytes([Mode.TLS]))

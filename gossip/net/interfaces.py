@@ -80,11 +80,14 @@ def source_address(destination: Ip) -> Ip | None:
 
 
 def is_this_host(address: Address) -> bool:
-    """Whether an IP address belongs to this host."""
+    """Whether an IP address belongs to this host. False if the system cannot tell, for lack of file descriptors."""
     if address.is_loopback:
         return True
     if address.needs_zone:
-        return any(entry.ip.packed == address.ip for entry in interface_addresses())
+        try:
+            return any(entry.ip.packed == address.ip for entry in interface_addresses())
+        except OSError:
+            return False
     family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
     with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
         probe.bind((address.host, 0))

@@ -11,6 +11,7 @@ from moot.gossip.address import Address
 from moot.gossip.errors import CommandError
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.net.sockets import Zones, interface_index
+from moot.gossip.net.threads import thread_errors_as_os_errors
 from moot.gossip.swim.events import JoinDone
 
 
@@ -125,7 +126,7 @@ def _is_ip(host: str) -> bool:
 async def _look_up(host: str, within: float) -> list[str]:
     """The IPv4 and IPv6 addresses of a host name. Raises ResolveError."""
     try:
-        with trio.fail_after(within):
+        with trio.fail_after(within), thread_errors_as_os_errors():
             results = await trio.socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
     except trio.TooSlowError as error:
         raise LookupFailed(f"lookup {host}: i/o timeout") from error

@@ -12,7 +12,7 @@ from moot.http.agent import ApiSettings
 from moot.http.nomad_schema import MembersResponse
 from tests.http.fakes import fake_member, server_tags
 from tests.http.servers import Server, serving_rpc
-from tests.support.pool import ScriptedResolver, until
+from tests.support.pool import ScriptedResolver, no_threads, until
 from tests.support.rpc import RecordingLog
 
 DEAD = "127.46.8.99:4647"
@@ -63,6 +63,14 @@ async def test_an_agent_with_both_roles_follows_its_member_list_until_servers_ar
         assert await mode.set_servers([second.address]) == []
         join(first, second)
         assert mode.servers == [second.address]
+
+
+async def test_a_client_outlasts_a_lack_of_threads_for_lookups() -> None:
+    mode = client("configured.invalid")
+    mode.servers[:] = ["announced.invalid:4647"]
+    with no_threads():
+        assert not await mode.refresh()
+    assert "lookup configured.invalid: can't start new thread" in mode.problem
 
 
 async def test_a_client_finds_the_servers_that_replaced_those_it_knew() -> None:

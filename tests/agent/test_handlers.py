@@ -39,7 +39,7 @@ from moot.gossip.serf.events import (
 from moot.gossip.serf.members import SerfMember
 from tests.interop.pools import SerfPool
 from tests.support.agents import run_agent
-from tests.support.pool import until
+from tests.support.pool import no_threads, until
 from tests.support.processes import MOOT, TIMEOUT, Net, is_running
 from tests.support.processes import until as wait_until
 from tests.support.rpc import query_event, serf_member, user_event
@@ -237,6 +237,17 @@ async def test_a_slow_handler_delays_no_other_and_is_reported(harness: Harness) 
     harness.publish(user_event("a"), user_event("b"))
     await until(lambda: harness.read("out") == "ran\n")
     await until(lambda: harness.logged('[WARN]  handlers: event handler is slow: script="sleep 600" on=user:a'))
+
+
+@pytest.mark.slow
+async def test_handlers_outlast_a_lack_of_threads(harness: Harness) -> None:
+    await harness.start("user:a=exec sleep 600", "user:b=true", limit=2.0)
+    harness.publish(user_event("a"))
+    await until(lambda: harness.logged("event handler is slow"))
+    with no_threads():
+        await harness.handle(user_event("b"))
+    assert harness.logged("event handler cannot be run")
+    assert harness.logged("took too long and was terminated")
 
 
 async def test_events_that_a_script_ignores_or_the_system_refuses_stop_no_later_one(harness: Harness) -> None:

@@ -17,6 +17,7 @@ from moot.agent.output import QueuedOutput
 from moot.http.client.api import ApiClient
 from tests.support.agents import FREE_PORTS, KEY, OTHER_KEY, run_agent
 from tests.support.certificates import Authority
+from tests.support.pool import no_threads
 from tests.support.processes import TIMEOUT, until
 
 
@@ -79,6 +80,14 @@ def test_lines_for_a_pipe_without_a_reader_are_counted() -> None:
     stream.write("one\ntwo\n")
     until(lambda: stream.dropped == 2, "both lines are dropped")
     os.close(writing)
+
+
+def test_lines_wait_while_no_thread_can_be_started(pipe: Pipe) -> None:
+    stream = QueuedOutput(pipe.writing)
+    with no_threads():
+        stream.write("one\n")
+    stream.write("two\n")
+    assert pipe.read_until("two") == ["one", "two"]
 
 
 def test_lines_wait_while_the_disk_is_full(tmp_path: Path) -> None:

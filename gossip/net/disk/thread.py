@@ -5,6 +5,8 @@ from typing import TypeVar, TypeVarTuple
 
 import trio
 
+from moot.gossip.net.threads import thread_errors_as_os_errors
+
 T = TypeVar("T")
 Args = TypeVarTuple("Args")
 
@@ -20,4 +22,6 @@ class DiskThread:
         self._limiter = trio.CapacityLimiter(1)
 
     async def run(self, work: Callable[[*Args], T], *args: *Args) -> T:
-        return await trio.to_thread.run_sync(work, *args, abandon_on_cancel=True, limiter=self._limiter)
+        """Return the result of `work(*args)`. Raises its exception, or OSError if no thread can be started."""
+        with thread_errors_as_os_errors():
+            return await trio.to_thread.run_sync(work, *args, abandon_on_cancel=True, limiter=self._limiter)

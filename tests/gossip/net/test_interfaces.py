@@ -5,6 +5,7 @@ import socket
 from collections.abc import Callable
 from ipaddress import ip_address, ip_interface
 from typing import Any, TypeAlias
+from unittest.mock import Mock
 
 import pytest
 
@@ -120,6 +121,11 @@ def test_a_name_may_have_only_an_ipv6_address(
     results = [(socket.AF_INET6 if ":" in ip else socket.AF_INET, 0, 0, "", (ip, 0)) for ip in records]
     monkeypatch.setattr(socket, "getaddrinfo", lambda *arguments, **options: results)
     assert str(parse_ip("one.test")) == expected
+
+
+def test_a_lack_of_file_descriptors_is_no_error_for_a_link_local_address(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ifaddr.get_adapters", Mock(side_effect=OSError(errno.EMFILE, "Too many open files")))
+    assert not interfaces.is_this_host(Address.parse("fe80::1", 7946))
 
 
 # ---- sockets

@@ -23,7 +23,7 @@ from moot.gossip.net.disk.snapshotter import CLOCK_INTERVAL, COMPACT_INTERVAL, F
 from moot.gossip.serf import snapshot
 from moot.gossip.serf.events import Event, MemberChange, MemberEvent, RejoinAbandoned
 from moot.gossip.serf.snapshot import Restored, replay
-from tests.support.pool import until
+from tests.support.pool import no_threads, until
 from tests.support.serf import member_event
 
 TICK = 1.1 * FLUSH_INTERVAL
@@ -101,6 +101,16 @@ def disk_full_at(size: int) -> Iterator[None]:
         yield
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
+
+
+async def test_the_file_is_completed_after_a_lack_of_threads(file: Snapshot, clock: MockClock) -> None:
+    async with file.running():
+        with no_threads():
+            file.record(joined("a"))
+            await trio.sleep(TICK)
+        assert file.reports[0] == "could not be written: can't start new thread"
+        await trio.sleep(COMPACT_INTERVAL + 2 * TICK)
+        assert ALIVE_A in file.lines
 
 
 async def test_recorded_events_are_restored_after_a_restart(file: Snapshot, clock: MockClock) -> None:
