@@ -8,6 +8,7 @@ from typing import Any, Final
 from moot.agent.config.settings import Config, Setting
 from moot.agent.config.syntax import Secret
 from moot.agent.config.values import TARGETS
+from moot.common.errors import ConfigError
 
 
 def _settings_of(block: type[Any], prefix: str = "") -> Iterator[tuple[str, Setting]]:
@@ -91,6 +92,16 @@ def set_value(config: Config, key: str, value: object) -> None:
     """Set a key to a value that has already been parsed."""
     block, _, name = key.rpartition(".")
     setattr(get_value(config, block) if block else config, name, value)
+
+
+def check_reload(config: Config, fresh: Config) -> None:
+    """Raise ConfigError if removing the token would open the HTTP API, as a half-written file can cause."""
+    exposed = config.exposed_http  # a reload does not change the addresses
+    if exposed and config.moot.token and not fresh.has_access_control:
+        raise ConfigError(
+            f"the new configuration has no access token, which would open the HTTP API on {exposed.host}; this"
+            " change needs a restart of the agent"
+        )
 
 
 def apply_reloadable(config: Config, fresh: Config) -> list[str]:

@@ -3,13 +3,17 @@
 import signal
 import ssl
 import subprocess
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 
 import pytest
 import trio
 
+from moot.agent.config.files import load
+from moot.agent.config.keys import check_reload
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
+from moot.common.errors import ConfigError
 from moot.http.client.api import ApiClient, ApiError
 from moot.http.schema import QueryResponse
 from tests.support.agents import FREE_PORTS, NOT_RELOADED, RELOADED, Agent, run_agent
@@ -111,12 +115,35 @@ def test_a_reload_renews_certificates_and_allows_rpc_without_tls(tmp_path: Path)
         ping(plain)
 
 
-def test_a_reload_changes_the_access_token() -> None:
-    with run_agent(config={"moot": {"token": "old"}}) as agent:
+@pytest.mark.parametrize(
+    ("before", "after", "is_refused"),
+    [
+        ({"addresses.http": "0.0.0.0", "moot.token": "a"}, {}, True),
+        ({"addresses.http": "127.0.0.1 192.0.2.1", "moot.token": "a"}, {"tls.verify_https_client": True}, True),
+        (
+            {"addresses.http": "0.0.0.0", "moot.token": "a"},
+            {"tls.http": True, "tls.verify_https_client": True},
+            False,
+        ),
+        ({"addresses.http": "127.0.0.1", "moot.token": "a"}, {"addresses.http": "0.0.0.0"}, False),
+        ({"addresses.http": "0.0.0.0"}, {}, False),
+    ],
+)
+def test_only_a_reload_that_opens_the_api_by_removing_the_token_is_refused(
+    before: dict[str, object], after: dict[str, object], is_refused: bool
+) -> None:
+    with pytest.raises(ConfigError, match="needs a restart") if is_refused else nullcontext():
+        check_reload(load(options=before), load(options=after))
+
+
+def test_a_reload_changes_the_access_token_but_does_not_remove_it() -> None:
+    with run_agent("--http-addr", "0.0.0.0", config={"moot": {"token": "old"}}) as agent:
 
         def status(token: str) -> int:
             return agent.request("GET", "/v1/agent/members", {"X-Nomad-Token": token}).status
 
         assert (status("old"), status("new")) == (200, 403)
         agent.reload({"moot": {"token": "new"}})
+        assert (status("old"), status("new")) == (403, 200)
+        assert "needs a restart" in agent.reload({}, NOT_RELOADED)["reason"]
         assert (status("old"), status("new")) == (403, 200)
