@@ -27,12 +27,11 @@ RAFT_PROTOCOL = "3"
 
 
 def node_id(state_dir: Path | None) -> str:
-    """Read the node's UUID from its folder, or generate one on first start. Raises ConfigError."""
+    """Read the node's UUID from its existing folder, or generate one on first start. Raises ConfigError."""
     if state_dir is None:
         return str(uuid.uuid4())
     path = state_dir / "node-id"
     try:
-        state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         if exists(path):
             return str(uuid.UUID(path.read_text("ascii").strip()))
         created = str(uuid.uuid4())
@@ -53,11 +52,15 @@ def clean_directory(state_dir: Path | None) -> None:
 
 @contextlib.contextmanager
 def lock_directory(state_dir: Path | None) -> Iterator[None]:
-    """Lock the directory, so that no two agents share a node id. Raises ConfigError if it is in use."""
+    """Create and lock the directory, so that no two agents share its files. Raises ConfigError."""
     if state_dir is None:
         yield
         return
-    directory = os.open(state_dir, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+        directory = os.open(state_dir, os.O_RDONLY | os.O_DIRECTORY)
+    except OSError as error:
+        raise _unusable(state_dir, error.strerror) from None
     try:
         with contextlib.suppress(OSError):  # the file system may not support locks
             try:

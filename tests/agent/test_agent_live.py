@@ -84,8 +84,9 @@ def test_a_data_directory_keeps_the_node_id_and_belongs_to_one_agent(tmp_path: P
     for _ in range(2):
         with run_agent("--data-dir", str(tmp_path)) as agent:
             ids.add(agent.api.members()["Members"][0]["Tags"]["id"])
-            refused = refused_start("--data-dir", str(tmp_path))
+            refused = refused_start("--data-dir", str(tmp_path), "--encrypt", KEY)
             assert f"data directory {tmp_path}/moot: another agent is using it" in refused
+            assert not (tmp_path / "moot" / "local.keyring").exists()
     assert ids == {(tmp_path / "moot" / "node-id").read_text().strip()}
     assert [path.name for path in tmp_path.iterdir()] == ["moot"]  # the rest may belong to Nomad or Consul
 

@@ -15,6 +15,7 @@ from moot.agent.config.identity import (
     advertised_address,
     clean_directory,
     keyring_file,
+    lock_directory,
     node_id,
     node_settings,
     overruled_key,
@@ -38,7 +39,8 @@ def settings(**options: str) -> Config:
 
 
 def test_a_node_id_is_created_once_and_only_its_owner_reads_it(tmp_path: Path) -> None:
-    created = node_id(tmp_path / "data")
+    with lock_directory(tmp_path / "data"):
+        created = node_id(tmp_path / "data")
     assert uuid.UUID(created)
     assert node_id(tmp_path / "data") == created
     (file,) = (tmp_path / "data").iterdir()
@@ -84,8 +86,11 @@ def test_a_broken_node_id_is_an_error_that_names_the_file(tmp_path: Path, conten
 
 def test_paths_that_cannot_be_directories_are_errors(tmp_path: Path) -> None:
     (tmp_path / "serf").touch()
-    with pytest.raises(ConfigError, match="serf: File exists; use a different --data-dir"):
-        node_id(tmp_path / "serf")
+    with (
+        pytest.raises(ConfigError, match="serf: File exists; use a different --data-dir"),
+        lock_directory(tmp_path / "serf"),
+    ):
+        pass
     for options in ({"moot__keyring_file": "x" * 300}, {"data_dir": f"/{'x' * 300}"}):
         with pytest.raises(ConfigError, match=r"keyring file .*: File name too long"):
             keyring_file(settings(**options, server__encrypt=KEY))
