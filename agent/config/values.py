@@ -20,7 +20,7 @@ from moot.common.durations import go_duration, parse_duration
 from moot.common.errors import ConfigError
 from moot.gossip.address import Address
 from moot.gossip.net.interfaces import Ip
-from moot.gossip.net.targets import host_of
+from moot.gossip.net.targets import check_host_name, host_of
 from moot.gossip.wire.keyring import decode_key
 from moot.http.hosts import host_pattern
 
@@ -123,6 +123,7 @@ def _resolve(host: str) -> Ip:
     with contextlib.suppress(ValueError):
         return ip_address(host.strip("[]"))
     try:
+        check_host_name(host)
         results = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
     except OSError as error:
         raise ValueError(f"must be an IP address or a resolvable host name: {host}: {error.strerror}") from None

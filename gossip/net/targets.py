@@ -123,9 +123,22 @@ def _is_ip(host: str) -> bool:
     return True
 
 
+def check_host_name(host: str) -> None:
+    """Raise OSError for a name that the C library would read as an IPv4 address. Nomad finds no such host either.
+
+    The library reads `3` as 0.0.0.3, and `127.0.0.010` as 127.0.0.8.
+    """
+    try:
+        socket.inet_aton(host.encode("idna").decode())  # as for a lookup, which turns full-width digits into ASCII
+    except (OSError, ValueError):
+        return
+    raise socket.gaierror(socket.EAI_NONAME, "no such host; an address needs four numbers without leading zeros")
+
+
 async def _look_up(host: str, within: float) -> list[str]:
     """The IPv4 and IPv6 addresses of a host name. Raises ResolveError."""
     try:
+        check_host_name(host)
         with trio.fail_after(within), thread_errors_as_os_errors():
             results = await trio.socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
     except trio.TooSlowError as error:

@@ -184,6 +184,7 @@ def test_every_key_has_a_variable() -> None:
         ({"log_json": "yes"}, "log_json: must be true or false"),
         ({"name": "a/b"}, "name: must be a printable string without slashes, of at most 128 bytes"),
         ({"data_dir": "foo"}, "data_dir: data-dir must be given as an absolute path: got foo"),
+        ({"bind_addr": "127.0.0.010"}, "bind_addr: must be an IP address or a resolvable host name"),
         ({"bind_addr": "no such host"}, "bind_addr: must be an IP address or a resolvable host name"),
         ({"log_level": "loud"}, "log_level: Invalid log level: LOUD. Valid log levels are: TRACE, DEBUG"),
         ({"log_level": "info,sref=debug"}, "log_level: sref is not a log module; choose from: agent, agent.ipc"),

@@ -59,7 +59,8 @@ async def test_a_name_is_resolved_to_all_its_addresses_each_time(autojump_clock:
         Address.parse("10.0.0.1", 5),
         Address.parse("10.0.0.2", 5),
     ]
-    table["pool"] = ["10.0.0.3"]
+    table["pool"] = table["3.pool"] = ["10.0.0.3"]
+    assert await resolve_target("3.pool", 7946, 1, Zones()) == [Address.parse("10.0.0.3", 7946)]
     assert await resolve_target("pool", 7946, 1, Zones()) == [Address.parse("10.0.0.3", 7946)]
     assert await resolve_target("::1", 7946, 1, Zones()) == [Address.parse("::1", 7946)]
     with pytest.raises(ResolveError, match="lookup unknown: name or service not known"):
@@ -72,6 +73,12 @@ async def test_a_name_is_resolved_to_all_its_addresses_each_time(autojump_clock:
 async def test_names_that_no_resolver_accepts_are_refused(name: str) -> None:
     with pytest.raises(ResolveError):
         await resolve_target(name, 7946, 5, Zones())
+
+
+@pytest.mark.parametrize("host", ["3", "127.1", "127.0.0.010", "0x7f.0.0.1", "\N{FULLWIDTH DIGIT THREE}"])
+async def test_numbers_that_only_the_c_library_reads_as_an_address_are_refused(host: str) -> None:
+    with pytest.raises(ResolveError, match="no such host"):
+        await resolve_target(host, 7946, 5, Zones())
 
 
 async def test_a_link_local_target_keeps_its_zone() -> None:
