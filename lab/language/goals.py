@@ -10,7 +10,9 @@ from moot.lab.language.selectors import ALL, LEADER, Selector, format_selector, 
 from moot.lab.language.views import Status
 
 WITHIN = 60.0
-"""The default time limit of a wait, in seconds."""
+"""The default time limit of a scenario's wait, in seconds."""
+WITHIN_PER_MEMBER = 12.0
+WITHIN_MAX = 300.0
 NO_VIEWS = "goals need a member list, which no member reports; add [members] to the recipe"
 _CONDITION = re.compile(r"([\w.-]+)=(.*)")
 
@@ -113,3 +115,9 @@ def format_goal(goal: Goal) -> str:
             return LEADER
         case _:
             assert_never(goal)
+
+
+def default_within(members: int) -> float:
+    """The seconds for which a test or a command waits for a goal in a cluster with so many members."""
+    # A member that is cut off needs about 8 s to give up on each peer, because none confirms its suspicions.
+    return min(max(WITHIN, WITHIN_PER_MEMBER * members), WITHIN_MAX)

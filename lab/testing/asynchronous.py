@@ -13,7 +13,6 @@ from moot.lab.checks.verdicts import Verdict
 from moot.lab.history.history import History
 from moot.lab.interpreter.result import OperationResult
 from moot.lab.language.amounts import Duration
-from moot.lab.language.goals import WITHIN
 from moot.lab.language.views import Views
 from moot.lab.testing.base import Condition
 from moot.lab.testing.options import ClusterOptions, seconds_of
@@ -78,7 +77,7 @@ class AsyncCluster:
         """Async version of `BlockingCluster.history`."""
         return await to_thread.run_sync(self.blocking.history)
 
-    async def until(self, condition: Condition, within: Duration = WITHIN) -> float:
+    async def until(self, condition: Condition, within: Duration | None = None) -> float:
         """Async, cancellable version of `BlockingCluster.until`."""
         __tracebackhide__ = True
         return await to_thread.run_sync(self.blocking.until, condition, within, abandon_on_cancel=True)

@@ -241,3 +241,10 @@ def test_all_needs_a_member_and_its_undo_leaves_the_others_alone() -> None:
         with cluster.fault("kill all"), pytest.raises(ClusterError, match="none of the selected members is running"):
             cluster.do("kill all")
         assert list(cluster.views()) == ["moot-1", "moot-2"]
+
+
+@pytest.mark.slow
+def test_the_default_wait_lets_an_isolated_member_give_up_on_all_its_peers() -> None:
+    with SimulatedCluster(12) as cluster:
+        cluster.do("cut 1")
+        assert cluster.until("pools 2") > 60
