@@ -229,12 +229,14 @@ class ClusterStatus(Struct, kw_only=True):
     """Failures to record the run, such as a capture whose disk is full."""
     dangers: list[str] = []
     """How the members may harm the machine."""
+    recipe_warnings: list[str] = []
+    """Probable mistakes in recipes, which the members' responses have shown."""
     notes: list[str] = []
     """How the cluster has adapted to the machine, for example to a port that is taken."""
 
     @property
     def warnings(self) -> list[str]:
-        return [*self.dangers, *self.problems]
+        return [*self.dangers, *self.recipe_warnings, *self.problems]
 
     @property
     def members(self) -> list[ClusterAgent]:

@@ -23,6 +23,8 @@ Place: TypeAlias = tuple[str | int, ...]
 Tables: TypeAlias = Mapping[str, Collection[str]]
 """The keys of a file's tables, by headers such as `[cluster]`. The top of the file has the empty header."""
 Reader: TypeAlias = Callable[["TomlValue"], object]
+ABBREVIATION_MIN: Final = 3
+"""A word of this length, such as `env`, may be short for a key that begins with it."""
 
 
 class TomlError(ConfigError):
@@ -125,7 +127,8 @@ def _choices(kind: object) -> list[str]:
 
 
 def suggestion(wrong: str, choices: Sequence[str]) -> str:
-    if near := get_close_matches(wrong, choices, n=1):
+    completions = [choice for choice in choices if len(wrong) >= ABBREVIATION_MIN and choice.startswith(wrong)]
+    if near := get_close_matches(wrong, choices, n=1) or completions:
         return f"; did you mean {near[0]}?"
     if len(choices) > 1:
         return f"; choose {', '.join(choices[:-1])} or {choices[-1]}"

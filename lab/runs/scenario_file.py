@@ -148,7 +148,8 @@ def _locate_checker(text: str, folder: Path) -> str:
         return f"{(folder / file).absolute()}:{function}"
     if ":" in text or ".py" in text:
         raise ConfigError("name your own checker as FILE.py:FUNCTION, such as checks.py:one_leader")
-    raise ConfigError(f"there is no check {text!r}{suggestion(text, list(CHECKERS))}")
+    unknown = f"there is no check {text!r}{suggestion(text, list(CHECKERS))}"
+    raise ConfigError(f"{unknown}\n  Name your own check as FILE.py:FUNCTION, such as checks.py:one_leader")
 
 
 def _checked(visit: Visit, cluster: ClusterSpec) -> Part:

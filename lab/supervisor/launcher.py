@@ -25,6 +25,10 @@ from moot.lab.processes.secrets import Secrets
 from moot.lab.programs.program import Program
 from moot.lab.supervisor.scheduler import TrioScheduler
 
+OWN_NETWORK_HINT: Final = (
+    "a member has its own network, and cannot reach servers on the machine; if it needs a database, run that as "
+    "another [[cluster.group]]"
+)
 READY_TIMEOUT: Final = 60.0
 """How long to wait for a new process to listen, in seconds, unless the cluster's start was given more time."""
 READY_TIME_EACH: Final = 0.5
@@ -285,4 +289,6 @@ class Launcher:
         log = await trio.to_thread.run_sync(log_excerpt, self.log_path(agent), process.log_start)
         lines.append("log:" if log else "its log is empty")
         lines += [f"  {secrets.hide(line)}" for line in log]
+        if process.command and self._namespaces is not None:
+            lines.append(OWN_NETWORK_HINT)
         return ClusterError("\n  ".join(lines))

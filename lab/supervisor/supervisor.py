@@ -111,6 +111,7 @@ class Supervisor:
         """These agents get an address, but stay down until an operation starts them."""
         self._is_new = True
         """Whether the initial agents are still starting."""
+        self._recipe_warnings: dict[str, str] = {}
         self._working_directory = working_directory()
         self.support = Support(spec, programs, network)
         self.support.check_groups()
@@ -192,6 +193,7 @@ class Supervisor:
             busy=interpreter.is_busy,
             problems=[problem for problem in problems if problem],
             dangers=self.support.dangers(interpreter.roster),
+            recipe_warnings=list(self._recipe_warnings.values()),
             notes=notes,
         )
 
@@ -462,6 +464,10 @@ class Supervisor:
     def waiting_for(self, agent: ClusterAgent, reason: str) -> None:
         """Note why an agent is not ready yet, for the message after a timeout."""
         self.launcher.waiting_for(agent, reason)
+
+    def warn(self, key: str, warning: str) -> None:
+        """Report a probable mistake in a key of a recipe. Only the first warning about each key is kept."""
+        self._recipe_warnings.setdefault(key, warning)
 
     # the Backend protocol
 

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from importlib.util import find_spec
-from typing import ParamSpec, Self, TypeVar, Unpack, overload
+from typing import Any, ParamSpec, Self, TypeVar, Unpack, overload
 
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.custom.loading import OwnChecker
@@ -72,6 +72,10 @@ class AsyncCluster:
     async def views(self) -> Views:
         """Async version of `BlockingCluster.views`."""
         return await to_thread.run_sync(self.blocking.views)
+
+    async def values(self) -> dict[str, dict[str, Any]]:
+        """Async version of `BlockingCluster.values`."""
+        return await to_thread.run_sync(self.blocking.values)
 
     async def history(self) -> History:
         """Async version of `BlockingCluster.history`."""

@@ -3,7 +3,7 @@
 import warnings
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Unpack
+from typing import Any, Unpack
 
 from msgspec.structs import replace
 
@@ -61,6 +61,14 @@ class BlockingCluster(BaseCluster):
             raise ConfigError(f"{member} must select exactly one member")
         return agents[0]
 
+    def values(self) -> dict[str, dict[str, Any]]:
+        """The recipe's values of each running member, as in `values()["moot-1"]["role"]`.
+
+        A recipe's `path` gives a JSON value, such as True or a list. Other values are text. Paused members, and
+        values that cannot be read, are omitted.
+        """
+        return {reporter.agent: dict(reporter.data) for reporter in self.cluster.status().reporters}
+
     def client(self, member: str | int, *, timeout: Duration = 10.0) -> ApiClient:
         """A client for an agent's HTTP API. Raises ConfigError for a program that has none."""
         agent = self.agent(member)
@@ -99,8 +107,8 @@ class BlockingCluster(BaseCluster):
         self._cluster.end()
         self._cluster = None
 
-    def _dangers(self) -> list[str]:
-        return self.cluster.status().dangers
+    def _warnings(self) -> list[str]:
+        return self.cluster.status().warnings
 
     def _notes(self) -> list[str]:
         unobservable = self.cluster.status().unobservable

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, Protocol, TypeVar
 
 from moot.common.errors import ConfigError
 from moot.common.text import printable
-from moot.lab.history.values import abbreviated
+from moot.lab.history.values import Json, abbreviated
 from moot.lab.language.errors import Unsupported
 from moot.lab.language.selectors import LEADER, Selector, is_by_value, original_of
 from moot.lab.language.views import host_of
@@ -51,12 +51,14 @@ def named_by(value: str, candidates: Sequence[Named]) -> list[Named]:
 
 
 class Reporter(NamedTuple):
-    """A running agent. `values` has all values of its program; None means that one cannot be read."""
+    """A running agent. `values` has the text of all values of its program; None means that one cannot be read."""
 
     agent: str
     pool_name: str
     address: str
     values: Mapping[str, str | None]
+    data: Mapping[str, Json] = {}
+    """The values that can be read, as the program has reported them."""
 
     @property
     def member(self) -> str:

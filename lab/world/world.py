@@ -27,6 +27,7 @@ from itertools import pairwise, product
 from math import inf
 from typing import Final, NamedTuple
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from moot.gossip.address import Transport
@@ -393,8 +394,10 @@ class World:
         """The latest values of an agent that has been started."""
         process = self.latest[agent]
         unread = dict.fromkeys(sorted(self.value_names.get(process.start.capabilities.program, ())))
-        values = {name: changes[-1].text for name, changes in process.values.items()}
-        return Reporter(agent, process.pool_name, process.address, unread | values)
+        latest = {name: changes[-1] for name, changes in process.values.items()}
+        texts = {name: each.text for name, each in latest.items()}
+        data = {name: each.value for name, each in latest.items() if each.value is not UNSET}
+        return Reporter(agent, process.pool_name, process.address, unread | texts, data)
 
     def misplacement(self, seen: Seen, at: float) -> Claim | None:
         """OLD_ADDRESS or WRONG_ADDRESS if an entry has such an address for a running member, and otherwise None."""

@@ -30,6 +30,7 @@ COMMON_STATUSES: Final[Mapping[ListedStatus, tuple[str, ...]]] = {
     "none": ("none",),
 }
 """The words that a recipe need not translate."""
+_STATUS_WORDS: Final = {"status", "reachable"}.union(*COMMON_STATUSES.values()) - {"true", "false", "none"}
 
 
 class Mismatch(MootError):
@@ -42,6 +43,8 @@ class Entry(NamedTuple):
     name: str
     address: str
     status: ListedStatus
+    ignored_status: str = ""
+    """The name of a field that looks like a status, if the recipe has no `status`."""
 
 
 def excerpt(output: bytes) -> str:
@@ -126,8 +129,11 @@ def _from_item(how: MemberList, key: str, item: object) -> Entry:
             raise Mismatch(f"set `name` or `address` to the field that identifies a member{_choices(item)}")
         name = text_of(_follow(item, how.name, "name")) if how.name else key
         address = text_of(_follow(item, how.address, "address")) if how.address else ""
-        status = text_of(_follow(item, how.status, "status")) if how.status else None
-        return _entry(how, name, address, status)
+        if how.status:
+            return _entry(how, name, address, text_of(_follow(item, how.status, "status")))
+        fields = item.items() if isinstance(item, dict) else ()
+        ignored = next((field for field, value in fields if _looks_like_status(field, value)), "")
+        return _entry(how, name, address, None)._replace(ignored_status=ignored)
     if how.name or how.address or how.status:
         raise Mismatch("the entries have no fields; correct `path`, or remove `name`, `address` and `status`")
     text = text_of(item)
@@ -137,6 +143,13 @@ def _from_item(how: MemberList, key: str, item: object) -> Entry:
         return _entry(how, key, text, None)
     is_status = isinstance(item, str | bool) or bool(how.statuses)
     return _entry(how, key, "", text if is_status else None)
+
+
+def _looks_like_status(field: str, value: object) -> bool:
+    """True for `"isAlive": true`, `"state": "up"` and `"status": 1`, but not for `"leader": true`."""
+    if isinstance(value, bool):
+        return field.lower().removeprefix("is").lstrip("_") in _STATUS_WORDS
+    return field.lower() == "status" or (isinstance(value, str) and value.lower() in _STATUS_WORDS)
 
 
 def _entry(how: MemberList, name: str, address: str, status: str | None) -> Entry:

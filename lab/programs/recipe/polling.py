@@ -205,6 +205,7 @@ class MemberPoller(Poller):
         *,
         known: KnownAgents,
         gaps: ListGaps,
+        warn: Callable[[str], None],
     ) -> None:
         super().__init__(key, agent, caller, report)
         self._how = how
@@ -212,6 +213,7 @@ class MemberPoller(Poller):
         self._view: dict[str, tuple[ListedStatus, str]] = {}
         self._lists_itself = False
         self._gaps = gaps
+        self._warn = warn
         self.listed: list[str] = []
         """The names in the latest list."""
 
@@ -227,6 +229,13 @@ class MemberPoller(Poller):
         entries = parse_members(self._how, output)
         if self._how.never_empty and not entries:
             raise ActionFailed(f"{self._caller.description} listed no members, so its token was refused", 403)
+        ignored = next((entry.ignored_status for entry in entries if entry.ignored_status), "")
+        if ignored and self._how.missing == "none":
+            field = self._caller.excerpt(ignored.encode())
+            self._warn(
+                f"{self.key}: all listed members count as alive, although the field `{field}` looks like a status. "
+                f'Add status = "{field}", or missing = "failed" if the program lists only live members'
+            )
         self._known.refresh()
         view: dict[str, tuple[ListedStatus, str]] = {}
         names = {entry.name for entry in entries}

@@ -5,6 +5,7 @@ import re
 import shutil
 import socket
 import sys
+import warnings
 from contextlib import suppress
 from pathlib import Path
 from urllib.request import Request, urlopen
@@ -210,6 +211,23 @@ def test_servers_list_the_clients_that_send_heartbeats(tmp_path: Path) -> None:
 def test_a_failed_start_says_why(tmp_path: Path, recipe: str, timeout: float, message: str) -> None:
     with pytest.raises(ClusterError, match=message), cluster_of(tmp_path, recipe, timeout=timeout):
         pass
+
+
+@pytest.mark.usefixtures("user_namespaces")
+def test_a_failed_start_in_namespaces_mentions_the_servers_on_the_machine(tmp_path: Path) -> None:
+    recipe = write_service(tmp_path, 'command = "false"')
+    with pytest.raises(ClusterError, match="cannot reach servers on the machine"), BlockingCluster(1, program=recipe):
+        pass
+
+
+@pytest.mark.slow
+def test_a_test_gets_values_as_data_and_one_warning_about_an_ignored_status(tmp_path: Path) -> None:
+    recipe = SERVICE.replace('status = "up"', "")
+    with warnings.catch_warnings(record=True, action="always") as warned, cluster_of(tmp_path, recipe, 2) as cluster:
+        assert list(cluster.values()) == ["moot-1", "moot-2"]
+        cluster.do("kill 2")
+        assert cluster.values() == {"moot-1": {"stored": "nothing", "peers": []}}
+    assert sum('Add status = "up"' in str(each.message) for each in warned) == 1
 
 
 @pytest.mark.usefixtures("user_namespaces")

@@ -180,6 +180,11 @@ def test_errors_name_the_line_and_the_key(old: str, new: str, error: str) -> Non
         load(WHOLE.replace(old, new), "file.toml")
 
 
+def test_an_unknown_check_shows_how_to_name_ones_own() -> None:
+    with pytest.raises(ConfigError, match=r"Name your own check as FILE\.py:FUNCTION"):
+        load(WHOLE.replace('check = "accuracy"', 'check = "one_leader"'), "file.toml")
+
+
 @pytest.mark.slow
 @given(st.text(max_size=200))
 def test_any_text_is_a_scenario_or_a_config_error(text: str) -> None:
