@@ -7,66 +7,81 @@ result, such as a history, that executor never stops waiting for the rest.
 import multiprocessing
 import os
 import signal
+import threading
 import traceback
 from collections.abc import Callable, Iterator
-from concurrent.futures import BrokenExecutor, Executor, Future, ThreadPoolExecutor
+from concurrent.futures import BrokenExecutor, Executor, Future
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from multiprocessing import resource_tracker
 from multiprocessing.connection import Connection
-from queue import SimpleQueue
-from typing import Any, TypeVar
+from queue import Empty, SimpleQueue
+from typing import Any, Final, TypeAlias, TypeVar
 
 from moot.lab.processes.orphans import die_with
 
 R = TypeVar("R")
+JOIN_TIME: Final = 1.0
+"""How many seconds a thread gets to end, once its worker is dead."""
+_Calls: TypeAlias = SimpleQueue[tuple[Future[Any], Callable[[], Any]] | None]
+"""The calls that wait for a worker. None ends one thread."""
 
 
 @contextmanager
 def process_pool(size: int) -> Iterator[Executor]:
     """Yield an executor, and kill its workers after the block. A call raises BrokenExecutor if its worker dies."""
     context = multiprocessing.get_context("spawn")  # forking is unsafe, because this process may have threads
-    pool = _Pool(size)
-    with ExitStack() as stack:
-        pipes = [tuple(map(stack.enter_context, context.Pipe())) for _ in range(size)]
-        stack.enter_context(pool)
-        for ours, theirs in pipes:
+    calls: _Calls = SimpleQueue()
+    with ExitStack() as threads, ExitStack() as workers:
+        for _ in range(size):
+            ours, theirs = context.Pipe()
             worker = context.Process(target=_serve, args=(theirs, os.getpid()))
-            with _blocking_sigint():
+            with theirs, _blocking_sigint():
                 worker.start()
-                stack.callback(worker.join)
-                stack.callback(worker.kill)
-            theirs.close()
-            pool.idle.put(ours)
+                workers.callback(worker.join)
+                workers.callback(worker.kill)
+            # Ctrl-C can leave the lock of a future held, and this thread stuck. The command must end anyway.
+            thread = threading.Thread(target=_forward, args=(calls, ours), daemon=True)
+            thread.start()
+            threads.callback(thread.join, JOIN_TIME)
         try:
-            yield pool
+            yield _Pool(calls)
         finally:
-            # Cancel the waiting calls while the workers live; otherwise those calls would start, and fail.
-            pool.shutdown(wait=False, cancel_futures=True)
+            with suppress(Empty):  # while the workers live; otherwise these calls would start, and fail
+                while waiting := calls.get_nowait():
+                    waiting[0].cancel()
+            for _ in range(size):
+                calls.put(None)
 
 
-class _Pool(ThreadPoolExecutor):
-    """Each thread passes its call to an idle worker, and waits for the answer."""
-
-    def __init__(self, size: int) -> None:
-        super().__init__(size)
-        self.idle: SimpleQueue[Connection] = SimpleQueue()
+class _Pool(Executor):
+    def __init__(self, calls: _Calls) -> None:
+        self._calls = calls
 
     def submit(self, fn: Callable[..., R], /, *arguments: Any, **keywords: Any) -> Future[R]:
-        return super().submit(self._call_in_worker, partial(fn, *arguments, **keywords))
+        future: Future[R] = Future()
+        self._calls.put((future, partial(fn, *arguments, **keywords)))
+        return future
 
-    def _call_in_worker(self, call: Callable[[], R]) -> R:
-        pipe = self.idle.get()
-        try:
-            pipe.send(call)
-            answer: R | Exception = pipe.recv()
-        except (EOFError, OSError) as error:
-            raise BrokenExecutor from error
-        finally:
-            self.idle.put(pipe)
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+
+def _forward(calls: _Calls, pipe: Connection) -> None:
+    """Pass one call after another to a worker, and wait for each answer."""
+    with pipe:
+        while waiting := calls.get():
+            future, call = waiting
+            if not future.set_running_or_notify_cancel():
+                continue
+            try:
+                pipe.send(call)
+                answer = pipe.recv()
+            except (EOFError, OSError):
+                answer = BrokenExecutor()
+            except Exception as error:  # the call or its answer cannot be pickled
+                answer = error
+            if isinstance(answer, Exception):
+                future.set_exception(answer)
+            else:
+                future.set_result(answer)
 
 
 def _serve(pipe: Connection, parent: int) -> None:

@@ -2,6 +2,8 @@
 
 import os
 import struct
+import threading
+import time
 from multiprocessing.connection import Connection
 from unittest.mock import patch
 
@@ -31,3 +33,19 @@ def test_results_and_errors_reach_the_caller() -> None:
 def test_a_worker_can_die_in_the_middle_of_a_result() -> None:
     with pytest.raises(MootError, match="a worker process died"), workers(2) as executor:
         executor.submit(die_while_sending_the_result).result()
+
+
+def test_a_thread_that_is_stuck_does_not_keep_the_pool_from_ending() -> None:
+    """Ctrl-C has this effect if it comes while the caller holds the lock of a future."""
+    released, has_ended = threading.Event(), threading.Event()
+
+    def block(_: object) -> None:
+        released.wait(30)
+        has_ended.set()
+
+    with workers(2) as executor:
+        future = executor.submit(time.sleep, 0.1)
+        future.add_done_callback(block)
+        future.result()
+    assert not has_ended.is_set()
+    released.set()
