@@ -6,6 +6,7 @@ import os
 import re
 import signal
 import sys
+import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial, wraps
 from shutil import get_terminal_size
@@ -280,17 +281,25 @@ class Interrupted(KeyboardInterrupt):
 
 
 @contextlib.contextmanager
-def exit_on_signal(result: str) -> Iterator[None]:
+def exit_on_signal(result: str, stop: threading.Event | None = None) -> Iterator[None]:
     """Raise Interrupted in the block on SIGINT, SIGTERM or SIGHUP. Unless the block catches it, the command exits.
 
     The exit code is then 128 + the signal number, and the message includes `result`, such as "the cluster has
     ended". Further signals are ignored so that they cannot interrupt cleanup. Under nohup, SIGHUP stays ignored.
+
+    An exception in the middle of a thread pool's code can leave a lock held, so that the pool never ends. A block
+    that works with threads therefore passes `stop`, and polls it. While there are other threads, a signal only sets
+    this event, and the command exits after the block.
     """
+    received: list[int] = []
 
     def interrupt(number: int, _frame: FrameType | None) -> None:
         for handled in previous:
             signal.signal(handled, signal.SIG_IGN)
-        raise Interrupted(number)
+        if stop is None or threading.active_count() == 1:
+            raise Interrupted(number)
+        received.append(number)
+        stop.set()
 
     previous = {
         number: signal.getsignal(number)
@@ -301,6 +310,8 @@ def exit_on_signal(result: str) -> Iterator[None]:
         for number in previous:
             signal.signal(number, interrupt)
         yield
+        if received:
+            raise Interrupted(received[0])
     except Interrupted as error:
         number = signal.Signals(error.args[0])
         click.echo(f"moot: interrupted by {number.name}; {result}", err=True)

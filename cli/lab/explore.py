@@ -1,6 +1,7 @@
 """The commands that search for failures, and shrink them: `moot lab explore` and `shrink`."""
 
 import itertools
+import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
@@ -215,8 +216,9 @@ def explore(
         wanted = out / f"{library.file_name(finding.name)}{library.SUFFIX}"
         return files.reserve(wanted) if is_new(finding.name) else None
 
-    with exit_on_signal("the findings so far are saved"), setting.runner() as runner:
-        search = Search(runner, source, shrinks=is_new)
+    stop = threading.Event()
+    with exit_on_signal("the findings so far are saved", stop), setting.runner() as runner:
+        search = Search(runner, source, shrinks=is_new, stop=stop)
         try:
             follow(search, inf if seconds is None else seconds, file_of)
         finally:
@@ -384,11 +386,13 @@ def shrink(
     def wanted() -> Finding | None:
         return next((finding for finding in search.findings if matches(finding.name)), None)
 
-    with exit_on_signal("the smallest scenario so far, if any, is saved"), setting.runner() as runner:
+    stop = threading.Event()
+    with exit_on_signal("the smallest scenario so far, if any, is saved", stop), setting.runner() as runner:
         search = Search(
             runner,
             lambda findings: None if wanted() else next(trials, None),
             shrinks=lambda found: wanted() is None and matches(found),
+            stop=stop,
         )
         try:
             follow(search, inf if seconds is None else seconds, lambda each: reserve() if each is wanted() else None)

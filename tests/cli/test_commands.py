@@ -6,7 +6,9 @@ import shlex
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -210,6 +212,21 @@ def test_a_second_signal_does_not_interrupt_the_cleanup() -> None:
         with pytest.raises(Interrupted):
             signal.raise_signal(signal.SIGINT)
         signal.raise_signal(signal.SIGTERM)
+
+
+def test_a_signal_only_asks_a_block_with_threads_to_stop() -> None:
+    stop = threading.Event()
+    waits = []
+
+    def wait_for_a_thread() -> None:
+        with exit_on_signal("it has ended", stop), ThreadPoolExecutor() as threads:
+            waiting = threads.submit(stop.wait, 10)
+            signal.raise_signal(signal.SIGTERM)
+            waits.append(waiting.result())
+
+    with pytest.raises(click.exceptions.Exit) as ended:
+        wait_for_a_thread()
+    assert (waits, ended.value.exit_code) == ([True], 128 + signal.SIGTERM)
 
 
 def test_under_nohup_sighup_stays_ignored() -> None:

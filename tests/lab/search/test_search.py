@@ -1,5 +1,6 @@
 """How a search spends its runs, on a program whose failures are scripted."""
 
+import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from math import inf
@@ -48,6 +49,21 @@ def searched(run: Callable[[Trial], Result], *cases: Scenario) -> Search:
     search = Search(Runner(submit, slots=4), lambda findings: next(trials, None), shrinks=lambda name: True)
     list(search.run(inf))
     return search
+
+
+def test_a_stopped_search_ignores_the_runs_that_the_same_signal_has_hit() -> None:
+    stop = threading.Event()
+
+    def submit(trial: Trial) -> Future[Result]:
+        future: Future[Result] = Future()
+        stop.set()
+        future.set_result(result_of(trial, fails=True))
+        return future
+
+    search = Search(Runner(submit, 1), lambda _: Trial(generate(Target(), 1), 1), lambda _: True, stop)
+    list(search.run(5))
+    assert not search.findings
+    assert not search.is_out_of_time
 
 
 def long_case() -> Scenario:
