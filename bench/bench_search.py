@@ -1,8 +1,12 @@
-"""Counts the runs that a search finishes by default, and with `--jobs 2`: `python -m bench.bench_search`."""
+"""Counts the runs of a search, and the seconds until its first finding: `python -m bench.bench_search`.
+
+Each search is made by default, and with `--jobs 2`.
+"""
 
 import itertools
 import subprocess
 import sys
+import time
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import Future
@@ -27,10 +31,18 @@ class Subject(NamedTuple):
     busy_loops: int = 0
 
 
+class Measurement(NamedTuple):
+    runs: Counter[Category]
+    """The categories of all runs that finish in time, including repeats and those for shrinking."""
+    first_finding: float | None
+    """The seconds until the first finding that is not a known one."""
+
+
 SUBJECTS: Final = {
     "serf": Subject("serf", 8),
     "consul": Subject("consul", 5),
     "python": Subject(str(Path(__file__).parents[1] / "tests/lab/services/swim.toml"), 1),
+    "leader": Subject(str(Path(__file__).parents[1] / "examples/leader/service.toml"), 1),
     "serf-crowded": Subject("serf", 8, busy_loops=2),
 }
 
@@ -47,8 +59,8 @@ def busy_loops(count: int, seconds: float) -> Iterator[None]:
             loop.wait()
 
 
-def finished_runs(subject: Subject, jobs: int | None, seconds: float) -> Counter[Category]:
-    """The categories of all runs that finish in time, including repeats and those for shrinking."""
+def measure(subject: Subject, jobs: int | None, seconds: float) -> Measurement:
+    began, first_finding = time.monotonic(), None
     target = examine(subject.program)
     intended = look_up(subject.program).known_findings
     trials = (Trial(generate(target, seed), seed) for seed in itertools.count(1))
@@ -60,10 +72,12 @@ def finished_runs(subject: Subject, jobs: int | None, seconds: float) -> Counter
             return futures[-1]
 
         search = Search(runner._replace(submit=submit), lambda _: next(trials), lambda name: name not in intended)
-        list(search.run(seconds))
+        for _ in search.run(seconds):
+            if first_finding is None and any(finding.shrinks for finding in search.findings):
+                first_finding = time.monotonic() - began
         results = [future.result() for future in futures if future.done()]
     click.echo(f"found: {', '.join(finding.name for finding in search.findings) or 'nothing'}", err=True)
-    return Counter(map(category_of, results))
+    return Measurement(Counter(map(category_of, results)), first_finding)
 
 
 def describe(runs: Counter[Category]) -> str:
@@ -75,13 +89,17 @@ def describe(runs: Counter[Category]) -> str:
 @click.option("--minutes", type=click.FloatRange(1), default=10, show_default=True, help="The time of each search.")
 @write_option
 def main(only: tuple[str, ...], minutes: float, write: bool) -> None:
-    header = "| | speed | minutes | default | `--jobs 2` | ratio |\n| --- | ---: | ---: | ---: | ---: | ---: |"
+    header = (
+        "| | speed | minutes | default | `--jobs 2` | ratio | first finding, s | with `--jobs 2` |\n"
+        "| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |"
+    )
     table = Table("search", header, list(SUBJECTS))
     for name in only or SUBJECTS:
         subject = SUBJECTS[name]
-        default, fixed = (finished_runs(subject, jobs, 60 * minutes) for jobs in (None, 2))
-        ratio = f"{default.total() / fixed.total():.1f}" if fixed else ""
-        table.add(name, subject.speed, f"{minutes:g}", describe(default), describe(fixed), ratio)
+        default, fixed = (measure(subject, jobs, 60 * minutes) for jobs in (None, 2))
+        ratio = f"{default.runs.total() / fixed.runs.total():.1f}" if fixed.runs else ""
+        times = ["none" if each.first_finding is None else f"{each.first_finding:.0f}" for each in (default, fixed)]
+        table.add(name, subject.speed, f"{minutes:g}", describe(default.runs), describe(fixed.runs), ratio, *times)
     if write:
         table.save()
 

@@ -56,7 +56,7 @@ def main() -> None:
     parser.add_argument("--jobs", type=int, default=16, help="how many clusters run at a time")
     options = parser.parse_args()
 
-    target = examine("serf")
+    target = replace(examine("serf"), has_short_cases=False)
     cases = {seed: generate(target, seed) for seed in range(options.seed, options.seed + options.cases)}
     trials = [Trial(mixed(case, seed), seed) for seed, case in cases.items()]
     seeds_by_kind: defaultdict[str, list[int]] = defaultdict(list)

@@ -39,6 +39,7 @@ from moot.lab.checks.results import Trial
 from moot.lab.history.symptoms import TEMPORARILY
 from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.scenario import Scenario
+from moot.lab.language.spec import is_recipe_file
 from moot.lab.programs.catalog import look_up
 from moot.lab.programs.known_findings import KnownFindings, parse_known_findings
 from moot.lab.runs import library
@@ -192,6 +193,7 @@ def explore(
         raise click.UsageError("--faults limits generated cases; leave out the scenario or the option")
     if binary and not setting.programs:
         raise click.UsageError("--binary needs a real program; add --program")
+    warnings = []
     if scenarios:
         subject = setting.check(scenarios)
         source = _variations(scenarios, numbers)
@@ -203,6 +205,9 @@ def explore(
         subject = setting.check([cases.generate(target, first)])
         source = _generated(target, numbers)
         echo(f"drawing from {', '.join(target.kinds)}", err=True)
+        if target.unchecked_values:
+            warnings.append(_unchecked_values_warning(target))
+            echo(f"warning: {warnings[-1]}", err=True)
     try:
         out.mkdir(parents=True, exist_ok=True)
     except OSError as error:
@@ -222,8 +227,9 @@ def explore(
         try:
             follow(search, inf if seconds is None else seconds, file_of)
         finally:
-            warning = _few_cases_warning(search, setting, wanted=(seeds or inf) * max(1, len(scenarios)))
-            _conclude(search, subject, file_of, known_findings, warning, as_json=as_json)
+            if warning := _few_cases_warning(search, setting, wanted=(seeds or inf) * max(1, len(scenarios))):
+                warnings.append(warning)
+            _conclude(search, subject, file_of, known_findings, warnings, as_json=as_json)
     if any(is_new(finding.name) for finding in search.findings):
         return 1
     if search.broken_requests:
@@ -259,6 +265,14 @@ def _generated(target: cases.Target, seeds: Iterable[int]) -> Source:
     return lambda findings: next(trials, None)
 
 
+def _unchecked_values_warning(target: cases.Target) -> str:
+    names = ", ".join(f"`{name}`" for name in target.unchecked_values)
+    return (
+        f"no check reads the recipe's [values] ({names}), so a search cannot find a bug that shows only there; "
+        'add an [[expect]] table with check = "at-most" or "FILE.py:FUNCTION" to the recipe'
+    )
+
+
 def _few_cases_warning(search: Search, setting: _Setting, *, wanted: float) -> str:
     """Why a search has finished few cases in its time, and what would help. Empty if it has finished enough."""
     if not search.is_out_of_time or search.categories.total() >= min(wanted, FEW_CASES):
@@ -276,6 +290,8 @@ def _few_cases_warning(search: Search, setting: _Setting, *, wanted: float) -> s
             remedies.append(f"--jobs {2 * search.most_running}")
         if setting.speed == 1 and not any(kind_of_program(program).is_native for program in setting.programs):
             remedies.insert(0, "--speed 5")
+        if any(map(is_recipe_file, setting.programs)):
+            remedies.insert(0, "a lower `time_factor` in the recipe")
     return f"too few cases to rely on: {reason}; try {' or '.join(remedies)}"
 
 
@@ -284,7 +300,7 @@ def _conclude(
     subject: str,
     file_of: Callable[[Finding], Path | None],
     reasons: KnownFindings,
-    warning: str,
+    warnings: Sequence[str],
     *,
     as_json: bool,
 ) -> None:
@@ -306,14 +322,14 @@ def _conclude(
                 "findings": findings,
                 "known": known,
                 "reasons": search.reasons,
-                "warning": warning,
+                "warning": "\n".join(warnings),
                 "failed_requests": [failed._asdict() for failed in search.broken_requests],
             }
         )
         return
     categories = f" ({format_categories(search.categories.elements())})" if search.categories else ""
     echo(f"{subject}: {runs}{categories}, {text.count(len(new), 'new finding' if known else 'finding')}")
-    if warning:
+    for warning in warnings:
         echo(f"  {warning}")
     for category, reason in search.reasons.items():
         echo(f"  first {category} run: {reason}")

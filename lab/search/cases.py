@@ -5,6 +5,9 @@ started, forced out or pruned, but not paused. As in TigerBeetle, each seed swit
 
 Each case gets the default checks, and up to four more; see `_extra_checks`. A recipe can change their parameters, or
 switch them off.
+
+The waits suit memberlist, but most services react much sooner. So many cases on real members are short; see
+`_shortened`.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -16,16 +19,18 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.lab.checks.builtin.convergence import REPAIR_TIME
+from moot.lab.checks.registry import checker_for
 from moot.lab.checks.selection import is_same_check
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.discovery import Purpose
+from moot.lab.history.capabilities import Observable
 from moot.lab.language import operations as op
 from moot.lab.language.errors import Unsupported
 from moot.lab.language.operations import Operation
 from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.scenario import Expect, Scenario, Step
 from moot.lab.language.selectors import LEADER
-from moot.lab.language.spec import ClusterSpec, build_spec, program_name
+from moot.lab.language.spec import ClusterSpec, build_spec, is_recipe_file, program_name
 from moot.lab.programs.recipe.file import has_fixed_peers, load_recipe
 from moot.lab.runs.applicability import possible_sizes
 from moot.lab.runs.nemesis import ATTEMPTS, KINDS, Nemesis, Operands
@@ -33,6 +38,7 @@ from moot.lab.runs.predicted_state import ISOLATE_LEADER, PredictedState
 from moot.lab.runs.scenario_file import expects_of
 from moot.lab.search.variations import renumber
 from moot.lab.world.prior_events import PriorEvent
+from moot.lab.world.world import SHORTEST
 
 RETURN: Final = "return"
 """Stands for the `start` or `resume` of an absent member, which every search can draw."""
@@ -106,6 +112,10 @@ FAILOVER_WAIT: Final = (15, 60)
 OUTAGE_WAIT: Final = (180, 360)
 OUTAGE_SHARE: Final = 0.05
 """The chance that a partition, a cut, a pause or a crash is followed by `OUTAGE_WAIT`."""
+SHORT_SEEDS: Final = 12
+"""The seeds up to this one, and the odd ones after it, give short cases."""
+SHORT_FACTOR: Final = 0.2
+SHORT_WAIT_MAX: Final = 12.0
 
 Wait: TypeAlias = tuple[int, int]
 """The minimum and the maximum, in seconds."""
@@ -136,47 +146,79 @@ class Target(Struct, frozen=True):
     recipe_checks: tuple[Expect, ...] = ()
     """The `[[expect]]` tables of its recipe."""
     binary: str | None = None
+    has_short_cases: bool = False
+    optional_kinds: tuple[str, ...] = ()
+    """The program supports these too, but they are drawn only if `limited_to` names them."""
+    unchecked_values: tuple[str, ...] = ()
+    """The `[values]` of a user's recipe that has no check of values. Cases add their own check for `leader`."""
 
     def cluster(self, size: int, *, snapshots: bool = False) -> ClusterSpec:
         if not kind_of_program(self.program).has_recipe:
             return build_spec(size=size, program=self.program, binary=self.binary, profile="lan", snapshots=snapshots)
         return build_spec(size=size, program=self.program, binary=self.binary)
 
+    def without(self, *kinds: str) -> "Target":
+        """A target that does not draw these kinds."""
+        return replace(self, kinds=tuple(kind for kind in self.kinds if kind not in kinds))
+
     def keeping_voters(self) -> "Target":
         """A target without the `REPLACING_KINDS`, after which the leader could not be checked."""
-        return replace(self, kinds=tuple(kind for kind in self.kinds if kind not in REPLACING_KINDS))
+        return self.without(*REPLACING_KINDS)
 
     def limited_to(self, kinds: Collection[str]) -> "Target":
         """A target that draws only these kinds. Raises Unsupported if the program lacks one."""
-        if lacking := [kind for kind in kinds if kind not in self.kinds]:
+        choices = (*self.kinds, *self.optional_kinds)
+        if lacking := [kind for kind in kinds if kind not in choices]:
             name = program_name(self.program)
-            raise Unsupported(f"a search of {name} cannot draw `{lacking[0]}`; choose from {', '.join(self.kinds)}")
-        return replace(self, kinds=tuple(kind for kind in self.kinds if kind in kinds))
+            raise Unsupported(f"a search of {name} cannot draw `{lacking[0]}`; choose from {', '.join(choices)}")
+        return replace(self, kinds=tuple(kind for kind in choices if kind in kinds))
 
 
 def examine(program: str, binary: str | None = None) -> Target:
     """Find out what a real program supports. This starts a supervisor, but no member. Raises MootError."""
-    target = Target(program, sizes=possible_sizes(program, SIZE_MIN), binary=binary)
+    target = Target(program, sizes=possible_sizes(program, SIZE_MIN), binary=binary, has_short_cases=True)
     if kind_of_program(program).has_recipe:
-        recipe = load_recipe(program)
-        has_members = recipe.members is not None
-        target = replace(
-            target, time_factor=recipe.time_factor, has_members=has_members, has_leader=LEADER in recipe.values
-        )
-        target = replace(target, recipe_checks=tuple(expects_of(recipe)))
-        if has_fixed_peers(recipe):  # the others may keep sending to the old address
-            target = replace(target, kinds=tuple(kind for kind in target.kinds if kind != "move"))
-    if not (target.has_members or target.has_leader):
-        raise Unsupported(
-            f"a search has nothing to check in {program_name(program)}; "
-            "add [members] or the value `leader` to its recipe, or name a scenario with your own checkers"
-        )
+        target = _with_recipe(target)
     spec = target.cluster(target.sizes[0])
     if spec.size < 2:
         raise Unsupported(f"a search needs at least 2 members; add a size to the recipe of {program_name(program)}")
     with Cluster.start(spec, "lab", Purpose.EXPERIMENT, numbered=True) as cluster:
         target = replace(target, kinds=tuple(kind for kind in target.kinds if _supports(cluster, spec, kind)))
-    return target if target.has_members else target.keeping_voters()
+    if not target.has_members:
+        return target.keeping_voters()
+    if "clone" in target.kinds and any(expect.is_own and not expect.off for expect in target.recipe_checks):
+        # a user's check would take the clone of a leader for a second leader
+        return replace(target.without("clone"), optional_kinds=("clone",))
+    return target
+
+
+def _with_recipe(target: Target) -> Target:
+    """Add what the program's recipe says. Raises MootError, for example if no check could judge a case."""
+    recipe = load_recipe(target.program)
+    checks = tuple(expects_of(recipe, import_checkers=True))
+    checks_values = any(map(_reads_values, checks))
+    if not (recipe.members is not None or LEADER in recipe.values or checks_values):
+        raise Unsupported(
+            f"a search has nothing to check in {program_name(target.program)}; "
+            "add [members], the value `leader`, or an [[expect]] table with your own check to its recipe"
+        )
+    if is_recipe_file(target.program) and not checks_values:
+        target = replace(target, unchecked_values=tuple(name for name in recipe.values if name != LEADER))
+    if has_fixed_peers(recipe):  # the others may keep sending to the old address
+        target = target.without("move")
+    return replace(
+        target,
+        time_factor=recipe.time_factor,
+        has_members=recipe.members is not None,
+        has_leader=LEADER in recipe.values,
+        recipe_checks=checks,
+        has_short_cases=recipe.time_factor >= 1,  # a lower factor has already shortened the waits
+    )
+
+
+def _reads_values(expect: Expect) -> bool:
+    """Whether a check may read a recipe's `[values]`, as any of the user's own may."""
+    return not expect.off and (expect.is_own or Observable.VALUES in checker_for(expect).needs())
 
 
 def _supports(cluster: Cluster, spec: ClusterSpec, kind: str) -> bool:
@@ -206,9 +248,13 @@ def generate(target: Target, seed: int) -> Scenario:
         *_timed(rng, incident, IDLE_WAIT, tempo, target.time_factor),
         *_timed(rng, cleanup, CLEANUP_WAIT, tempo, target.time_factor),
     )
+    settle = (REPAIR_INTERVAL + 5) * target.time_factor
+    if target.has_short_cases and (seed <= SHORT_SEEDS or seed % 2 == 1):
+        steps = tuple(replace(step, after=_shortened(step.after, target.time_factor)) for step in steps)
+        settle = _shortened(settle, target.time_factor)
     scenario = Scenario(
         name=f"case-{seed}",
-        settle=(REPAIR_INTERVAL + 5) * target.time_factor,
+        settle=settle,
         start_within=120.0 * max(1.0, target.time_factor),
         cluster=cluster,
         steps=steps,
@@ -316,6 +362,14 @@ def _timed(
             wait = max(wait, GOSSIP_WAIT)  # the new process must join first
         elif isinstance(operation, op.Partition | op.Cut | op.Pause | op.Kill) and rng.random() < OUTAGE_SHARE:
             wait = OUTAGE_WAIT
+
+
+def _shortened(wait: float, time_factor: float) -> float:
+    """A wait of a short case. Its deadlines stay as they are, because a fast program may still reconnect slowly."""
+    if not wait:
+        return wait
+    # a fault of less than `SHORTEST` excuses no accusation, although a fast program notices it
+    return round(min(max(wait * SHORT_FACTOR, SHORTEST * time_factor), SHORT_WAIT_MAX * time_factor), 3)
 
 
 def _extra_checks(target: Target, operations: Sequence[Operation], end: PredictedState) -> Iterator[Expect]:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from functools import cache
 
 import pytest
+from msgspec.structs import replace
 
 from moot.lab.checks.context import CheckContext
 from moot.lab.language import operations as op
@@ -97,3 +98,19 @@ def test_kinds_and_sizes_can_be_limited() -> None:
     assert verbs == {"kill", "start", "loss", "heal"}
     with pytest.raises(Unsupported, match="cannot draw `prune`; choose from kill, loss"):
         target.limited_to(["prune"])
+
+
+@pytest.mark.parametrize("factor", [1, 5])
+def test_a_short_case_differs_from_the_long_one_only_in_its_waits(factor: float) -> None:
+    target = Target(time_factor=factor, has_leader=True)
+    shortened = []
+    for seed in range(1, 19):
+        long, case = generate(target, seed), generate(replace(target, has_short_cases=True), seed)
+        if case == long:
+            continue
+        shortened.append(seed)
+        assert (operations_of(case), case.expects) == (operations_of(long), long.expects)
+        assert case.least_seconds < long.least_seconds / 2
+        for step, original in zip(case.steps, long.steps, strict=True):
+            assert factor <= step.after <= 12 * factor if original.after else step.after == 0
+    assert shortened == [*range(1, 14), 15, 17]
