@@ -87,7 +87,7 @@ def _start(job: Job) -> subprocess.Popen[bytes]:
     if job.folder.exists():
         shutil.rmtree(job.folder)
     job.folder.mkdir(parents=True)
-    command = [*MOOT, *job.arguments, "--json", "--report", str(job.folder)]
+    command = [*MOOT, *job.arguments, "--no-fail-fast", "--json", "--report", str(job.folder)]
     with (job.folder / OUTPUT).open("wb") as output, (job.folder / LOG).open("wb") as log:
         return subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=output, stderr=log)
 

@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, suppress
 from functools import partial
-from math import ceil, isfinite
+from math import ceil, inf, isfinite
 from pathlib import Path
 from typing import Any
 
@@ -42,7 +42,7 @@ from moot.cli.lab.sweep import sweep
 from moot.cli.lab.trace import trace
 from moot.common import text
 from moot.common.errors import ConfigError, MootError
-from moot.lab.checks.results import Result, RunOutcome, Trial, exit_code, not_started
+from moot.lab.checks.results import FailFast, Result, RunOutcome, Trial, exit_code, not_started
 from moot.lab.checks.verdicts import Evidence, Outcome
 from moot.lab.history.history import BackendKind
 from moot.lab.language.scenario import Scenario
@@ -52,10 +52,18 @@ from moot.lab.report.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.applicability import skip_reasons
 from moot.lab.runs.dask import run_on_workers
-from moot.lab.runs.headlines import evidence_lines, format_tally, headline_of, other_checks, outcome_of_check, tally
+from moot.lab.runs.headlines import (
+    evidence_lines,
+    format_tally,
+    headline_of,
+    not_waited_for,
+    other_checks,
+    outcome_of_check,
+    tally,
+)
 from moot.lab.runs.real import RunOptions, check_on_agents, check_speed, executables_of, run_on_agents
 from moot.lab.runs.recipes import recipes_of
-from moot.lab.runs.requests import inconclusive_if_unproven, never_succeeded, sent_requests, unproven_passes
+from moot.lab.runs.requests import never_succeeded, sent_requests, unproven_passes
 from moot.lab.runs.resize import resized
 from moot.lab.runs.simulated import check_in_simulator, run_trial
 from moot.lab.runs.workers import workers
@@ -129,8 +137,9 @@ def lab() -> None:
     "--timeout",
     type=click.FloatRange(min=1.0),
     metavar="SECONDS",
-    help="Abort a run on real members after this time.  [default: 600, or as the scenario says]",
+    help="Abort a run after this time, which is CPU time with --sim.  [default: the scenario's; none with --sim]",
 )
+@click.option("--no-fail-fast", is_flag=True, help="Wait for all checks, even if one has failed on real members.")
 @verbose_option
 @json_option
 @inconclusive_errors()
@@ -153,6 +162,7 @@ def run(
     report: Path | None,
     keep: bool,
     timeout: float | None,
+    no_fail_fast: bool,
     verbose: bool,
     as_json: bool,
 ) -> int:
@@ -184,7 +194,10 @@ def run(
             )
         if binary:
             adapted = [library.with_binary(scenario, binary) for scenario in adapted]
-        options = RunOptions(keep=keep, report=report, capture=capture, timeout=timeout, speed=speed)
+        fail_fast = FailFast.NEVER if no_fail_fast else FailFast.ALWAYS
+        options = RunOptions(
+            keep=keep, fail_fast=fail_fast, report=report, capture=capture, timeout=timeout, speed=speed
+        )
         if not dask:  # each worker checks its own machine
             for scenario in adapted:
                 check_speed(scenario, speed)
@@ -192,14 +205,17 @@ def run(
         with workers(1, dask) as executor, suppress(ConfigError):  # each run reports a missing program
             print_executables(executor.submit(executables_of, adapted).result())
     trials = [Trial(scenario, seed) for scenario in adapted for seed in seeds]
-    results = _simulate(trials, jobs or CORES, dask) if simulated else _run_real(trials, jobs, dask, options)
+    results = _simulate(trials, jobs, dask, timeout) if simulated else _run_real(trials, jobs, dask, options)
     backend: BackendKind = "simulator" if simulated else "real"
     return _follow(results, trials, backend, report, verbose=verbose, as_json=as_json)
 
 
-def _simulate(trials: Sequence[Trial], jobs: int, dask: str | None) -> Generator[Result, None, None]:
-    with workers(min(jobs, len(trials)), dask) as executor:
-        yield from executor.map(run_trial, trials)
+def _simulate(
+    trials: Sequence[Trial], jobs: int | None, dask: str | None, timeout: float | None
+) -> Generator[Result, None, None]:
+    simulate = partial(run_trial, cpu_limit=timeout or inf, progress=partial(echo, err=True))
+    with workers(min(jobs or CORES, len(trials)), dask) as executor:
+        yield from executor.map(simulate, trials)
 
 
 def _run_real(
@@ -311,6 +327,8 @@ def _details(result: Result) -> Iterator[tuple[str, str | None, str]]:
         yield from (("", None, f"({remark})") for remark in verdict.remarks)
         if verdict.outcome is not Outcome.PASSED:
             yield from (("", None, line) for line in evidence_lines(verdict, EVIDENCE_MAX))
+    if line := not_waited_for(result):
+        yield "note", "yellow", line
     if result.unchecked_end and result.outcome is RunOutcome.PASSED:
         yield "note", "yellow", result.unchecked_end
     if not result.error and (digest := result.digest):
@@ -320,14 +338,14 @@ def _details(result: Result) -> Iterator[tuple[str, str | None, str]]:
 def _conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool) -> int:
     """Print the summary, write a report if a folder is given, and return the exit code."""
     unproven = unproven_passes(finished)
-    finished = [inconclusive_if_unproven(result, unproven) for result in finished]
-    for reason in unproven.values():
-        echo(f"inconclusive: {reason}", err=as_json)
-    code = exit_code(finished)
+    code = exit_code(finished) or (2 if unproven else 0)
     if as_json:
-        print_json({"as_expected": code == 0, "counts": tally(finished), "runs": list(map(_run_json, finished))})
+        runs = list(map(_run_json, finished))
+        print_json({"as_expected": code == 0, "counts": tally(finished), "unproven": unproven, "runs": runs})
     elif len(finished) > 1:
         _print_summary(finished)
+    for reason in unproven:
+        echo(f"inconclusive: {reason}", err=as_json)
     if folder is not None:
         echo(f"report: {write_report(finished, folder)}", err=True)
         if code == 1:
@@ -363,6 +381,7 @@ def _run_json(result: Result) -> dict[str, Any]:
         "as_expected": result.as_expected,
         "seconds": round(max((record.at for record in result.history.records), default=0.0), 3),
         "omitted": result.omitted,
+        "undecided": [name for name, _ in result.undecided],
         "failed_requests": [failed._asdict() for failed in never_succeeded(sent_requests(result.history))],
         "checks": [
             {

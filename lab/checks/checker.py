@@ -17,6 +17,7 @@ from moot.lab.checks.gaps import (
     describe_list_gaps,
     describe_overloads,
     explained,
+    explained_by_overloads,
     unreadable_list,
     with_caveat,
 )
@@ -83,7 +84,7 @@ class Checker:
         if verdict.outcome is Outcome.FAILED:
             verdict = self._confirm(observed, verdict)
         if Observable.MEMBERS in self.needs():
-            if verdict and context.is_lenient and (noise := context.epochs.last.noise):
+            if verdict and context.is_lenient_about_noise and (noise := context.epochs.last.noise):
                 verdict = end_not_judged(name_of_noise(context.world, next(iter(noise))))
             verdict = with_caveat(verdict, unreadable_list(observed)).noting(describe_list_gaps(observed))
         unobserved = set(context.observers).difference(observed.observers)
@@ -100,7 +101,7 @@ class Checker:
             context = context.with_overloads_excused()
             excused = self.judge(context)
             if excused.outcome is not Outcome.FAILED:
-                return explained(violation, describe_overloads(context.overloads), decided_at=excused.decided_at)
+                return explained_by_overloads(violation, context.overloads, decided_at=excused.decided_at)
             violation = excused
         delays = {}
         serious = context.serious_overloads

@@ -33,6 +33,8 @@ class CheckContext:
         """The agents whose views and values are judged."""
         self.is_lenient = False
         """Whether noise, a split that no member can repair, and a name conflict count as excuses."""
+        self.excuses_noise = True
+        """Whether noise can be an excuse at all. This is only unset to see if a run passes in spite of it."""
         self.excuses_overloads = False
         """Whether overloads count as excuses. This is only set to see if a failure becomes inconclusive."""
         self.shortest = self.world.shortest
@@ -74,6 +76,16 @@ class CheckContext:
         changed.is_lenient = True
         return changed
 
+    def without_excusing_noise(self) -> "CheckContext":
+        changed = copy(self)
+        changed.excuses_noise = False
+        return changed
+
+    @property
+    def is_lenient_about_noise(self) -> bool:
+        """Whether noise excuses wrong views and values."""
+        return self.is_lenient and self.excuses_noise
+
     def with_overloads_excused(self) -> "CheckContext":
         changed = copy(self)
         changed.excuses_overloads = True
@@ -91,6 +103,16 @@ class CheckContext:
     def blames_lab(self, since: float, until: float | None = None) -> bool:
         """Whether an overload excuses what happened at a time, or in an interval."""
         return self.excuses_overloads and bool(self.overloads_behind(since, since if until is None else until))
+
+    def overloads_behind_problem(self, span: Span, grace: float = 0.0) -> list[Overload]:
+        """The overloads that can explain a problem that lasted for `span`, but may last only `grace` seconds.
+
+        They must explain both its beginning and its end. So a stall that ended at 10 s explains two leaders from 11 s
+        to 20 s, but not from 11 s to 56 s.
+        """
+        beginning = self.overloads_behind(span.began, span.began + grace)
+        end = self.overloads_behind(span.ended - grace, span.ended)
+        return list(dict.fromkeys([*beginning, *end])) if beginning and end else []
 
     @property
     def excusing_overloads(self) -> list[Span]:

@@ -44,18 +44,30 @@ def with_caveat(verdict: Verdict, caveat: Verdict | None) -> Verdict:
     return verdict.noting(caveat.summary.removesuffix("."))
 
 
-def explained(violation: Verdict, cause: str, advice: str = RETRY, *, decided_at: float | None = None) -> Verdict:
+def explained(violation: Verdict, cause: str, advice: str, *, decided_at: float | None = None) -> Verdict:
     """The inconclusive verdict that replaces a failure which the lab may have caused."""
     problem = violation.evidence[0].text if violation.evidence else violation.summary
     return too_early(f"{cause}, which may explain this: {problem}. {advice}", decided_at, **violation.metrics)
+
+
+def explained_by_overloads(
+    violation: Verdict, overloads: Sequence[Overload], *, decided_at: float | None = None
+) -> Verdict:
+    """Like `explained`, with the worst of at least one overload as the cause."""
+    advice = "Try again, and let the command run undisturbed." if _worst(overloads).part == "command" else RETRY
+    return explained(violation, describe_overloads(overloads), advice, decided_at=decided_at)
 
 
 def describe_overloads(overloads: Sequence[Overload]) -> str:
     """A sentence about the worst of the lab's failures, or an empty string if there are none."""
     if not overloads:
         return ""
-    worst = max(overloads, key=lambda overload: (overload.seconds + abs(overload.clock_jump), overload.dropped))
+    worst = _worst(overloads)
     return str(worst) if len(overloads) == 1 else f"{worst}, the worst of {len(overloads)} overloads"
+
+
+def _worst(overloads: Sequence[Overload]) -> Overload:
+    return max(overloads, key=lambda overload: (overload.seconds + abs(overload.clock_jump), overload.dropped))
 
 
 def describe_outsiders(context: CheckContext) -> str:

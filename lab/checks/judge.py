@@ -3,22 +3,27 @@
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
+from typing import NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.custom.loading import Loaded, run_checker
+from moot.lab.checks.gaps import describe_overloads, explained, explained_by_overloads
 from moot.lab.checks.ineffective_faults import ineffective_faults
 from moot.lab.checks.ineffective_steps import ineffective_step
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.results import Result, RunOutcome
-from moot.lab.checks.selection import SelectedCheck, select_checks
+from moot.lab.checks.selection import SelectedCheck, is_switched_off, select_checks
 from moot.lab.checks.unchecked_ends import excused_silence, unchecked_end, unnoticed_partition
 from moot.lab.checks.verdicts import Outcome, Verdict, inconclusive
 from moot.lab.history.history import History
-from moot.lab.history.records import Command, Ended
+from moot.lab.history.records import Command, Ended, Overload
 from moot.lab.language.scenario import Expect, Scenario
+from moot.lab.world.epochs import name_of_noise
+
+_Judged: TypeAlias = tuple[Expect, Verdict]
 
 
 def judge(
@@ -51,69 +56,121 @@ def judge(
         context = CheckContext(history)
     except Exception as error:  # this says nothing about the program
         return replace(result, verdicts=((Expect(check="history"), _bug(error)),))
-    judged = [
-        (selected, _verdict(selected, context, end, loaded or {}, trusted=trusted))
-        for selected in select_checks(scenario, recipe_checks, context)
-    ]
-    result = replace(
-        result,
-        verdicts=(
-            *((selected.expect, verdict) for selected, verdict in judged if _counts(selected, verdict)),
-            *setup_problems,
-        ),
-        undecided=tuple(
-            (selected.expect.name, each.decided_at) for selected, each in judged if each.decided_at is not None
-        ),
-        unchecked_end=next((verdict.unchecked_end for _, verdict in judged if verdict.unchecked_end), ""),
-    )
+    checks = _Checks(list(select_checks(scenario, recipe_checks, context)), end, loaded or {}, trusted)
+    judged = checks.run(context)
+    result = _with_verdicts(result, judged, setup_problems)
+    if _is_undecided_because_of_noise(result, context):
+        context = context.without_excusing_noise()
+        noise = name_of_noise(context.world, next(iter(context.epochs.last.noise)))
+        result = _with_verdicts(result, _in_spite_of_noise(judged, checks.run(context), noise), setup_problems)
     has_found_nothing = result.outcome is RunOutcome.PASSED or result.worst_check_outcome is Outcome.SKIPPED
     if has_found_nothing and (advice := ineffective_step(scenario, history, context.world)):
-        return replace(result, verdicts=(*result.verdicts, (Expect(check="steps"), inconclusive(advice))))
+        verdict = inconclusive(advice)
+        if suspensions := _suspensions(context):
+            verdict = explained_by_overloads(inconclusive("a step had no time to take effect"), suspensions)
+        return replace(result, verdicts=(*result.verdicts, (Expect(check="steps"), verdict)))
     if result.outcome is RunOutcome.PASSED:
-        checks = {selected.expect.check for selected, _ in judged}
         clauses = [
-            unchecked_end(context.leniently(), checks) or result.unchecked_end,
+            unchecked_end(context.leniently(), {expect.check for expect, _ in judged}) or result.unchecked_end,
             excused_silence(context),
             unnoticed_partition(context),
+            describe_overloads(_suspensions(context)),
         ]
         return replace(result, unchecked_end="; ".join(filter(None, clauses)))
     return result
 
 
-def _setup_problems(scenario: Scenario, history: History) -> Iterator[tuple[Expect, Verdict]]:
+class _Checks(NamedTuple):
+    """The checks that judge a run. `loaded` and `trusted` are as for `judge`."""
+
+    selected: Sequence[SelectedCheck]
+    end: Ended
+    loaded: Loaded
+    trusted: bool
+
+    def run(self, context: CheckContext) -> list[_Judged]:
+        return [(each.expect, self._verdict(each, context)) for each in self.selected]
+
+    def _verdict(self, selected: SelectedCheck, context: CheckContext) -> Verdict:
+        expect = replace(selected.expect, parameters=selected.parameters)
+        if expect.is_own:
+            if not self.trusted:
+                advice = "Name the scenario with --scenario."
+                return inconclusive(f"{expect.check} was not run, because it is code. {advice}")
+            return run_checker(expect.check, expect.parameters, context.history, self.loaded)
+        checker = checker_for(expect)
+        try:
+            verdict = checker.with_time_factor(context.world.time_factor).verdict(
+                context.leniently() if expect.lenient else context
+            )
+        except Exception as error:  # this says nothing about the program
+            verdict = _bug(error)
+        if self.end.is_cut_short and verdict.is_vacuous and verdict.decided_at is not None:
+            summary = f"{verdict.unchecked_end}. Increase the scenario's `timeout`."
+            verdict = replace(verdict, summary=summary, is_vacuous=False)
+        return verdict.described_by(checker)
+
+
+def _with_verdicts(result: Result, judged: Sequence[_Judged], setup_problems: Sequence[_Judged]) -> Result:
+    return replace(
+        result,
+        verdicts=(*(pair for pair in judged if _counts(*pair)), *setup_problems),
+        undecided=tuple((expect.name, each.decided_at) for expect, each in judged if each.decided_at is not None),
+        unchecked_end=next((verdict.unchecked_end for _, verdict in judged if verdict.unchecked_end), ""),
+    )
+
+
+def _suspensions(context: CheckContext) -> list[Overload]:
+    """The times at which the command was late for a step, so that the run differs from its scenario."""
+    return [overload for overload in context.overloads if overload.part == "command"]
+
+
+def _is_undecided_because_of_noise(result: Result, context: CheckContext) -> bool:
+    """Whether no check could judge a run, because the default checks excuse noise, and that lasts until the end."""
+    has_no_verdict = result.worst_check_outcome is Outcome.SKIPPED
+    return has_no_verdict and bool(result.unchecked_end) and bool(context.epochs.last.noise)
+
+
+def _in_spite_of_noise(excused: Sequence[_Judged], unexcused: Sequence[_Judged], noise: str) -> list[_Judged]:
+    """The verdicts of a run that ends during noise, given those with and without noise as an excuse.
+
+    The run passes if the views converge and no check needs the excuse, as after `loss 1%` and `kill 3`. It does not
+    fail, because a program need not be right during noise. The checks pass only together: `accuracy` alone would
+    pass a crash that no member has noticed.
+    """
+    cause = f"the run ended during noise ({noise})"
+    advice = "End the noise earlier, or name this check in an [[expect]] to require it in spite of the noise."
+    judged = []
+    for (expect, before), (_, verdict) in zip(excused, unexcused, strict=True):
+        if expect.must_fail:
+            verdict = before
+        elif verdict.outcome is Outcome.FAILED:
+            verdict = explained(verdict, cause, advice, decided_at=before.decided_at)
+        elif verdict.decided_at is not None:
+            verdict = replace(verdict, is_vacuous=False)
+        judged.append((expect, verdict))
+    if any(expect.check == "convergence" and _counts(expect, verdict) for expect, verdict in judged):
+        return judged
+    # The result then names the checks that could not judge the end, which say what to change.
+    return [(expect, replace(each, is_vacuous=False) if each.unchecked_end else each) for expect, each in excused]
+
+
+def _setup_problems(scenario: Scenario, history: History) -> Iterator[_Judged]:
     """Yield an inconclusive verdict if a fault had no effect, or a member never became ready."""
     if faults := ineffective_faults(scenario, history):
         yield (
             Expect(check="faults"),
             inconclusive(f"{'; '.join(faults)}. Choose a protocol and a port that are in use."),
         )
-    if unready := [command for command in history.of(Command) if command.is_unready]:
+    unready = [command for command in history.of(Command) if command.is_unready]
+    if unready and not is_switched_off(Expect(check="operations-succeed"), scenario.expects):
         error = unready[0].error.partition("\n")[0].removesuffix(".")
         yield Expect(check="ready"), inconclusive(f"{error}. Look at that member's log, and at the recipe's `ready`.")
 
 
-def _verdict(selected: SelectedCheck, context: CheckContext, end: Ended, loaded: Loaded, *, trusted: bool) -> Verdict:
-    expect = replace(selected.expect, parameters=selected.parameters)
-    if expect.is_own:
-        if not trusted:
-            return inconclusive(f"{expect.check} was not run, because it is code. Name the scenario with --scenario.")
-        return run_checker(expect.check, expect.parameters, context.history, loaded)
-    checker = checker_for(expect)
-    try:
-        verdict = checker.with_time_factor(context.world.time_factor).verdict(
-            context.leniently() if selected.expect.lenient else context
-        )
-    except Exception as error:  # this says nothing about the program
-        verdict = _bug(error)
-    if end.is_cut_short and verdict.is_vacuous and verdict.decided_at is not None:
-        summary = f"{verdict.unchecked_end}. Increase the scenario's `timeout`."
-        verdict = replace(verdict, summary=summary, is_vacuous=False)
-    return verdict.described_by(checker)
-
-
-def _counts(selected: SelectedCheck, verdict: Verdict) -> bool:
+def _counts(expect: Expect, verdict: Verdict) -> bool:
     """Whether to report a verdict. That of a lenient check is left out if it was skipped, or had nothing to judge."""
-    return not selected.expect.lenient or not (verdict.is_vacuous or verdict.outcome is Outcome.SKIPPED)
+    return not expect.lenient or not (verdict.is_vacuous or verdict.outcome is Outcome.SKIPPED)
 
 
 def _bug(error: Exception) -> Verdict:

@@ -139,7 +139,7 @@ class Property(ABC, Generic[Subject]):
 
     def noise_in(self, epoch: Epoch) -> Exemption | None:
         """The fault that makes the network unreliable, if the check is lenient and so accepts that as an excuse."""
-        is_excused = self.context.is_lenient and epoch.noise
+        is_excused = self.context.is_lenient_about_noise and epoch.noise
         return Exemption(name_of_noise(self.world, next(iter(epoch.noise)))) if is_excused else None
 
 

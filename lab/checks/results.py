@@ -109,6 +109,13 @@ class Result(Struct, frozen=True):
         return self.outcome in (RunOutcome.PASSED, RunOutcome.FAILED_AS_EXPECTED)
 
     @property
+    def violated(self) -> list[Expect]:
+        """The checks that have failed, apart from those with `must_fail`."""
+        return [
+            expect for expect, verdict in self.verdicts if verdict.outcome is Outcome.FAILED and not expect.must_fail
+        ]
+
+    @property
     def exit_code(self) -> int:
         """The exit code of `moot lab run` for this run alone."""
         return exit_code([self])
@@ -118,6 +125,26 @@ class Result(Struct, frozen=True):
         if expect.must_fail:
             return verdict.outcome is Outcome.PASSED and not self.error
         return verdict.outcome is Outcome.FAILED
+
+
+class FailFast(enum.Enum):
+    """The failures after which a run no longer waits for its undecided checks. More time never withdraws one."""
+
+    NEVER = enum.auto()
+    """Wait for all checks, to get all symptoms."""
+    INVARIANTS = enum.auto()
+    """Only `at-most` and the user's own checks. A search names the other failures by how long they have lasted."""
+    ALWAYS = enum.auto()
+
+    def applies_to(self, result: Result) -> bool:
+        """Whether such a check has failed in this run."""
+        match self:
+            case FailFast.NEVER:
+                return False
+            case FailFast.INVARIANTS:
+                return any(expect.is_own or expect.check == "at-most" for expect in result.violated)
+            case FailFast.ALWAYS:
+                return bool(result.violated)
 
 
 def exit_code(results: Iterable[Result]) -> int:

@@ -115,7 +115,7 @@ class Returns:
         if back.status not in RUNNING:  # no member announces its own failure
             return None
         for excuse in excuses.during(member, back.at - self._grace, back.at):
-            if excuse.kind is ExcuseKind.NOISE and self._context.is_lenient:
+            if excuse.kind is ExcuseKind.NOISE and self._context.is_lenient_about_noise:
                 return excuse.cause.text
         if self._knew_of_leave(absence.process, back) or not self._may_be_on_its_way(absence, back):
             return None

@@ -60,9 +60,9 @@ def select_checks(
             yield SelectedCheck(expect, expect.parameters)
 
 
-def is_switched_off(expect: Expect, recipe_checks: Sequence[Expect]) -> bool:
-    """Whether a recipe has switched this check off for its program."""
-    return any(each.off and is_same_check(each, expect) for each in recipe_checks)
+def is_switched_off(expect: Expect, tables: Sequence[Expect]) -> bool:
+    """Whether the `[[expect]]` tables of a recipe or a scenario switch this check off."""
+    return any(each.off and is_same_check(each, expect) for each in tables)
 
 
 def is_same_check(one: Expect, other: Expect) -> bool:

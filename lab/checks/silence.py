@@ -73,7 +73,8 @@ def _excuses(context: CheckContext, process: Process, silence: Span) -> Iterator
         if removal.member == process.member:
             yield Span(removal.at, _back_at(context, removal))
     for epoch in context.epochs.during(Span(process.began, silence.ended)):
-        if epoch.noise or (process.start.capabilities.needs_majority and not epoch.has_quorum(process.agent)):
+        lacks_majority = process.start.capabilities.needs_majority and not epoch.has_quorum(process.agent)
+        if lacks_majority or (epoch.noise and context.excuses_noise):
             yield epoch.span
 
 

@@ -47,6 +47,8 @@ class Evidence(Struct, frozen=True):
     symptom: Symptom | None = None
     lasted: float | None = None
     """For how many seconds the problem lasted, if it is known to have ended."""
+    until: float | None = None
+    """The last time at which a problem that began at `at` was seen. A stall of the lab must explain both times."""
 
 
 class WrongAnswer(NamedTuple):

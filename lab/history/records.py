@@ -341,12 +341,13 @@ class Overload(_Record, frozen=True, tag="overload"):
     """The lab itself failed during the last `seconds`, so the members are not to blame for the effects.
 
     The machine or the switch stood still for that long, or a member waited for a core, or the switch lost `dropped`
-    packets that no fault had selected. `clock_jump` is how far the wall clock has moved against the clock of the
-    history, which stops while the machine is suspended.
+    packets that no fault had selected. Or the command that runs the steps was that late for one, as after Ctrl-Z.
+    `clock_jump` is how far the wall clock has moved against the clock of the history, which stops while the machine
+    is suspended.
     """
 
     seconds: Time
-    part: Literal["machine", "switch", "member"]
+    part: Literal["machine", "switch", "member", "command"]
     dropped: int = 0
     clock_jump: Time = 0.0
 
@@ -361,6 +362,8 @@ class Overload(_Record, frozen=True, tag="overload"):
             return f"the machine was suspended, or its clock was set ({self.clock_jump:+.1f}s), at {self.began:.1f}s"
         if self.part == "member":
             return f"a member had to wait for the CPU for {self.seconds:.1f}s at {self.began:.1f}s"
+        if self.part == "command":
+            return f"the command was suspended or blocked for {self.seconds:.1f}s at {self.began:.1f}s"
         part = "the machine" if self.part == "machine" else "the lab's switch"
         return f"{part} stood still for {self.seconds:.1f}s at {self.began:.1f}s"
 

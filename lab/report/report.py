@@ -30,6 +30,7 @@ from moot.lab.runs.headlines import (
     reason_of,
 )
 from moot.lab.runs.library import run_names
+from moot.lab.runs.requests import unproven_passes
 from moot.lab.runs.scenario_file import dump
 
 EVIDENCE_MAX: Final = 5
@@ -46,7 +47,7 @@ table {{ border-collapse: collapse }}
 .bad {{ background: #e226 }}
 .open {{ background: #ea06 }}
 </style>
-<h1>{title}</h1>
+<h1>{title}</h1>{notes}
 <table border="1" cellpadding="6">
 <tr><th>Outcome<th>Run<th>Reason
 {rows}
@@ -208,7 +209,8 @@ def _table(runs: Sequence[Result], names: Sequence[str]) -> str:
         if headline.link:
             reason += f' <a href="{_text(headline.link)}">Similar symptom</a>'
         rows.append(f'<tr><td class="{MARKS[headline.outcome]}">{headline.outcome.upper()}<td>{link}<td>{reason}')
-    return TABLE.format(title=format_tally(runs), rows="\n".join(rows))
+    notes = "".join(f'<p class="open">Inconclusive: {_with_code(text)}</p>' for text in unproven_passes(runs))
+    return TABLE.format(title=format_tally(runs), notes=notes, rows="\n".join(rows))
 
 
 def _text(text: str) -> str:
@@ -231,6 +233,10 @@ def _junit(runs: Sequence[Result], replays: Sequence[str]) -> bytes:
         for case in _cases(result, replay):
             case.set("classname", _clean(f"moot.{result.history.backend}.{result.scenario.name}".replace(" ", "-")))
             suite.append(case)
+        _count(suite)
+    if unproven := unproven_passes(runs):
+        suite = Xml.SubElement(root, "testsuite", name="all runs")
+        suite.extend(_case(f"requests #{number}", "error", text, []) for number, text in enumerate(unproven, 1))
         _count(suite)
     _count(root)
     Xml.indent(root)

@@ -62,12 +62,27 @@ def other_checks(result: Result) -> list[str]:
     problems = [pair for pair in result.verdicts if needs_attention(result, *pair)]
     lines = []
     for expect, verdict in problems:
-        if expect is not headline.check:
+        if expect is not headline.check and not _is_effect_of_failure(result, expect, verdict):
             outcome = outcome_of_check(result, expect, verdict)
             lines.append(reason_of(expect, verdict) + ("" if outcome is headline.outcome else f" ({outcome})"))
+    if line := not_waited_for(result):
+        lines.append(line)
     if names := set(_passed_checks(result)).difference(ABOUT_STEPS, (expect.name for expect, _ in problems)):
         lines.append(f"{count(len(names), 'other check' if problems else 'check')} passed")
     return lines
+
+
+def _is_effect_of_failure(result: Result, expect: Expect, verdict: Verdict) -> bool:
+    """Whether a failed run has left a default check inconclusive, or has not waited for a check."""
+    if result.outcome is not RunOutcome.FAILED or verdict.outcome is not Outcome.INCONCLUSIVE:
+        return False
+    return expect.lenient or verdict.decided_at is not None
+
+
+def not_waited_for(result: Result) -> str:
+    """A line that names the checks which were still undecided when a failed run ended. Empty if there are none."""
+    names = dict.fromkeys(name for name, _ in result.undecided)
+    return f"not waited for: {', '.join(names)}" if names and result.outcome is RunOutcome.FAILED else ""
 
 
 def needs_attention(result: Result, expect: Expect, verdict: Verdict) -> bool:
@@ -153,8 +168,10 @@ def _inconclusive(result: Result) -> Headline:
             return Headline(outcome, reason_of(expect, verdict), check=expect)
     if result.unchecked_end:
         return Headline(outcome, result.unchecked_end)
-    if result.verdicts:
-        return Headline(outcome, "the scenario's checks were skipped. Choose checks that apply to this program.")
+    for expect, verdict in result.verdicts:
+        if verdict.outcome is Outcome.SKIPPED:
+            reason = f"{reason_of(expect, verdict)}. Choose a check that applies to this program."
+            return Headline(outcome, reason, check=expect)
     return Headline(outcome, "no check had anything to test. Add an [[expect]], or add [members] to the recipe.")
 
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from moot.common.durations import format_duration
 from moot.common.errors import MootError
 from moot.lab.checks.judge import judge
-from moot.lab.checks.results import Result
+from moot.lab.checks.results import FailFast, Result
 from moot.lab.history.history import History
 from moot.lab.language.errors import Aborted, Refused, Unsupported
 from moot.lab.language.keys import without_key
@@ -61,11 +61,12 @@ class Player:
             session.report(f"observing for {format_duration(self._scenario.settle)}")
             session.sleep_until(session.now + self._scenario.settle)
 
-    def result(self, within: float, *, trusted: bool = True) -> Result:
+    def result(self, within: float, fail_fast: FailFast, *, trusted: bool = True) -> Result:
         """Judge the run, which goes on for up to `within` seconds if it is undecided. `trusted` is as for `judge`."""
         result = self._session.decide(
             lambda history: judge(self._scenario, self.labelled(history), checks_of_recipes, trusted=trusted),
             within,
+            fail_fast,
         )
         return replace(result, omitted=tuple(self.omitted))
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from moot.common.errors import ConfigError, MootError
 from moot.lab.checks.judge import judge
-from moot.lab.checks.results import Result, RunOutcome, Trial, not_started
+from moot.lab.checks.results import FailFast, Result, RunOutcome, Trial, not_started
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.clock import SPEED_MAX
 from moot.lab.cluster.discovery import Purpose
@@ -56,7 +56,7 @@ def _capture_path(report: Path, name: str) -> Path:
     return report.absolute() / f"{name}.pcap"
 
 
-def _play(scenario: Scenario, seed: int, session: ProcessSession, speed: float) -> Result:
+def _play(scenario: Scenario, seed: int, session: ProcessSession, options: "RunOptions") -> Result:
     """Start the agents, and play and judge a scenario. Raises Unsupported if it does not apply."""
     cluster = session.cluster
     player = Player(scenario, seed, session)
@@ -72,7 +72,7 @@ def _play(scenario: Scenario, seed: int, session: ProcessSession, speed: float) 
         has_formed = True
         player.play()
         _check_observed(cluster)
-        result = player.result(within=session.timeout - JUDGE_TIME * speed - session.now)
+        result = player.result(session.timeout - JUDGE_TIME * options.speed - session.now, options.fail_fast)
         _check_observed(cluster)
     except Unsupported:
         raise
@@ -151,6 +151,8 @@ class RunOptions(Struct, frozen=True, kw_only=True):
     """Leave the clusters running."""
     keeps_failed: bool = True
     """Keep the logs and the history of a failed run among the user's old runs."""
+    fail_fast: FailFast = FailFast.NEVER
+    """The failures after which a run no longer waits for its undecided checks."""
     report: Path | None = None
     """The folder that receives the agents' logs."""
     capture: bool = False
@@ -206,7 +208,7 @@ def run_trial_on_agents(
             known = cluster.status().warnings
             for warning in known:
                 progress(f"warning: {warning}")
-            result = _play(scenario, seed, session, options.speed)
+            result = _play(scenario, seed, session, options)
             cluster.keeps_run = options.keeps_failed and result.outcome is RunOutcome.FAILED
             if logs is not None:
                 result = replace(result, logs=_copy_logs(cluster, logs))

@@ -5,19 +5,16 @@ seem to be fixed.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from textwrap import shorten
 from typing import Final, NamedTuple
 
-from msgspec.structs import replace
-
 from moot.common.text import count
 from moot.lab.checks.results import Result, RunOutcome
-from moot.lab.checks.verdicts import inconclusive
 from moot.lab.history.history import History
 from moot.lab.history.records import Command
 from moot.lab.language import operations as op
-from moot.lab.language.scenario import Expect, Scenario, Step
+from moot.lab.language.scenario import Scenario, Step
 from moot.lab.world.connectivity import Connectivity
 from moot.lab.world.world import World
 
@@ -94,28 +91,20 @@ def allows_all_failures(scenario: Scenario) -> bool:
     return all(isinstance(step, Step) and step.allow_failure for step in scenario.steps)
 
 
-def unproven_passes(results: Iterable[Result]) -> dict[str, str]:
-    """The scenarios that may have passed only because a request never succeeded, by name, each with a reason.
+def unproven_passes(results: Iterable[Result]) -> list[str]:
+    """A sentence about each scenario that may have passed only because a request never succeeded in any repeat.
 
-    This applies only to scenarios in which every step has `allow_failure`.
+    That is a fact about all the runs, so it changes the outcome of none. It applies only to scenarios in which every
+    step has `allow_failure`.
     """
     repeats: dict[str, list[Result]] = defaultdict(list)
     for result in results:
         if allows_all_failures(result.scenario):
             repeats[result.scenario.name].append(result)
-    reasons = {}
+    reasons = []
     for name, runs in repeats.items():
         failed = never_succeeded(request for run in runs for request in sent_requests(run.history))
         if failed and all(run.outcome is RunOutcome.PASSED for run in runs):
             kinds = " and ".join(f"`{request.kind}`" for request in failed)
-            reasons[name] = f"{name} may have passed only because {kinds} never succeeded"
+            reasons.append(f"{name} may have passed only because {kinds} never succeeded")
     return reasons
-
-
-def inconclusive_if_unproven(result: Result, unproven: Mapping[str, str]) -> Result:
-    """Make a run inconclusive if its scenario is among the `unproven_passes`."""
-    if reason := unproven.get(result.scenario.name):
-        return replace(
-            result, verdicts=(*result.verdicts, (Expect(check="operations-succeed"), inconclusive(reason)))
-        )
-    return result

@@ -1,12 +1,13 @@
 """Runs scenarios on simulated members in virtual time. The same seed gives the same history."""
 
 import traceback
+from collections.abc import Callable
 from math import inf
 from typing import Final
 
 from moot.common.errors import MootError
 from moot.gossip.faults.model import LinkFault
-from moot.lab.checks.results import Crash, Result, Trial
+from moot.lab.checks.results import Crash, FailFast, Result, Trial
 from moot.lab.history.history import History
 from moot.lab.language.scenario import Scenario
 from moot.lab.runs.nemesis import expand_random_steps
@@ -33,20 +34,34 @@ def run_on(session: SimulatedSession, scenario: Scenario, *, trusted: bool = Tru
     player = Player(scenario, session.seed, session)
     session.start(scenario.start_within)  # if no pool forms, the protocol is at fault, and `goals-reached` fails
     player.play()
-    result = player.result(scenario.timeout, trusted=trusted)
+    result = player.result(scenario.timeout, FailFast.NEVER, trusted=trusted)
     session.end()
     return result
 
 
-def run_trial(trial: Trial, baseline: LinkFault | None = None, cpu_limit: float = inf) -> Result:
-    """Like `run`, but report exceptions in the Result. `SimulatedSession` describes the other arguments."""
+def run_trial(
+    trial: Trial,
+    baseline: LinkFault | None = None,
+    cpu_limit: float = inf,
+    progress: Callable[[str], None] = lambda line: None,
+) -> Result:
+    """Like `run`, but report exceptions in the Result. `progress` receives a line every few seconds of a long run.
+
+    `SimulatedSession` describes the other arguments.
+    """
+    scenario, seed = trial
+
+    def report(now: float) -> None:
+        rest = f" of at least {scenario.least_seconds:.0f}s" if now < scenario.least_seconds else ""
+        progress(f"{scenario.name} (seed {seed}): simulated {now:.1f}s{rest}")
+
     try:
-        session = SimulatedSession(trial.scenario.cluster, trial.seed, baseline=baseline, cpu_limit=cpu_limit)
-        return run_on(session, trial.scenario)
+        session = SimulatedSession(scenario.cluster, seed, baseline=baseline, cpu_limit=cpu_limit, on_progress=report)
+        return run_on(session, scenario)
     except MootError as error:
-        return Result(trial.scenario, History(seed=trial.seed), error=str(error))
+        return Result(scenario, History(seed=seed), error=str(error))
     except ENGINE_BUGS as error:
         function = traceback.extract_tb(error.__traceback__)[-1].name
         crash = Crash(f"{type(error).__name__} in {function}", str(error))
         text = f"{crash}\n{traceback.format_exc()}"
-        return Result(trial.scenario, History(seed=trial.seed), error=text, crash=crash)
+        return Result(scenario, History(seed=seed), error=text, crash=crash)

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from moot.common.system import usable_cores
-from moot.lab.checks.results import Result, Trial
+from moot.lab.checks.results import FailFast, Result, Trial
 from moot.lab.cluster.resources import Resources
 from moot.lab.runs.dask import run_on_worker
 from moot.lab.runs.real import RunOptions, run_trial_on_agents
@@ -67,7 +67,7 @@ def real_agents(jobs: int | None, dask: str | None, speed: float) -> Iterator[Ru
     stop = threading.Event()
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="moot-")))
-        options = RunOptions(report=folder, speed=speed, keeps_failed=False)
+        options = RunOptions(report=folder, speed=speed, keeps_failed=False, fail_fast=FailFast.INVARIANTS)
         threads = stack.enter_context(ThreadPoolExecutor(slots))
         stack.callback(stop.set)
         if dask:

@@ -105,6 +105,10 @@ class ProcessSession(Session):
             if command.error and isinstance(command.operation, Request):
                 self.report(f"{format_operation(command.operation)} failed: {command.error}")
 
+    def _judging_interval(self, first: float, latest: float) -> float:
+        # A small run gets its verdict within seconds, and a large one is not judged without a break.
+        return min((latest - first) / 4, 3 * (self.now - latest))
+
     def _is_busy(self) -> bool:
         return self.cluster.status().busy
 

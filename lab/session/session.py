@@ -7,7 +7,9 @@ These rules hold for all of them:
 1. An operation has finished when `do` returns. Only `begin` leaves a request, such as `leave`, in the background.
 2. An undo takes back what its own operation did, if that is still in effect, and nothing else; see `injections`.
 3. Time passes only inside the session's methods. Whichever of them is waiting also runs the undos that fall due.
-4. A run does not end while a check needs more time to reach a verdict.
+4. A run does not end while a check needs more time to reach a verdict, unless another check has failed; see
+   `FailFast`.
+5. If the session misses a time of its schedule, as after Ctrl-Z, it records that as an overload of the lab.
 
 The two subclasses supply a clock and a way to reach the interpreter: `ProcessSession` for real agents, and
 `SimulatedSession` for simulated ones. All times are seconds since the cluster started, as in its history.
@@ -18,14 +20,15 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from math import ceil, inf
-from typing import Any, Final, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 from msgspec.structs import replace
 
 from moot.common.durations import format_duration
 from moot.common.errors import MootError
+from moot.lab.checks.results import FailFast, Result
 from moot.lab.history.history import History
-from moot.lab.history.records import Command, Ended, Record, Waited
+from moot.lab.history.records import Command, Ended, Overload, Record, Waited
 from moot.lab.history.symptoms import Obstacle
 from moot.lab.interpreter.result import OperationResult
 from moot.lab.language import operations as op
@@ -43,6 +46,8 @@ from moot.lab.session.injections import Injection, Injections
 
 POLL_INTERVAL: Final = 0.1
 """Seconds between checks of a condition."""
+LATE_POLLS: Final = 10
+"""A session that is late by more than this many polling intervals was suspended, or its output was blocked."""
 JUDGE_INTERVAL: Final = 1.0
 """The shortest time between attempts to judge a run that continues for an undecided check, in seconds."""
 OBSTACLE_POLLS: Final = 10
@@ -51,15 +56,6 @@ OBSTACLES_MAX: Final = 2
 """How many obstacles a line of progress names."""
 Progress: TypeAlias = Callable[[float, str], None]
 """Receives the time and a line of text for each action."""
-
-
-class Judgement(Protocol):
-    @property
-    def undecided(self) -> Sequence[tuple[str, float]]:
-        """The checks that more time would decide, each with the time until which the run would have to continue."""
-
-
-Judged = TypeVar("Judged", bound=Judgement)
 
 
 class Session(ABC):
@@ -79,11 +75,14 @@ class Session(ABC):
         self._injecting = threading.RLock()
         """Async tests call from several threads, whose changes must not be confused."""
         self._undo_times: dict[Injection, float] = {}
+        self._suspended_until = -inf
 
     def report(self, line: str) -> None:
         """Pass a line to `progress`, along with the time."""
         if self._progress is not None:
-            self._progress(self.now, line)
+            now = self.now
+            self._progress(now, line)
+            self._note_lateness(now)  # Ctrl-S blocks the output, and so does a pager
 
     # acting
 
@@ -158,7 +157,10 @@ class Session(ABC):
         return is_true
 
     def until(self, goal: Goal, within: float) -> Waited:
-        """Wait up to `within` seconds for a goal, and record the result. Raises ConfigError for a wrong selector."""
+        """Wait up to `within` seconds for a goal, and record the result. Raises ConfigError for a wrong selector.
+
+        If the session is suspended until after that time, the goal counts as missed, even without any obstacles.
+        """
         return self._wait(goal, within, is_startup=False)
 
     def wait_for_undo(self, injection: Injection) -> None:
@@ -184,8 +186,12 @@ class Session(ABC):
         began = self.now
         is_immediate = self._is_reached(goal, is_startup=is_startup)
         is_reached = is_immediate or self._wait_and_report_obstacles(goal, within, is_startup=is_startup)
+        is_overdue = not (is_immediate or is_startup) and self._is_late_for(began + within)
+        if is_overdue:
+            self._note_lateness(began + within)
         obstacles = () if is_reached else tuple(self._obstacles(goal))  # none if it was reached at the last moment
-        waited = Waited(self.now, goal, self.now - began, not obstacles, is_startup, obstacles, is_immediate)
+        is_in_time = not (obstacles or is_overdue)
+        waited = Waited(self.now, goal, self.now - began, is_in_time, is_startup, obstacles, is_immediate)
         self._record(waited)
         self.report(f"{'' if waited.reached else 'not '}{text} after {format_duration(round(waited.seconds, 1))}")
         return waited
@@ -223,12 +229,25 @@ class Session(ABC):
                 self._undo_when_due(min(self._undo_times, key=self._undo_times.__getitem__))
             if self.now >= until or (pending is not None and pending.done()):
                 return
-            self._pass_time(min(until, self._next_undo()), pending)
+            due = min(until, self._next_undo())
+            self._pass_time(due, pending)
+            self._note_lateness(due)
+
+    def _is_late_for(self, due: float) -> bool:
+        return self.now - due > LATE_POLLS * self._poll_interval
+
+    def _note_lateness(self, due: float) -> None:
+        """Record an overload if a time has been missed. The supervisor notices only its own stalls."""
+        since = max(due, self._suspended_until)
+        if self._is_late_for(since):
+            now = self._suspended_until = self.now
+            self._record(Overload(now, now - since, "command"))
 
     def _undo_when_due(self, injection: Injection) -> None:
         if injection.awaits_resume(self.changes()):
             self._undo_times[injection] = round(self.now + self._poll_interval, TIME_DIGITS)
             return
+        self._note_lateness(self._undo_times[injection])
         try:
             self.undo(injection)
         except Aborted:
@@ -247,24 +266,39 @@ class Session(ABC):
         history = self._history_until(end)
         return replace(history, records=[*history.records, Ended(end)])
 
-    def decide(self, judge: Callable[[History], Judged], within: float) -> Judged:
-        """Let the cluster run until no check needs more time, or for `within` seconds. Returns the last attempt."""
+    def decide(self, judge: Callable[[History], Result], within: float, fail_fast: FailFast) -> Result:
+        """Let the cluster run until no check needs more time, or for `within` seconds. Returns the last attempt.
+
+        Call this once all timed undos have run. If the wait is aborted, this returns a failure that is already
+        certain, and otherwise raises Aborted.
+        """
         began = self.now
         announced: set[str] = set()
         while True:
             history = self.history()
             end = history.records[-1].at
-            judged = judge(history)
-            needed = {name: decided_at for name, decided_at in judged.undecided if decided_at >= end}
-            if not needed:
-                return judged
+            result = judge(history)
+            needed = {name: decided_at for name, decided_at in result.undecided if decided_at >= end}
+            if not needed or fail_fast.applies_to(result):
+                return result
             if end >= began + within:
                 return judge(replace(history, records=[*history.records[:-1], Ended(end, is_cut_short=True)]))
             for name in needed.keys() - announced:
                 self.report(f"observing until {name} is decided, {format_duration(ceil(needed[name] - end))} at most")
             announced.update(needed)
-            pause = max(JUDGE_INTERVAL, (end - began) / 4)  # ever longer, because judging a large run takes long
-            self._advance(min(end + pause, min(max(needed.values()), began + within) + POLL_INTERVAL))
+            next_attempt = end + max(JUDGE_INTERVAL, self._judging_interval(began, end))
+            try:
+                self._observe_until(min(next_attempt, min(max(needed.values()), began + within) + POLL_INTERVAL))
+            except Aborted:
+                if result.violated:
+                    return result
+                raise
+
+    def _observe_until(self, until: float) -> None:
+        """Unlike `_advance`, this has no schedule to keep, so it does no harm if it returns late."""
+        until = round(until, TIME_DIGITS)
+        while self.now < until:
+            self._pass_time(until, None)
 
     # what each kind of cluster supplies
 
@@ -296,6 +330,10 @@ class Session(ABC):
     @abstractmethod
     def _pass_time(self, until: float, pending: Future[Any] | None) -> None:
         """Wait until the given time. This may return sooner, and does so if `pending` is done."""
+
+    @abstractmethod
+    def _judging_interval(self, first: float, latest: float) -> float:
+        """The seconds from the latest attempt to judge the run to the next, given when it and the first one began."""
 
     @abstractmethod
     def _is_busy(self) -> bool:

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future
 from functools import partial
 from math import inf
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
@@ -25,12 +25,15 @@ from moot.lab.session.session import POLL_INTERVAL, Session
 from moot.lab.session.simulator import SimulatedBackend
 
 T = TypeVar("T")
+PROGRESS_INTERVAL: Final = 5.0
+"""The seconds of CPU time between two calls of `on_progress`."""
 
 
 class SimulatedSession(Session):
     """A session on a new `SimulatedBackend`, which describes `wire` and `baseline`. Call `end` when you are done.
 
-    Its waits raise Aborted once it has used `cpu_limit` seconds of CPU time.
+    Its waits raise Aborted once it has used `cpu_limit` seconds of CPU time. A long simulation passes its
+    virtual time to `on_progress` every few seconds.
     """
 
     def __init__(
@@ -41,6 +44,7 @@ class SimulatedSession(Session):
         wire: bool = False,
         baseline: LinkFault | None = None,
         cpu_limit: float = inf,
+        on_progress: Callable[[float], None] = lambda now: None,
     ) -> None:
         super().__init__(spec)
         self.seed = seed
@@ -51,6 +55,8 @@ class SimulatedSession(Session):
         self._next_sample = 0.0
         self._cpu_limit = cpu_limit
         self._cpu_began = time.thread_time()
+        self._on_progress = on_progress
+        self._next_progress = PROGRESS_INTERVAL
 
     def end(self) -> None:
         """Stop all tasks, and check the members' invariants."""
@@ -100,12 +106,20 @@ class SimulatedSession(Session):
         if self.now >= self._next_sample:
             self.simulator.sample()
             self._next_sample = self.now + SAMPLE_INTERVAL
-        if time.thread_time() - self._cpu_began > self._cpu_limit:
+        cpu_time = time.thread_time() - self._cpu_began
+        if cpu_time >= self._next_progress:
+            self._next_progress = cpu_time + PROGRESS_INTERVAL
+            self._on_progress(self.now)
+        if cpu_time > self._cpu_limit:
             rate = self.simulator.messages_sent / self.spec.size / max(self.now, SAMPLE_INTERVAL)
             raise Aborted(
                 f"the first {self.now:.1f} s took more than --timeout ({self._cpu_limit:g} s) to simulate, "
                 f"with {rate:.0f} messages per member and second"
             )
+
+    def _judging_interval(self, first: float, latest: float) -> float:
+        # Each attempt reads the whole history, so the longer that is, the fewer attempts there are.
+        return max((latest - first) / 4, first / 100)
 
     def _is_busy(self) -> bool:
         return self._interpreter.is_busy

@@ -11,6 +11,7 @@ from moot.common.errors import ConfigError
 from moot.common.text import without_colours
 from moot.http.client.api import ApiClient
 from moot.http.client.environment import client_of
+from moot.lab.checks.results import FailFast
 from moot.lab.cluster.client import Cluster
 from moot.lab.cluster.discovery import Purpose
 from moot.lab.cluster.saved import SavedRun
@@ -32,6 +33,8 @@ class BlockingCluster(BaseCluster):
 
     `ClusterOptions` describes the keyword arguments. Raises ConfigError if they are invalid.
     """
+
+    _fail_fast = FailFast.ALWAYS
 
     def __init__(self, size: int | None = None, **options: Unpack[ClusterOptions]) -> None:
         check_names("a cluster of real agents", options, ClusterOptions.__annotations__)

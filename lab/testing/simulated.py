@@ -2,6 +2,7 @@
 
 from typing import Unpack
 
+from moot.lab.checks.results import FailFast
 from moot.lab.session.simulated import SimulatedSession
 from moot.lab.testing.base import BaseCluster
 from moot.lab.testing.options import SimulatedGroup, SimulatedOptions, check_names, spec_of
@@ -14,6 +15,8 @@ class SimulatedCluster(BaseCluster):
     seed and the same calls give the same history. The agents have no sockets, HTTP API or logs, so other programs
     cannot reach them. `SimulatedOptions` describes the keyword arguments. Raises ConfigError if they are invalid.
     """
+
+    _fail_fast = FailFast.NEVER
 
     def __init__(self, size: int | None = None, *, seed: int = 1, **options: Unpack[SimulatedOptions]) -> None:
         check_names("a simulated cluster", options, ["seed", *SimulatedOptions.__annotations__])

@@ -127,7 +127,7 @@ class Accuracy(Checker):
 
     def _excuse(self, context: CheckContext, seen: Seen) -> Excuse | None:
         excusing = set(ALWAYS_EXCUSING)
-        if context.is_lenient:
+        if context.is_lenient_about_noise:
             excusing.add(ExcuseKind.NOISE)
         if self.healthy_only:
             excusing.add(ExcuseKind.DEGRADED_MEMBER)

@@ -331,7 +331,7 @@ class LeaveIsShown(LeftIsGone):
         """The processes that were in touch with a member throughout its leave, and for a moment afterwards."""
         span = Span(left.stopped_at, left.ended + self.context.shortest)
         epochs = self.context.epochs.during(span)
-        is_noisy = self.context.is_lenient and any(epoch.noise for epoch in epochs)
+        is_noisy = self.context.is_lenient_about_noise and any(epoch.noise for epoch in epochs)
         if is_noisy or self.context.blames_lab(*span):
             return set()
         agents = set(epochs[0].pool_of(left.agent)) - {left.agent}

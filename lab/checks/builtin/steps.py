@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from moot.common.text import count
 from moot.lab.checks.checker import Checker, Count
 from moot.lab.checks.context import CheckContext
-from moot.lab.checks.gaps import list_gaps, unreadable_list, with_caveat
+from moot.lab.checks.gaps import explained_by_overloads, list_gaps, unreadable_list, with_caveat
 from moot.lab.checks.verdicts import Evidence, Verdict, failed, inconclusive, passed, too_early, took
 from moot.lab.history.records import (
     Command,
@@ -81,6 +81,8 @@ class GoalsReached(Checker):
         summary = f"{count(len(missed), 'goal')} not reached in time"
         if evidence:
             verdict = failed(summary, evidence, waits=len(waits))
+        elif missed and (overloads := context.overloads_behind(missed[0].at - missed[0].seconds, missed[0].at)):
+            verdict = explained_by_overloads(failed(summary), overloads)
         elif missed:
             next_poll = missed[-1].at + context.polling
             verdict = too_early(f"{summary}, but the views may have been out of date. Allow more time.", next_poll)

@@ -247,8 +247,7 @@ class AtMost(Checker):
         return with_caveat(verdict, unreadable_value(context, self.name, self.grace))
 
     def _is_due_to_lab(self, context: CheckContext, span: Span) -> bool:
-        """Whether overloads explain both the beginning and the end of an excess. One in its middle does not."""
-        return all(context.blames_lab(at, at + self.grace) for at in (span.began, span.ended - self.grace))
+        return context.excuses_overloads and bool(context.overloads_behind_problem(span, self.grace))
 
     def _spans_with_value(self, context: CheckContext, process: Process) -> Iterator[Span]:
         """Yield the intervals in which a running process had the value. A value outlasts a brief gap."""

@@ -12,8 +12,7 @@ from moot.common.errors import ConfigError
 from moot.common.text import count
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import (
-    describe_overloads,
-    explained,
+    explained_by_overloads,
     list_gaps,
     only_default,
     unreadable_list,
@@ -33,11 +32,11 @@ from moot.lab.checks.verdicts import (
 )
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.history import History
-from moot.lab.history.records import FaultBegan, FaultEnded, Introduced, Life, Listing, Seen, Value
+from moot.lab.history.records import FaultBegan, FaultEnded, Introduced, Life, Listing, Overload, Seen, Value
 from moot.lab.language.amounts import Duration, Seconds
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.views import Views
-from moot.lab.world.processes import Process
+from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import World
 
 
@@ -205,16 +204,12 @@ class Run:
             return inconclusive(NO_MEMBERS)
         spans = self.spans(problem)
         longest = max((span.seconds for span in spans), default=0.0)
-        evidence = [
-            Evidence(span.began, f"{problem(span.state)}, for {took(span.seconds)} (limit: {took(longer_than)})")
-            for span in spans
-            if span.seconds - self.polling > longer_than
-        ]
-        if evidence:
+        if too_long := [span for span in spans if span.seconds - self.polling > longer_than]:
+            evidence = [_evidence(span, problem(span.state), longer_than) for span in too_long]
             verdict = failed(evidence[0].text, evidence, longest=longest)
-            if all(span.seconds - self.polling - self._stalled_for(span) <= longer_than for span in spans):
-                return explained(verdict, describe_overloads(self._context.overloads))
-            return self.qualify(verdict)
+            if all(span.seconds - self.polling - self._stalled_for(span) <= longer_than for span in too_long):
+                return self._explained(verdict, self._context.overloads, longer_than)
+            return self._confirm(verdict, longer_than)
         for name in sorted(self._usage.values):
             if (caveat := unreadable_value(self._context, name, longer_than)) is not None:
                 return caveat
@@ -238,20 +233,37 @@ class Run:
         overlaps = (min(span.ended, each.at) - max(span.began, each.began) for each in self._context.overloads)
         return sum(seconds for seconds in overlaps if seconds > 0)
 
+    def _confirm(self, violation: Verdict, grace: float) -> Verdict:
+        """Make a failure inconclusive if overloads can explain all its evidence, by the same rule as `at-most`."""
+        spans = [Span(piece.at, piece.until or piece.at) for piece in violation.evidence]
+        causes = [self._context.overloads_behind_problem(span, grace) for span in spans]
+        causes = causes or [self._context.serious_overloads]  # without evidence, any of them may be the cause
+        return self._explained(violation, causes[0], grace) if all(causes) else violation
+
+    def _explained(self, violation: Verdict, overloads: Sequence[Overload], grace: float) -> Verdict:
+        """If the problem is still there, the run should continue until no overload can explain it any more."""
+        decided_at = None
+        if any(piece.until == self.end for piece in violation.evidence):
+            calm_at = self._context.overloads[-1].at + self._context.world.aftermath
+            decided_at = max(calm_at, self.end) + grace + self.polling
+        return explained_by_overloads(violation, overloads, decided_at=decided_at)
+
     def qualify(self, verdict: Verdict) -> Verdict:
         """Make a verdict inconclusive if the lab's own limits could explain it.
 
         A pass becomes inconclusive if the checker has read outdated views, or a value that was never found. A failure
-        does if all its evidence follows a stall of the lab, or packets that the lab has lost. `never` and the
-        decorator `checker` call this.
+        does if all its evidence lies shortly after a stall of the lab, or after packets that the lab has lost.
+        `never` and the decorator `checker` call this.
         """
         if verdict.outcome is Outcome.FAILED:
-            times = [(piece.at, piece.at) for piece in verdict.evidence] or [(0.0, self.end)]
-            causes = [self._context.overloads_behind(since, until) for since, until in times]
-            return explained(verdict, describe_overloads(causes[0])) if all(causes) else verdict
+            return self._confirm(verdict, grace=0.0)
         if not verdict:
             return verdict
         caveats = [only_default(self._context, name) for name in sorted(self._usage.values)]
         if self._usage.views:
             caveats.append(unreadable_list(self._context))
         return with_caveat(verdict, next((caveat for caveat in caveats if caveat is not None), None))
+
+
+def _evidence(span: StateSpan, problem: str | None, limit: float) -> Evidence:
+    return Evidence(span.began, f"{problem}, for {took(span.seconds)} (limit: {took(limit)})", until=span.ended)

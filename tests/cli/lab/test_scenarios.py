@@ -1,5 +1,6 @@
 """`moot lab` in the simulator: scenarios, histories, verdicts as exit codes, searches and traces."""
 
+import itertools
 import json
 import os
 import re
@@ -235,7 +236,7 @@ def test_a_resized_run_is_repeated_from_its_report() -> None:
 
 
 def test_an_interrupted_simulation_reports_all_runs(monkeypatch: pytest.MonkeyPatch) -> None:
-    def interrupted_second(trial: Trial) -> Result:
+    def interrupted_second(trial: Trial, **_: object) -> Result:
         if trial.seed == 2:
             signal.raise_signal(signal.SIGTERM)
         return run_trial(trial)
@@ -416,8 +417,21 @@ def test_a_broken_request_is_not_a_fix(command: str, monkeypatch: pytest.MonkeyP
     monkeypatch.setattr("moot.lab.session.simulator.SimulatedBackend.call", broken)
     assert re.search("`force-leave` never succeeded .*out of order", lab_prints(2, *arguments))
     if "--report" in command:
-        assert Path("report/junit.xml").read_text().count("<error ") == 3
-        assert "<h1>3 inconclusive</h1>" in Path("report/index.html").read_text()
+        assert Path("report/junit.xml").read_text().count("<error ") == 1
+        assert '<h1>3 passed</h1><p class="open">Inconclusive: ' in Path("report/index.html").read_text()
+        output = json.loads(moot("lab", *arguments, "--json").stdout)
+        assert [run["outcome"] for run in output["runs"]] == ["passed"] * 3
+        assert (output["as_expected"], len(output["unproven"])) == (False, 1)
+
+
+def test_a_long_simulation_shows_its_progress_and_obeys_an_explicit_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    cpu_time = itertools.count()
+    monkeypatch.setattr("time.thread_time", lambda: next(cpu_time))
+    Path("long.toml").write_text('name = "long"\nsettle = "100s"')
+    done = moot("lab", "run", "long.toml", "--sim", "--timeout=20")
+    assert done.returncode == 2
+    assert "took more than --timeout (20 s) to simulate" in done.stdout
+    assert re.search(r"long \(seed 1\): simulated [\d.]+s of at least 100s", done.stderr)
 
 
 def test_a_search_says_when_its_time_was_too_short() -> None:

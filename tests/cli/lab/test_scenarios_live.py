@@ -222,3 +222,15 @@ def test_a_link_fault_warns_of_members_that_the_cluster_did_not_start() -> None:
         do(ours, f"join 1 {other.status().agents[0].gossip}")
         until(lambda: "other-1" in str(ours.status().views), "the pools have merged")
         assert "warning: the pool has members" in moot("chaos", "cut", "1", "--name", "ours").stderr
+
+
+def test_a_run_that_has_failed_does_not_wait_for_other_checks(tmp_path: Path) -> None:
+    file = tmp_path / "failed.toml"
+    file.write_text("""
+        name = "failed"
+        cluster = { size = 2, settings = { probe_interval = "1h" } }
+        step = [{ do = "pause 2" }, { until = "2 failed", within = "500ms" }]
+    """)
+    done = moot("lab", "run", str(file))
+    assert "FAILED failed" in done.stdout
+    assert "not waited for: convergence, detection" in done.stdout

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result, exit_code
 from moot.lab.checks.selection import IMPLICIT_CHECKS
-from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, failed
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, failed, too_early
 from moot.lab.history.history import History
 from moot.lab.history.records import Ended, Life, LifeEvent
 from moot.lab.history.symptoms import Claim, Symptom, Truth
@@ -41,7 +41,7 @@ def result(*verdicts: tuple[Expect, Verdict], error: str = "") -> Result:
         (
             result(SKIPPED),
             2,
-            "inconclusive: the scenario's checks were skipped. Choose checks that apply to this program.",
+            "inconclusive: delivery: no events. Choose a check that applies to this program.",
         ),
         (
             result(),
@@ -69,6 +69,11 @@ def test_conclusions(run: Result, code: int, headline: str) -> None:
         (result(INCONCLUSIVE, FAILED), ["detection: no crash (inconclusive)"]),
         (result(FAILED, MISSING), ["prune-removes-dead: passed, although the scenario sets `must_fail`"]),
         (result(PASSED, error="a hangs"), ["1 check passed"]),
+        (result((replace(INCONCLUSIVE[0], lenient=True), INCONCLUSIVE[1]), FAILED), []),
+        (
+            replace(result((INCONCLUSIVE[0], too_early("wait", 9.0)), FAILED), undecided=(("detection", 9.0),)),
+            ["not waited for: detection"],
+        ),
     ],
 )
 def test_the_lines_below_a_headline_cover_the_other_checks(run: Result, lines: list[str]) -> None:

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from moot.lab import Run, Verdict, checker
+from moot.lab import Evidence, Run, Verdict, checker, failed
 from moot.lab.history.capabilities import MOOT
 from moot.lab.history.history import History
 from moot.lab.history.records import (
@@ -17,6 +17,7 @@ from moot.lab.history.records import (
     Sample,
     Seen,
     Sockets,
+    Value,
     Waited,
 )
 from moot.lab.history.symptoms import Claim, Obstacle, Symptom, Truth
@@ -435,13 +436,37 @@ def test_a_goal_that_the_next_poll_may_show_is_not_missed(seen_at: float, expect
     assert outcome(polled(crash(10, "c"), wait, saw(seen_at, "a", "c", "failed")), "goals-reached") == expected
 
 
-def test_a_users_checker_allows_for_stalls_too() -> None:
+@pytest.mark.parametrize(
+    ("began", "ended", "end", "expected", "needs_time"),
+    [
+        (11, 20, 100, "inconclusive", False),
+        (11, 56, 100, "failed", False),  # it outlasts the stall's effects
+        (2, 20, 100, "failed", False),  # it began before the stall
+        (11, 56, 20, "inconclusive", True),
+    ],
+)
+def test_a_stall_excuses_the_same_for_a_users_checker_as_for_at_most(
+    began: float, ended: float, end: float, expected: str, needs_time: bool
+) -> None:
     @checker
-    def never_failed(run: Run) -> Verdict:
-        return run.never(lambda state: "failed" if "failed" in state.views["a"].values() else None)
+    def one_leader(run: Run) -> Verdict:
+        return run.never(lambda state: "two" if state.values("role").get("b") == "leader" else None, longer_than=1)
 
-    assert never_failed(history(FALSE_FAILURE)).outcome == "failed"
-    assert never_failed(history(FALSE_FAILURE, STALL)).outcome == "inconclusive"
+    roles = [Value(1, "a", "role", "leader"), *(Value(1, name, "role", "follower") for name in "bc")]
+    roles += [Value(began, "b", "role", "leader"), Value(ended, "b", "role", "follower")]
+    records = [Overload(10, 1.5, "machine"), *(role for role in roles if role.at < end)]
+    run = with_capabilities(history(records, end=end), POLLED)
+    for found in (one_leader(run), verdict(run, "at-most")):
+        assert (found.outcome, found.decided_at is not None) == (expected, needs_time)
+
+
+@pytest.mark.parametrize(("times", "expected"), [([], "inconclusive"), ([20], "inconclusive"), ([20, 50], "failed")])
+def test_a_stall_must_explain_all_evidence_of_a_users_checker(times: list[float], expected: str) -> None:
+    @checker
+    def broken(_run: Run) -> Verdict:
+        return failed("wrong", [Evidence(at, "wrong") for at in times])
+
+    assert broken(history(Overload(10, 1.5, "machine"))).outcome == expected
 
 
 @pytest.mark.parametrize("check", ["detection", "convergence"])

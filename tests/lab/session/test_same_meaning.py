@@ -1,16 +1,24 @@
-"""An experiment gives the same operations, faults and verdicts as a scenario and through `moot.testing`."""
+"""An experiment has the same meaning and outcome as a scenario, through `moot.testing`, and as a saved history."""
 
 from collections.abc import Callable
 from contextlib import ExitStack
+from pathlib import Path
+from random import Random
 from typing import NamedTuple
 
 import pytest
+from msgspec.structs import replace
 
+from moot.lab.checks.results import Result, RunOutcome
 from moot.lab.history.history import History
-from moot.lab.history.records import Command, FaultBegan, FaultEnded, Life, Waited
-from moot.lab.language.scenario import AnyStep, Expect
-from moot.lab.language.syntax import format_operation
+from moot.lab.history.records import Carried, Command, FaultBegan, FaultEnded, Life, PacketKind, Waited
+from moot.lab.language.scenario import AnyStep, Expect, Step
+from moot.lab.language.syntax import format_operation, parse_operation
+from moot.lab.runs.headlines import headline_of
+from moot.lab.runs.library import judge_file
+from moot.lab.runs.scenario_file import dump
 from moot.lab.runs.simulated import run
+from moot.lab.session.simulated import SimulatedSession
 from moot.testing import Accuracy, CheckFailed, Convergence, Detection, SimulatedCluster
 from tests.support.simulated import do, scenario_of, wait
 
@@ -162,3 +170,88 @@ def test_a_scenario_and_a_test_agree(experiment: Experiment) -> None:
     assert changes(played.history) == changes(tested) == experiment.changes
     assert commands(played.history) == commands(tested)
     assert [verdict.outcome for _, verdict in played.verdicts[: len(CHECKERS)]] == outcomes
+
+
+# generated experiments
+
+FAULTS = ("kill 2", "leave 2", "pause 3", "cut 3", "partition 1,2", "loss 1%", "loss 60%", "cut 1 tcp", "cut 1 udp")
+MUST_FAIL = Expect(check="accuracy", lenient=True, must_fail=True)
+TOO_STRICT = Expect(check="detection", parameters={"within": 0.01}, lenient=True)
+
+
+class Generated(NamedTuple):
+    """Each fault lasts for its seconds, and then `lasting` until the end. `recipe` are the checks of the program."""
+
+    faults: list[tuple[str, float]]
+    lasting: list[str]
+    recipe: list[Expect]
+
+    @classmethod
+    def of(cls, seed: int) -> "Generated":
+        rng = Random(seed)
+        faults = [(fault, float(rng.randint(2, 8))) for fault in rng.sample(FAULTS, rng.randint(1, 2))]
+        recipe = rng.choice([[], [], [], [MUST_FAIL], [TOO_STRICT], [MUST_FAIL, TOO_STRICT]])
+        return cls(faults, rng.sample(FAULTS, rng.randint(0, 1)), recipe)
+
+    def as_scenario(self) -> Result:
+        steps = [Step(do=(parse_operation(fault),), lasts=seconds) for fault, seconds in self.faults]
+        steps += [Step(do=(parse_operation(fault),)) for fault in self.lasting]
+        return run(scenario_of(*steps, settle=5, size=3), seed=1)
+
+    def as_test(self) -> str:
+        """The outcome and the reason, as the test's author sees them."""
+        with SimulatedCluster(3, pool="serf") as cluster:
+            for fault, seconds in self.faults:
+                with cluster.fault(fault):
+                    cluster.sleep(seconds)
+            for fault in self.lasting:
+                cluster.do(fault)
+            cluster.sleep(5)
+            try:
+                return f"PASSED {cluster.check().summary}"
+            except CheckFailed as failure:
+                return str(failure).splitlines()[0]
+
+
+def judged_three_times(experiment: Generated, folder: Path) -> RunOutcome:
+    """Assert that all ways to judge an experiment agree, and return the outcome."""
+    history_until = SimulatedSession._history_until
+
+    def with_only_udp(session: SimulatedSession, end: float) -> History:
+        """The simulator does not record what its network has carried, as namespaces do."""
+        history = history_until(session, end)
+        return replace(history, records=[Carried(0.0, (PacketKind("udp"),)), *history.records])
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(SimulatedSession, "_history_until", with_only_udp)
+        for module in ("runs.play", "runs.library", "testing.checking"):  # simulated members have no recipe
+            patch.setattr(f"moot.lab.{module}.checks_of_recipes", lambda _: experiment.recipe)
+        played = experiment.as_scenario()
+        (folder / "run.toml").write_text(dump(played.scenario))
+        (folder / "run.jsonl").write_text("\n".join(played.history.dump()))
+        saved = judge_file(folder / "run.jsonl", str(folder / "run.toml"))
+        tested = experiment.as_test()
+    headline = headline_of(played)
+    assert str(headline_of(saved)) == str(headline)
+    assert tested == f"{'PASSED' if played.as_expected else played.outcome.upper()} {headline.reason}"
+    return played.outcome
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(24))
+def test_a_generated_experiment_has_one_outcome_and_one_reason(seed: int, tmp_path: Path) -> None:
+    judged_three_times(Generated.of(seed), tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("experiment", "outcome"),
+    [
+        (Generated([("cut 1 tcp", 4)], [], []), RunOutcome.INCONCLUSIVE),
+        (Generated([("kill 2", 8)], [], [MUST_FAIL, TOO_STRICT]), RunOutcome.FAILED),
+    ],
+    ids=["a fault without effect", "must_fail beside a failure"],
+)
+def test_a_test_does_not_pass_what_a_scenario_would_not(
+    experiment: Generated, outcome: RunOutcome, tmp_path: Path
+) -> None:
+    assert judged_three_times(experiment, tmp_path) is outcome

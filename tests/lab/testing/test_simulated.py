@@ -211,7 +211,7 @@ def test_without_an_argument_the_default_checks_run(monkeypatch: pytest.MonkeyPa
 
     assert "detection" in check_a_pause()
     no_probes(monkeypatch)
-    with pytest.raises(CheckFailed, match="FAILED detection: "):
+    with pytest.raises(CheckFailed, match=r"(?s)^FAILED convergence: .*\n  detection: "):
         check_a_pause()
 
 

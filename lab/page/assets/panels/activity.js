@@ -79,6 +79,7 @@ function describeOverload({ part, times, seconds, dropped, jump }) {
   if (jump) return "The machine was suspended, or its clock was set";
   const howLong = times > 1 ? `${times} times, for ${duration(seconds)} in all` : `for ${duration(seconds)}`;
   if (part === "member") return `A member had to wait for the CPU ${howLong}`;
+  if (part === "command") return `The command was suspended or blocked ${howLong}`;
   return `${part === "machine" ? "The machine" : "The lab's switch"} stood still ${howLong}`;
 }
 
