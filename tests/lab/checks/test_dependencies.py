@@ -8,6 +8,7 @@ from moot.lab.history.capabilities import Capabilities
 from moot.lab.history.history import History
 from moot.lab.history.records import Life, LifeEvent, Record
 from moot.lab.language.scenario import Scenario
+from moot.lab.runs.headlines import headline_of
 from tests.support.runs import (
     POLLED,
     crash,
@@ -67,7 +68,9 @@ def test_other_losses_excuse_nothing(run: History) -> None:
     assert symptoms(run, "accuracy", lenient=True) == ["a b running-as-failed"]
 
 
-@pytest.mark.parametrize("records", [[], DROPPED])
-def test_the_result_names_a_process_whose_exit_excuses_the_rest_of_the_run(records: list[Record]) -> None:
-    result = judge(Scenario(name="run"), run_of(crash(10, "d"), *records), lambda scenario: [])
-    assert "could not be judged, because of the exit of d" in result.unchecked_end
+def test_a_process_that_stays_down_does_not_excuse_the_rest_of_the_run_in_silence() -> None:
+    def headline(*records: Record) -> str:
+        return str(headline_of(judge(Scenario(name="run"), run_of(crash(10, "d"), *records), lambda scenario: [])))
+
+    assert headline().startswith("passed: ")  # no check needs the excuse
+    assert headline(*DROPPED).startswith("inconclusive: accuracy: the run ended during noise (the exit of d)")
