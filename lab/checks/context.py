@@ -67,7 +67,7 @@ class CheckContext:
         process = self.world.process_at(agent, span.began)
         if process is None or process.ended < span.ended:
             return False
-        return not any(pause.lasts(self.shortest) and pause.overlaps(*span) for pause in process.pauses)
+        return not any(pause.lasts(self.shortest) for pause in process.pauses_during(*span))
 
     # excuses
 

@@ -243,7 +243,7 @@ def while_running(context: CheckContext, process: Process, span: Span) -> Iterat
     """Yield the parts of an interval in which a process was neither paused, nor leaving, nor gone."""
     began = span.began
     ended = min(span.ended, process.stopped_at, context.world.end)
-    for pause in process.pauses:
+    for pause in process.pauses_during(began - context.polling, ended):
         if began < pause.began < ended:
             yield Span(began, pause.began)
         if pause.began < ended:

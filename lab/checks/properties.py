@@ -43,6 +43,7 @@ from moot.lab.checks.verdicts import (
 from moot.lab.history.records import RESOLUTION, Seen
 from moot.lab.history.symptoms import Claim, Truth
 from moot.lab.world.epochs import Disturbance, Epoch, Epochs, name_of_noise
+from moot.lab.world.interval_tree import IntervalTree
 from moot.lab.world.processes import Process, Span
 
 _ROUNDING: Final = 2 * RESOLUTION
@@ -258,11 +259,13 @@ def evaluate(context: CheckContext, properties: Iterable[Property[Any]], limit: 
     """Test properties that have the same time limit, for each observer and each subject."""
     evaluation = Evaluation()
     for prop in properties:
-        for process in context.processes:
-            periods = list(_periods(context, process, prop.gaps(process)))
-            own_limit = prop.limit_for(process, limit)
-            for subject in prop.subjects(process.agent):
-                _follow(evaluation, prop, periods, subject, own_limit)
+        for observer in context.observers:
+            subjects = list(prop.subjects(observer))
+            for process in context.world.by_agent[observer]:
+                periods = list(_periods(context, process, prop.gaps(process)))
+                own_limit = prop.limit_for(process, limit)
+                for subject in subjects:
+                    _follow(evaluation, prop, periods, subject, own_limit)
     return evaluation
 
 
@@ -270,6 +273,7 @@ def _periods(context: CheckContext, process: Process, gaps: Sequence[Span]) -> I
     """Divide the time in which a process was up into periods with and without an exemption."""
     outages = [(span, "an overload of the lab") for span in context.excusing_overloads]
     outages += [(gap, f"unreadable answers of {process.agent}") for gap in gaps]
+    tree = IntervalTree(outages)
     for epoch in context.epochs.during(Span(process.began, process.ended)):
         if not process.covers(epoch.began):
             continue
@@ -279,7 +283,7 @@ def _periods(context: CheckContext, process: Process, gaps: Sequence[Span]) -> I
         elif process.agent in epoch.starting:
             yield _ObserverPeriod(epoch.span, epoch, process, Exemption(f"the start of {process.agent}"))
         elif outages:
-            yield from _between_outages(epoch, process, outages, context.world.end)
+            yield from _between_outages(epoch, process, tree.overlapping(*epoch.span), context.world.end)
         else:
             yield _ObserverPeriod(epoch.span, epoch, process, None)
 

@@ -97,9 +97,9 @@ class Returns:
         span = Span(max(span.began, observer.began), min(span.ended, observer.ended))
         if span.seconds <= 0 or observer.member == member:
             return []
-        timeline = [seen for _, seen in claims.timeline(observer.agent, member, span)]
-        before = claims.timeline(observer.agent, member, Span(observer.began, span.began))
-        if all(seen.status in absent for _, seen in before):  # it has yet to hear of the member
+        timeline = claims.states(observer.agent, member, span)
+        before = claims.states(observer.agent, member, Span(observer.began, span.began))
+        if all(seen.status in absent for seen in before):  # it has yet to hear of the member
             return list(dropwhile(lambda seen: seen.status in absent, timeline))
         return timeline
 
@@ -134,7 +134,7 @@ class Returns:
         """Whether the view has shown the leave of this very process, so that no news is newer."""
         since = process.stopped_at
         left_at = self._world.claims.first_time(back.observer, process.member, [Status.LEFT], Span(since, back.at))
-        has_clone = sum(each.covers(since) for each in self._world.by_member[process.member]) > 1
+        has_clone = len(self._world.processes_of(process.member, since)) > 1
         return bool(process.leaves) and since < left_at < inf and not has_clone
 
     def _may_be_on_its_way(self, absence: Absence, back: Seen) -> bool:

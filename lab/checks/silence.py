@@ -17,7 +17,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from moot.lab.checks.context import CheckContext
-from moot.lab.history.records import Listing
+from moot.lab.history.records import RESOLUTION, Listing
 from moot.lab.language.views import Status
 from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import Removal
@@ -40,10 +40,10 @@ class Silence(NamedTuple):
 def silences(context: CheckContext, process: Process) -> Iterator[Silence]:
     """Yield each silence of a process, without the parts that are excused."""
     for span, polls in failed_polls(process, is_silence=True):
-        excuses = list(_excuses(context, process, span))
         last_answer_at = polls[0].at - polls[0].age if process.first_answer_at < span.began else None
         # the failure of a poll is recorded only once it has timed out
         onset = span.began if last_answer_at is None else last_answer_at
+        excuses = list(_excuses(context, process, Span(onset - RESOLUTION, span.ended)))
         for part in _without(Span(span.began, min(span.ended, process.ended, context.world.end)), excuses):
             latest = [poll for poll in polls if poll.at <= part.ended][-1]
             follows_excuse = any(excuse.overlaps(onset, part.began) for excuse in excuses)
@@ -67,12 +67,12 @@ def _excuses(context: CheckContext, process: Process, silence: Span) -> Iterator
     """Yield the times in which a correct program may be silent."""
     yield Span(-inf, max(context.world.ready_at, process.startup.ended))
     yield from process.leaves
-    yield from (pause for pause in process.pauses if pause.lasts(context.shortest))
+    yield from (pause for pause in process.pauses_during(*silence) if pause.lasts(context.shortest))
     yield from context.excusing_overloads
     for removal in context.world.removals:
         if removal.member == process.member:
             yield Span(removal.at, _back_at(context, removal))
-    for epoch in context.epochs.during(Span(process.began, silence.ended)):
+    for epoch in context.epochs.during(silence):
         lacks_majority = process.start.capabilities.needs_majority and not epoch.has_quorum(process.agent)
         if lacks_majority or (epoch.noise and context.excuses_noise):
             yield epoch.span

@@ -155,7 +155,7 @@ class Causes:
         world = self._world
         for process in (*world.by_member.get(seen.subject, ()), *world.by_agent[seen.observer]):
             yield Trigger(process.began, process.agent)
-        for excuse in self._excuses.about(seen.subject):
+        for excuse in self._excuses.during(seen.subject, -inf, seen.at):
             is_separation = (
                 excuse.kind in (ExcuseKind.SILENCE, ExcuseKind.MISSED_MESSAGES) and seen.observer in excuse.origin
             )

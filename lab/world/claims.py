@@ -148,16 +148,20 @@ class Claims:
         earlier = bisect_right(changes, time, key=_TIME)
         return changes[earlier - 1] if earlier else Seen(time, observer, member, Status.NONE)
 
+    def states(self, observer: str, member: str, span: Span) -> list[Seen]:
+        """The state of one entry when an interval begins, and its changes before the interval ends."""
+        changes = self.changes(observer, member)
+        first = bisect_right(changes, span.began, key=_TIME)
+        initial = changes[first - 1] if first else Seen(span.began, observer, member, Status.NONE)
+        return [initial, *changes[first : bisect_left(changes, span.ended, key=_TIME)]]
+
     def timeline(self, observer: str, member: str, span: Span) -> list[tuple[Span, Seen]]:
         """The states of one entry during an interval, each with its span. The last one lasts until `inf`.
 
         If moot-1 lists moot-3 as failed at 15 s, its timeline from 10 s to 20 s is: alive from 10 s to 15 s, and
         failed from 15 s on.
         """
-        changes = self.changes(observer, member)
-        first = bisect_right(changes, span.began, key=_TIME)
-        later = changes[first : bisect_left(changes, span.ended, key=_TIME)]
-        initial = changes[first - 1] if first else Seen(span.began, observer, member, Status.NONE)
+        initial, *later = self.states(observer, member, span)
         if not later:  # by far the most common case
             return [(Span(span.began, inf), initial)]
         marks = [span.began, *(seen.at for seen in later), inf]
@@ -165,5 +169,11 @@ class Claims:
 
     def first_time(self, observer: str, member: str, statuses: Collection[Status], span: Span) -> float:
         """The first time in an interval at which an entry has one of these statuses, or `inf`."""
-        timeline = self.timeline(observer, member, span)
-        return next((during.began for during, seen in timeline if seen.status in statuses), inf)
+        states = self.states(observer, member, span)
+        return next((max(span.began, seen.at) for seen in states if seen.status in statuses), inf)
+
+    def suspicions_during(self, observer: str, member: str, span: Span) -> list[tuple[Span, Seen]]:
+        """Those of an entry's `suspicions` that overlap an interval."""
+        suspicions = self.suspicions.get((observer, member), [])
+        first = bisect_right(suspicions, span.began, key=lambda each: each[0].ended)
+        return suspicions[first : bisect_left(suspicions, span.ended, key=lambda each: each[0].began)]

@@ -30,6 +30,7 @@ from moot.lab.history.symptoms import Truth
 from moot.lab.language import operations as op
 from moot.lab.language.selectors import original_of
 from moot.lab.world.connectivity import Connectivity, is_block
+from moot.lab.world.interval_tree import IntervalTree
 from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import World, sent_at
 
@@ -94,13 +95,19 @@ class Epoch:
         self._sides: dict[tuple[frozenset[str], frozenset[str]], frozenset[str]] = {}
         self._links_without: dict[MessageKind, Connectivity] = {}
         self._unheard: dict[frozenset[str], frozenset[str]] = {}
+        self._unheard_since: dict[tuple[str, str], Disturbance] = {}
 
     # processes
 
     @cached_property
+    def _latest(self) -> list[Process]:
+        """The latest process of each agent that has started."""
+        return self._world.latest_at(self.began)
+
+    @cached_property
     def up(self) -> dict[str, Process]:
         """The processes that are running or paused, by agent."""
-        return {process.agent: process for process in self._world.processes if process.covers(self.began)}
+        return {process.agent: process for process in self._latest if process.covers(self.began)}
 
     @cached_property
     def agents_up(self) -> frozenset[str]:
@@ -114,13 +121,15 @@ class Epoch:
     @cached_property
     def starting(self) -> frozenset[str]:
         """The agents that are not ready yet."""
-        return frozenset(each.agent for each in self._epochs.slow_starters if each.startup.covers(self.began))
+        slow = (process for process in self._latest if _starts_slowly(process, self._shortest))
+        return frozenset(process.agent for process in slow if process.startup.covers(self.began))
 
     @cached_property
     def resumed(self) -> frozenset[str]:
         """The agents whose pause ends as the epoch begins. They can send messages, even if another pause follows."""
-        pauses = ((agent, pause) for agent, process in self.up.items() for pause in process.pauses)
-        return frozenset(agent for agent, pause in pauses if pause.ended == self.began)
+        at = self.began
+        pauses = ((agent, pause) for agent, process in self.up.items() for pause in process.pauses_during(at, at))
+        return frozenset(agent for agent, pause in pauses if pause.ended == at)
 
     @cached_property
     def gossiping(self) -> frozenset[str]:
@@ -128,16 +137,16 @@ class Epoch:
         return frozenset(agent for agent in self.awake if not self._world.capabilities[agent].sends_heartbeats)
 
     def pause_of(self, process: Process) -> Span | None:
-        return next((each for each in process.pauses if each.covers(self.began) and each.lasts(self._shortest)), None)
+        pauses = process.pauses_during(self.began, self.began)
+        return next((each for each in pauses if each.covers(self.began) and each.lasts(self._shortest)), None)
 
     def processes_of(self, member: str) -> list[Process]:
         """A member's processes that are running or paused. With a clone, there are two."""
-        return [process for process in self._world.by_member.get(member, ()) if process.covers(self.began)]
+        return self._world.processes_of(member, self.began)
 
     def last_exit(self, member: str) -> Process | None:
         """The last process of a member that is down. None if it is up, or has never been started."""
-        started = [process for process in self._world.by_member.get(member, ()) if process.began <= self.began]
-        last = max(started, key=attrgetter("ended"), default=None)
+        last = max(self._world.latest_at(self.began, member), key=attrgetter("ended"), default=None)
         return last if last is not None and last.ended <= self.began else None
 
     @cached_property
@@ -185,14 +194,20 @@ class Epoch:
         if member not in self.unheard_by(observer):
             return None
         first = self
-        for earlier in reversed(self._epochs.all[: self._epochs.index(self.began)]):
+        for index in reversed(range(self._epochs.index(self.began))):
+            if (observer, member) in first._unheard_since:
+                break
+            earlier = self._epochs.all[index]
             unheard = earlier.unheard_by(observer)
             if member not in unheard or not unheard <= first.unheard_by(observer):
                 break
             if first.resumed and observer in earlier.open_links.reached_from(first.resumed, earlier.awake):
                 break
             first = earlier
-        return first.disturbance
+        since = self._unheard_since[observer, member] = first._unheard_since.get(
+            (observer, member), first.disturbance
+        )
+        return since
 
     def is_still_removed(self, observer: str, member: str, since: float) -> bool:
         """Whether a member that left or was removed at `since` has yet to return, from an observer's point of view.
@@ -211,7 +226,8 @@ class Epoch:
     @cached_property
     def faults(self) -> dict[op.Fault, Span]:
         """The active faults, oldest first, and how long each lasts."""
-        return {fault: span for span, fault in self._epochs.faults if span.covers(self.began)}
+        nearby = self._epochs.fault_tree.overlapping(self.began, self.began)
+        return {fault: span for span, fault in nearby if span.covers(self.began)}
 
     @cached_property
     def links(self) -> Connectivity:
@@ -352,10 +368,7 @@ class Epoch:
         """The electorate of a server, or that of a client's servers, which may be in another datacenter."""
         scope = self.leader_scope_of(agent)
         if scope not in self._electorates:
-            started = (
-                each for each in self._world.processes if each.agent in scope.pool and each.began <= self.began
-            )
-            latest = {process.agent: process for process in started}.values()
+            latest = (process for process in self._latest if process.agent in scope.pool)
             servers = [each for each in latest if each.votes and each.start.capabilities.program == scope.program]
             nearby = [each for each in servers if each.start.location == scope.location]
             self._electorates[scope] = self._count(nearby or servers)
@@ -391,7 +404,8 @@ class Epoch:
         That is so if it left or was removed while the servers had a majority to record that, or if a `call` has reset
         the voters while it was down. Of five servers, `leave 5` leaves four that count, but `kill 5` leaves five.
         """
-        if any(process.ended <= at <= self.began for at in _reset_times(self._world, self.pool_of(process.agent))):
+        pool = self.pool_of(process.agent)
+        if any(agent in pool and process.ended <= at <= self.began for agent, at in self._epochs.resets):
             return True
         indexes = (self._epochs.index(at) for at in _removal_times(self._world, process) if at <= self.began)
         return any(
@@ -435,12 +449,13 @@ class Epochs:
         self.shortest = world.shortest if shortest is None else shortest
         self.faults = _lasting(world.faults, self.shortest)
         """The faults that have an effect, in the order in which they began."""
+        self.fault_tree = IntervalTree(self.faults)
         self.flapping = list(_flapping(world, self.shortest))
         """Each series of blips that counts as noise, and its first blip."""
         self.dependencies = _dependencies(world)
         """The members through which the others may meet, such as a database: they have no list, and are in none."""
-        startups = (process for process in world.processes if process.startup.seconds > RESOLUTION)
-        self.slow_starters = [process for process in startups if process.startup.lasts(self.shortest)]
+        self.resets = list(_resets(world))
+        """The agent and the time of each `call` that has set a new list of voters, as after a lost quorum."""
         disturbances = [*_disturbances(world, self), Disturbance(inf, "")]
         self.all = [Epoch(world, self, disturbance, next_one.at) for disturbance, next_one in pairwise(disturbances)]
 
@@ -484,6 +499,10 @@ def _dependencies(world: World) -> list[str]:
         return []
     without_list = (agent for agent, each in agents.items() if not (each.has_list or each.sends_heartbeats))
     return sorted({*map(original_of, without_list)} - world.claims.listed)
+
+
+def _starts_slowly(process: Process, shortest: float) -> bool:
+    return process.startup.seconds > RESOLUTION and process.startup.lasts(shortest)
 
 
 def _lasting(faults: Sequence[tuple[Span, op.Fault]], shortest: float) -> list[tuple[Span, op.Fault]]:
@@ -556,8 +575,8 @@ def _operations(world: World, epochs: Epochs) -> Iterator[Disturbance]:
     for span, blip in epochs.flapping:
         yield Disturbance(span.began, f"`{name_of(blip)}` began")
         yield Disturbance(span.ended, f"the last repeat of `{name_of(blip)}`")
-    for process in epochs.slow_starters:
-        if process.startup.ended < process.ended:
+    for process in world.processes:
+        if _starts_slowly(process, epochs.shortest) and process.startup.ended < process.ended:
             yield Disturbance(process.startup.ended, f"the start of {process.agent}")
     for command in world.commands:
         if is_disturbing(world, command):
@@ -591,10 +610,9 @@ def _removal_times(world: World, process: Process) -> Iterator[float]:
             yield max(removal.at, process.ended)
 
 
-def _reset_times(world: World, pool: Set[str]) -> Iterator[float]:
-    """Yield when a `call` has given a pool a new list of voters, as in the recovery of a lost quorum."""
+def _resets(world: World) -> Iterator[tuple[str, float]]:
     for command in world.commands:
         match command.operation:
-            case op.Custom(name=name, by=[agent]) if agent in pool and not command.error:
+            case op.Custom(name=name, by=[agent]) if agent in world.capabilities and not command.error:
                 if name in world.capabilities[agent].resetting_voters:
-                    yield sent_at(command)
+                    yield agent, sent_at(command)

@@ -11,11 +11,13 @@ program.
 """
 
 import enum
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from itertools import combinations, groupby, pairwise
 from math import inf
+from operator import attrgetter
 from typing import Final, NamedTuple, TypeAlias
 
 from moot.gossip.faults.model import MessageKind
@@ -24,6 +26,7 @@ from moot.lab.history.records import RESOLUTION, Command, Seen
 from moot.lab.language import operations as op
 from moot.lab.language.views import Status
 from moot.lab.world.epochs import Epoch, Epochs, Noise, Outage, is_disturbing, name_of_noise
+from moot.lab.world.interval_tree import IntervalTree
 from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import World
 
@@ -60,7 +63,8 @@ class Cause(NamedTuple):
     """The fault or the request, or the agent whose process has changed."""
 
 
-_MISSING_MAJORITY: Final = Cause("a missing majority", Span(-inf, inf))
+_ALWAYS: Final = Span(-inf, inf)
+_MISSING_MAJORITY: Final = Cause("a missing majority", _ALWAYS)
 """All epochs share this cause, so that its excuse continues when something else changes."""
 
 
@@ -99,13 +103,16 @@ class Excuses:
         self._everyone = frozenset(world.by_agent)
         self._has_drops = any(isinstance(fault, op.Drop) for _, fault in world.faults)
         self._name_of = cache(world.name_of)
-        self._about_all = cache(lambda: list(self._causes_about_all()))
-        self.about: Callable[[str], list[Excuse]] = cache(lambda member: [*self._causes(member), *self._about_all()])
-        """The excuses for accusing a member, with the most direct causes first."""
+        self._about = cache(lambda member: _tree_of(self._causes(member)))
+        self._about_all = cache(lambda: _tree_of(self._causes_about_all()))
 
     def during(self, member: str, since: float, until: float) -> Iterator[Excuse]:
-        """Yield the excuses for accusing a member whose causes were in effect at some time of an interval."""
-        return (excuse for excuse in self.about(member) if excuse.span.overlaps(since, until + RESOLUTION))
+        """Yield the excuses for accusing a member whose causes were in effect at some time of an interval.
+
+        The most direct causes come first.
+        """
+        for tree in self._about(member), self._about_all():
+            yield from (excuse for _, excuse in tree.overlapping(since, until + RESOLUTION))
 
     def explaining(self, accusation: Seen, excusing: Set[ExcuseKind], grace: float) -> Iterator[Excuse]:
         """Yield the observer's own excuses for an accusation, then those of the accusers that it can have heard.
@@ -209,12 +216,13 @@ class Excuses:
                 is_restart = agent == member and down.ended < inf
                 text = f"the {'restart' if is_restart else 'exit'} of {agent}"
                 yield self._throughout(ExcuseKind.SILENCE, Cause(text, down, agent))
-            yield from self._while(ExcuseKind.SILENCE, partial(self._cut_off, process))
+            life = Span(process.began, process.ended)
+            yield from self._while(ExcuseKind.SILENCE, partial(self._cut_off, process), life)
             if self._has_drops:
                 yield from self._while(
-                    ExcuseKind.LOST_REFUTATION, partial(self._unable_to_refute, _SUSPICION, process)
+                    ExcuseKind.LOST_REFUTATION, partial(self._unable_to_refute, _SUSPICION, process), life
                 )
-                yield from self._while(ExcuseKind.SILENCE, partial(self._unable_to_refute_removal, process))
+                yield from self._while(ExcuseKind.SILENCE, partial(self._unable_to_refute_removal, process), life)
             if process.start.capabilities.sends_heartbeats:
                 yield from self._lost_heartbeats(process)
         for clone in clones_among(processes):
@@ -225,11 +233,16 @@ class Excuses:
                 case op.ForceLeave(removed) | op.Prune(removed) if member in removed:
                     if not command.error or span.lasts(shortest):  # a request that timed out can have had an effect
                         yield self._removal(member, command.operation, span)
-                case op.StartOperation() | op.Add() if any(span.covers(process.began) for process in processes):
+                case op.StartOperation() | op.Add() if self._has_started(member, span):
                     yield self._throughout(ExcuseKind.MISSED_MESSAGES, _request(f"the start of {member}", command))
         for span, fault in world.faults:
             if isinstance(fault, op.Slow | op.SetClock) and member in fault.members and span.lasts(shortest):
                 yield self._throughout(ExcuseKind.DEGRADED_MEMBER, Cause(self._name_of(fault), span, fault))
+
+    def _has_started(self, member: str, span: Span) -> bool:
+        processes = self._world.by_member.get(member, [])
+        earlier = bisect_left(processes, span.began, key=attrgetter("began"))
+        return earlier < len(processes) and span.covers(processes[earlier].began)
 
     def _causes_about_all(self) -> Iterator[Excuse]:
         """Yield the excuses for accusing any member."""
@@ -256,9 +269,11 @@ class Excuses:
         """An excuse that lasts as long as its cause. By default, all agents are in its origin."""
         return Excuse(kind, cause, cause.span, self._everyone if origin is None else origin)
 
-    def _while(self, kind: ExcuseKind, reasons_in: Callable[[Epoch], _Reasons]) -> Iterator[Excuse]:
+    def _while(
+        self, kind: ExcuseKind, reasons_in: Callable[[Epoch], _Reasons], span: Span = _ALWAYS
+    ) -> Iterator[Excuse]:
         """Yield an excuse for each series of epochs with the same reason, unless the reasons are too brief in all."""
-        reasons = {epoch: reasons_in(epoch) for epoch in self._epochs}
+        reasons = {epoch: reasons_in(epoch) for epoch in self._epochs.during(span)}
         for has_reasons, series in groupby(reasons, key=lambda epoch: bool(reasons[epoch])):
             epochs = list(series)
             if not (has_reasons and Span(epochs[0].began, epochs[-1].ended).lasts(self._epochs.shortest)):
@@ -388,6 +403,10 @@ def longest_delay(fault: Noise) -> float:
     if not isinstance(fault, op.LinkOperation):
         return 0.0
     return fault.effect.delay + fault.effect.jitter + fault.effect.reorder_delay
+
+
+def _tree_of(excuses: Iterable[Excuse]) -> IntervalTree[Excuse]:
+    return IntervalTree((excuse.span, excuse) for excuse in excuses)
 
 
 def _request(text: str, command: Command) -> Cause:

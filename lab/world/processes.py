@@ -1,7 +1,10 @@
 """Intervals of time, and the processes of a cluster."""
 
+from bisect import bisect_left, bisect_right
 from dataclasses import dataclass, field
+from itertools import islice
 from math import inf
+from operator import attrgetter
 from typing import NamedTuple
 
 from moot.lab.history.records import EXITS, RESOLUTION, Life, LifeEvent, Listing, Value
@@ -34,6 +37,8 @@ class Process:
     """One run of an agent's program, from the record `start` to the record `exit`."""
 
     start: Life
+    number: int = 0
+    """How many processes of members started before it."""
     exit: Life | None = None
     pauses: list[Span] = field(default_factory=list)
     leaves: list[Span] = field(default_factory=list)
@@ -74,8 +79,21 @@ class Process:
         """Whether it was running or paused at that time."""
         return self.began <= at < self.ended
 
+    def pauses_during(self, since: float, until: float) -> list[Span]:
+        """The pauses that overlap or touch an interval."""
+        first = bisect_left(self.pauses, since, key=attrgetter("ended"))
+        return self.pauses[first : bisect_right(self.pauses, until, key=attrgetter("began"))]
+
     def is_paused(self, at: float) -> bool:
-        return any(pause.covers(at) for pause in self.pauses)
+        return any(pause.covers(at) for pause in self.pauses_during(at, at))
+
+    def values_during(self, name: str, span: Span) -> list[Value]:
+        """The last value that could be read before an interval, if there is one, and those during the interval."""
+        changes = self.values.get(name, [])
+        first, last = (bisect_left(changes, at, key=attrgetter("at")) for at in span)
+        earlier = (changes[index] for index in reversed(range(first)))
+        initial = islice((value for value in earlier if value.text is not None), 1)
+        return [*initial, *(value for value in changes[first:last] if value.text is not None)]
 
     def is_leaving(self, at: float) -> bool:
         return any(leave.covers(at) for leave in self.leaves)

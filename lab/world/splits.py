@@ -59,18 +59,19 @@ def _is_seed(world: World, joining: Process, other: Process) -> bool:
 
 
 def _lists_as_left(world: World, observer: Process, subject: Process, until: float) -> bool:
-    _, latest = world.claims.timeline(observer.agent, subject.member, Span(observer.began, until))[-1]
+    latest = world.claims.states(observer.agent, subject.member, Span(observer.began, until))[-1]
     return latest.status in world.capabilities[observer.agent].equivalents(Status.LEFT) | {Status.NONE}
 
 
 def _knows_address(world: World, observer: Process, subject: Process, until: float) -> bool:
     """Whether the last address at which an observer has listed a member is this process's, or a join has named it."""
+    states = world.claims.states(observer.agent, subject.member, Span(observer.began, until))
+    listed = next((seen for seen in reversed(states) if seen.status is not Status.NONE), None)
+    if listed and (listed.address == subject.address or listed.address not in world.addresses_of[subject.member]):
+        return True
     for command in world.commands:
         match command.operation:
             case Join(members, targets) if observer.agent in members and subject.agent in targets:
                 if not command.error and max(observer.began, subject.began) <= command.began < until:
                     return True
-    timeline = world.claims.timeline(observer.agent, subject.member, Span(observer.began, until))
-    addresses = [seen.address for _, seen in timeline if seen.status is not Status.NONE]
-    elsewhere = {process.address for process in world.by_member[subject.member]} - {subject.address}
-    return bool(addresses) and addresses[-1] not in elsewhere
+    return False

@@ -22,9 +22,11 @@ Three modules compare the claims with the facts:
 - `moot.lab.checks.properties` says whether the claims were right in time.
 """
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise, product
 from math import inf
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from msgspec import UNSET
@@ -66,6 +68,8 @@ AFTERMATH: Final = 30.0
 """For how many seconds a fault or an operation can have effects after its end, before `time_factor` is applied."""
 SHORTEST: Final = 1.0
 """How many seconds a pause, a fault or a stall must last to have any effect, before `time_factor` is applied."""
+_BEGAN: Final = attrgetter("began")
+_ENDED: Final = attrgetter("ended")
 
 
 class Removal(NamedTuple):
@@ -114,6 +118,8 @@ class World:
         """The processes of all members, in the order of their starts. Client-only moot agents are not members."""
         self.by_agent: dict[str, list[Process]] = {}
         self.by_member: dict[str, list[Process]] = {}
+        self.addresses_of: dict[str, set[str]] = {}
+        """All addresses that each member has had."""
         self.latest: dict[str, Process] = {}
         """The latest process of each agent, even if that is not a member."""
         self.capabilities: dict[str, Capabilities] = {}
@@ -131,6 +137,9 @@ class World:
         self.value_names: dict[str, set[str]] = {}
         """The names of the values that each program has reported."""
         self._keeps_past = keeps_past
+        self._agents_of: dict[str, set[str]] = {}
+        self._active_faults: dict[op.Fault, list[int]] = {}
+        """Their positions in `faults`."""
         self._times: set[_Times] = set()
         self._pool_changes: list[Record] = []
         self._programs_with_left: set[str] = set()
@@ -170,11 +179,12 @@ class World:
             case Sockets(agent=agent):
                 self.transports[agent] = record.transports
             case FaultBegan(at, fault):
+                self._active_faults.setdefault(fault, []).append(len(self.faults))
                 self.faults.append((Span(at, inf), fault))
             case FaultEnded(at, ended):
-                for index, (span, fault) in enumerate(self.faults):
-                    if span.ended == inf and fault == ended:
-                        self.faults[index] = Span(span.began, at), fault
+                for index in self._active_faults.pop(ended, ()):
+                    span, fault = self.faults[index]
+                    self.faults[index] = Span(span.began, at), fault
             case Command():
                 self._apply_command(record)
             case Waited(is_startup=True) if self.formed_at is None:
@@ -194,7 +204,7 @@ class World:
     def _apply_start(self, start: Life) -> None:
         if previous := self._still_up(start.agent):  # a history that was cut or edited can lack an exit
             previous.apply(Life(start.at, start.agent, LifeEvent.KILLED))
-        process = self.latest[start.agent] = Process(start)
+        process = self.latest[start.agent] = Process(start, len(self.processes))
         self.claims.forget(start.agent, start.at)
         self.outsiders.discard(start.agent)
         self._admits_outsiders |= start.capabilities.admits_outsiders
@@ -205,6 +215,8 @@ class World:
             self.processes.append(process)
             self.by_agent.setdefault(process.agent, []).append(process)
             self.by_member.setdefault(process.member, []).append(process)
+            self._agents_of.setdefault(process.member, set()).add(process.agent)
+            self.addresses_of.setdefault(process.member, set()).add(process.address)
             self.capabilities[process.agent] = start.capabilities
             self._times.add(_Times.of(start))
 
@@ -250,6 +262,8 @@ class World:
                     return False
                 pools.merge(observer, subject)
             case Life(agent=agent, what=LifeEvent.STARTED, is_client=False):
+                if pools.of(agent) >= {*record.peers, record.member or agent}:
+                    return False
                 pools.move(agent, record.peers)
                 pools.merge(agent, record.member or agent)
             case Introduced(members=introduced):
@@ -304,19 +318,44 @@ class World:
         is_client = member in self.capabilities and self.capabilities[member].sends_heartbeats
         return is_client or self.capabilities[observer].needs_majority
 
+    def last_started(self, agent: str, at: float) -> Process | None:
+        """The latest process of a member's agent that had started by a time. It may have exited."""
+        processes = self.by_agent.get(agent, [])
+        started = bisect_right(processes, at, key=_BEGAN)
+        return processes[started - 1] if started else None
+
     def process_at(self, agent: str, at: float) -> Process | None:
         """The process of a member's agent that was running or paused at a time."""
-        return next((process for process in self.by_agent.get(agent, ()) if process.covers(at)), None)
+        process = self.last_started(agent, at)
+        return process if process is not None and process.covers(at) else None
+
+    def processes_during(self, agent: str, span: Span) -> list[Process]:
+        """The processes of a member's agent that were up at some time of an interval, oldest first."""
+        processes = self.by_agent[agent]
+        first = bisect_right(processes, span.began, key=_ENDED)
+        return processes[first : bisect_left(processes, span.ended, key=_BEGAN)]
+
+    def latest_at(self, at: float, member: str | None = None) -> list[Process]:
+        """`last_started` for all agents, or for those of one member, in the order of the starts."""
+        agents = self.by_agent if member is None else self._agents_of.get(member, ())
+        return sorted(filter(None, (self.last_started(agent, at) for agent in agents)), key=attrgetter("number"))
+
+    def processes_of(self, member: str, at: float) -> list[Process]:
+        """A member's processes that were running or paused at a time. With a clone, there are two."""
+        return [process for process in self.latest_at(at, member) if process.covers(at)]
 
     def next_start(self, member: str, since: float) -> float:
         """When a member next has a process: `since` if it has one then, and `inf` if it never has one again."""
-        later = (max(since, process.began) for process in self.by_member.get(member, ()) if since < process.ended)
-        return min(later, default=inf)
+        if self.processes_of(member, since):
+            return since
+        processes = self.by_member.get(member, [])
+        started = bisect_right(processes, since, key=_BEGAN)
+        return processes[started].began if started < len(processes) else inf
 
     def is_old_address(self, member: str, address: str, at: float) -> bool:
         """Whether a member once had this address, but none of its processes had it at that time."""
-        processes = [process for process in self.by_member.get(member, ()) if process.address == address]
-        return bool(address and processes) and not any(process.covers(at) for process in processes)
+        is_own = bool(address) and address in self.addresses_of.get(member, ())
+        return is_own and all(process.address != address for process in self.processes_of(member, at))
 
     def faults_at(self, at: float) -> list[op.Fault]:
         """The faults that were active at a time, oldest first."""
@@ -401,13 +440,13 @@ class World:
 
     def misplacement(self, seen: Seen, at: float) -> Claim | None:
         """OLD_ADDRESS or WRONG_ADDRESS if an entry has such an address for a running member, and otherwise None."""
-        processes = self.by_member.get(seen.subject, ())
-        if not seen.address or any(process.address == seen.address and process.covers(at) for process in processes):
+        if not seen.address:
             return None
-        if self.is_old_address(seen.subject, seen.address, at):
-            return Claim.OLD_ADDRESS
+        addresses = self.addresses_of.get(seen.subject, ())
+        if seen.address in addresses:
+            return Claim.OLD_ADDRESS if self.is_old_address(seen.subject, seen.address, at) else None
         ip = IP_ADDRESS.search(seen.address)  # programs may also list host names
-        hosts = {"0.0.0.0", *(host_of(process.address) for process in processes)}
+        hosts = {"0.0.0.0", *map(host_of, addresses)}
         return Claim.WRONG_ADDRESS if ip and ip[0] not in hosts and seen.observer != seen.subject else None
 
     def overdue_at(self, suspicion: Seen, at: float) -> float:
@@ -416,7 +455,7 @@ class World:
         With the profile `lan`, a suspicion that began at 10 s is overdue at 40 s. If the member restarts at 25 s, it
         is overdue at 55 s.
         """
-        started = [each for each in self.by_member.get(suspicion.subject, ()) if each.covers(at)]
+        started = self.processes_of(suspicion.subject, at)
         if not started:
             return inf
         return max(suspicion.at, started[-1].began) + SUSPICION_MAX * _Times.of(started[-1].start).time_factor
@@ -432,10 +471,10 @@ class World:
 
     def _misplaced(self, now: float) -> Iterator[tuple[tuple[str, str], Claim]]:
         """A large pool has too many entries to look at each, so this skips those whose address cannot be wrong."""
-        moved = [member for member, own in self.by_member.items() if len({each.address for each in own}) > 1]
+        moved = [member for member, addresses in self.addresses_of.items() if len(addresses) > 1]
         for observer, member in self._unexpected_addresses.union(product(self.by_agent, moved)):
-            is_up = any(process.covers(now) for process in self.by_member[member])
-            if is_up and (claim := self.misplacement(self.claims.at(observer, member, inf), now)):
+            claim = self.misplacement(self.claims.at(observer, member, inf), now)
+            if claim and self.processes_of(member, now):
                 yield (observer, member), claim
 
 

@@ -1,8 +1,9 @@
 """The checker for accuracy, which is the second property of a failure detector: running members are not accused."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import cache, partial
 from math import inf
 
 from msgspec.structs import replace
@@ -112,10 +113,11 @@ class Accuracy(Checker):
 
     def _sort(self, context: CheckContext, accusations: Iterable[Seen]) -> _Accusations:
         found = _Accusations()
+        gaps = cache(partial(_gaps_of, context))
         for seen in accusations:
             if not _is_untrue(context, seen) or context.blames_lab(seen.at):
                 continue
-            excuse = self._excuse(context, seen)
+            excuse = self._excuse(context, seen, gaps(seen.observer))
             if excuse is None:
                 found.false.append(seen)
                 continue
@@ -125,13 +127,13 @@ class Accuracy(Checker):
                 found.after_cause.setdefault((seen.observer, seen.subject), []).append(seen.at)
         return found
 
-    def _excuse(self, context: CheckContext, seen: Seen) -> Excuse | None:
+    def _excuse(self, context: CheckContext, seen: Seen, gaps: Sequence[Span]) -> Excuse | None:
         excusing = set(ALWAYS_EXCUSING)
         if context.is_lenient_about_noise:
             excusing.add(ExcuseKind.NOISE)
         if self.healthy_only:
             excusing.add(ExcuseKind.DEGRADED_MEMBER)
-        excuses = context.excuses.explaining(seen, excusing, self.grace + _unread_for(context, seen))
+        excuses = context.excuses.explaining(seen, excusing, self.grace + _unread_for(seen, gaps))
         return next((excuse for excuse in excuses if seen.observer in excuse.origin or not self.direct_only), None)
 
     def _calm_at(self, failures: _Accusations) -> float:
@@ -202,13 +204,16 @@ def _is_untrue(context: CheckContext, seen: Seen) -> bool:
     observer = world.process_at(seen.observer, seen.at)
     if observer is None or observer.is_leaving(seen.at) or world.is_old_address(seen.subject, seen.address, seen.at):
         return False
-    processes = [process for process in world.by_member.get(seen.subject, ()) if process.covers(seen.at)]
+    processes = world.processes_of(seen.subject, seen.at)
     return bool(processes) and not any(process.is_leaving(seen.at) for process in processes)
 
 
-def _unread_for(context: CheckContext, seen: Seen) -> float:
+def _gaps_of(context: CheckContext, observer: str) -> list[Span]:
+    return [gap for process in context.world.by_agent[observer] for gap in list_gaps(context, process)]
+
+
+def _unread_for(seen: Seen, gaps: Sequence[Span]) -> float:
     """If a change is in the first answer after a gap: how many seconds earlier it may have happened."""
-    gaps = (gap for process in context.world.by_agent[seen.observer] for gap in list_gaps(context, process))
     return next((seen.at - gap.began for gap in gaps if gap.overlaps(seen.at - RESOLUTION, seen.at)), 0.0)
 
 

@@ -103,7 +103,7 @@ class ListedAsGone(ViewProperty):
         return timed_from_returns(wrong_spans, window, until)
 
     def _first_unexcused_return(self, window: CheckWindow, member: str) -> float:
-        started = [process for process in self.world.by_member[member] if process.began <= window.span.began]
+        started = self.world.latest_at(window.span.began, member)
         if not started:
             return -inf
         absence = Absence(started[-1], Span(window.disturbance.at, window.span.ended), self.truth(window, member))

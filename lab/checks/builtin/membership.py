@@ -44,10 +44,11 @@ class NoResurrection(Checker):
     def judge(self, context: CheckContext) -> Verdict:
         returns = Returns(context, self.grace)
         evidence = []
-        for absence, observer in product(absences(context), context.processes):
-            if back := returns.first_wrong(observer, absence.process.member, absence.span, GONE, absence):
-                when = f"again {took(back.at - absence.span.began)} after it {_LOSSES[absence.truth]}"
-                evidence.append(wrong_view(back, absence.truth, contrast="").evidence(back.at, when))
+        for absence, agent in product(absences(context), context.observers):
+            for observer in context.world.processes_during(agent, absence.span):
+                if back := returns.first_wrong(observer, absence.process.member, absence.span, GONE, absence):
+                    when = f"again {took(back.at - absence.span.began)} after it {_LOSSES[absence.truth]}"
+                    evidence.append(wrong_view(back, absence.truth, contrast="").evidence(back.at, when))
         if evidence:
             summary = f"{count(len(evidence), 'view')} listed a lost member as running again"
             verdict = failed(summary, evidence, views=len(evidence))

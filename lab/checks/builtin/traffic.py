@@ -1,5 +1,6 @@
 """The checker for traffic that never dies down."""
 
+from bisect import bisect_left, bisect_right
 from itertools import pairwise
 from math import inf
 from statistics import mean
@@ -172,7 +173,7 @@ class _Traffic:
         """The mean rate per second of the members that ran throughout an interval, or None without samples."""
         rates = []
         for agent, readings in self._readings.items():
-            inside = [(at, sent) for at, sent in readings if since <= at <= until]
+            inside = readings[bisect_left(readings, (since, -inf)) : bisect_right(readings, (until, inf))]
             if not inside or not self._context.runs(agent, Span(since, until)):
                 continue
             first_at, first = inside[0]

@@ -21,6 +21,7 @@ from moot.lab.history.values import abbreviated
 from moot.lab.language.amounts import Seconds
 from moot.lab.world.epochs import Electorate, Epoch, LeaderScope
 from moot.lab.world.excuses import clones_among
+from moot.lab.world.interval_tree import IntervalTree
 from moot.lab.world.processes import Process, Span
 from moot.lab.world.values import named_by
 from moot.lab.world.world import World
@@ -77,8 +78,9 @@ class MajorityAgrees(Property[str]):
         self._calm_only = checker.calm_only
         self._servers = {process.member for process in self.world.processes if process.votes}
         self._reporters = {process.agent for process in reporters(context, checker.name)}
+        self._gaps: Callable[[Process], list[Span]] = cache(partial(value_gaps, context, name=checker.name))
         self._dissent: Callable[[Epoch, Electorate], dict[str, list[WrongSpan]]] = cache(
-            lambda epoch, electorate: _Vote(checker, context, epoch, electorate).dissent()
+            lambda epoch, electorate: _Vote(checker, self.world, epoch, electorate, self._gaps).dissent()
         )
 
     def subjects(self, observer: str) -> Iterable[str]:
@@ -99,7 +101,7 @@ class MajorityAgrees(Property[str]):
                 yield WrongSpan(Span(span.began, span.ended if span.ended < window.span.ended else inf), describe)
 
     def gaps(self, observer: Process) -> Sequence[Span]:
-        return value_gaps(self.context, observer, self._name)
+        return self._gaps(observer)
 
 
 class _WrongValue(NamedTuple):
@@ -112,15 +114,20 @@ class _WrongValue(NamedTuple):
 class _Vote:
     """The values of one electorate during one epoch."""
 
-    def __init__(self, checker: SameValue, context: CheckContext, epoch: Epoch, electorate: Electorate) -> None:
+    def __init__(
+        self,
+        checker: SameValue,
+        world: World,
+        epoch: Epoch,
+        electorate: Electorate,
+        gaps: Callable[[Process], list[Span]],
+    ) -> None:
         self._checker = checker
-        self._world = context.world
+        self._world = world
         self._epoch = epoch
         self._electorate = electorate
         self._unreadable = {
-            agent
-            for agent in electorate.voters
-            if any(gap.overlaps(*epoch.span) for gap in value_gaps(context, epoch.up[agent], checker.name))
+            agent for agent in electorate.voters if any(gap.overlaps(*epoch.span) for gap in gaps(epoch.up[agent]))
         }
         """The voters whose value could not be read. They are assumed to agree."""
         self._wrong_value = cache(self._find_wrong_value)
@@ -136,15 +143,16 @@ class _Vote:
     def _states(self) -> Iterator[tuple[Span, Mapping[str, Value]]]:
         """Yield the latest values of the voters after each change. A value outlasts a poll that fails."""
         processes = (self._epoch.up[agent] for agent in sorted(self._electorate.voters))
-        changes = [value for process in processes for value in process.values.get(self._checker.name, ())]
+        changes = [
+            value for process in processes for value in process.values_during(self._checker.name, self._epoch.span)
+        ]
         values: dict[str, Value] = {}
         began = self._epoch.began
         for value in sorted(changes, key=attrgetter("at")):
-            if value.text is not None and value.at < self._epoch.ended:
-                if value.at > began:
-                    yield Span(began, value.at), values
-                    began = value.at
-                values[value.agent] = value
+            if value.at > began:
+                yield Span(began, value.at), values
+                began = value.at
+            values[value.agent] = value
         yield Span(began, inf), values
 
     def _has_majority(self, values: Mapping[str, Value]) -> bool:
@@ -264,11 +272,12 @@ class AtMost(Checker):
     ) -> list[tuple[Span, list[Process]]]:
         """The unbroken intervals in which too many members had the value, each with the first such members."""
         found: list[tuple[Span, list[Process]]] = []
+        tree = IntervalTree((span, process) for process, span in spans)
         marks = {at for _, span in spans for at in span} | {epoch.began for epoch in context.epochs}
         for began, ended in pairwise(sorted(marks)):
             leader_scope_of = context.epochs.at(began).leader_scope_of
             holders: dict[LeaderScope, list[Process]] = {}
-            for process in (process for process, span in spans if span.covers(began)):
+            for process in (process for span, process in tree.overlapping(began, began) if span.covers(began)):
                 holders.setdefault(leader_scope_of(process.agent), []).append(process)
             crowded = {scope: processes for scope, processes in holders.items() if len(processes) > self.max_members}
             for index, (span, first) in enumerate(found):
