@@ -12,7 +12,7 @@ from functools import partial, wraps
 from shutil import get_terminal_size
 from textwrap import wrap
 from types import FrameType
-from typing import TYPE_CHECKING, Final, TextIO, cast, get_args
+from typing import TYPE_CHECKING, Final, NamedTuple, TextIO, TypeAlias, cast, get_args
 
 import click
 
@@ -230,23 +230,41 @@ def print_wrapped(prefix: str, text: str) -> None:
     click.echo((prefix + f"\n{' ' * indent}".join(lines)).rstrip())
 
 
-def print_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
-    """Print aligned columns. On a terminal, statuses are coloured and the last column wraps."""
-    table = [[printable(cell) for cell in row] for row in (head, *rows)]
-    widths = [max(map(len, column)) + 2 for column in zip(*table, strict=True)]
+class StatusCell(NamedTuple):
+    """A text such as `failed in 3 views`, which a table shows in the colour of `status`."""
 
-    def pad(cell: str, width: int) -> str:
-        status = cell.partition(" in ")[0]  # as in `failed in 3 views`
-        text = click.style(cell, fg=COLOURS[status]) if status in COLOURS else cell
-        return text + " " * (width - len(cell))
+    text: str
+    status: str
+
+    def __str__(self) -> str:
+        return self.text
+
+
+Cell: TypeAlias = str | StatusCell
+
+
+def print_table(head: Sequence[str], rows: Iterable[Sequence[Cell]]) -> None:
+    """Print aligned columns. On a terminal, statuses are coloured and the last column wraps."""
+    table = [head, *rows]
+    widths = _column_widths(table)
+
+    def pad(cell: Cell, width: int) -> str:
+        text = printable(str(cell))
+        colour = COLOURS.get(cell.status) if isinstance(cell, StatusCell) else None
+        return (click.style(text, fg=colour) if colour else text) + " " * (width - len(text))
 
     for *cells, last in table:
-        print_wrapped("".join(pad(cell, width) for cell, width in zip(cells, widths, strict=False)), last)
+        padded = "".join(pad(cell, width) for cell, width in zip(cells, widths, strict=False))
+        print_wrapped(padded, printable(str(last)))
 
 
-def table_width(table: Sequence[Sequence[str]]) -> int:
+def table_width(table: Sequence[Sequence[Cell]]) -> int:
     """The number of characters that `print_table` needs for a line of these rows."""
-    return sum(max(map(len, column)) + 2 for column in zip(*table, strict=True)) - 2
+    return sum(_column_widths(table)) - 2
+
+
+def _column_widths(table: Sequence[Sequence[Cell]]) -> list[int]:
+    return [max(len(printable(str(cell))) for cell in column) + 2 for column in zip(*table, strict=True)]
 
 
 class _LastingStream:

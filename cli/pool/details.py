@@ -8,6 +8,8 @@ import click
 import msgspec
 
 from moot.cli.console import (
+    Cell,
+    StatusCell,
     address_option,
     client_options,
     complete_member,
@@ -59,12 +61,13 @@ def view(names: Sequence[str], client: ApiClient, as_json: bool) -> None:
             print_wrapped("", printable(line))
 
 
-def _view_row(member: MemberView, now: float) -> list[str]:
+def _view_row(member: MemberView, now: float) -> list[Cell]:
+    status = "suspect" if member.suspicion else member.status
     rtt = member.rtt.measured
     change = member.change
     return [
         member.name,
-        "suspect" if member.suspicion else member.status,
+        StatusCell(status, status),
         str(member.incarnation),
         str(member.flaps),
         _contact_cell(member.udp),

@@ -7,6 +7,8 @@ from collections.abc import Mapping, Sequence
 import click
 
 from moot.cli.console import (
+    Cell,
+    StatusCell,
     address_option,
     echo,
     inspected,
@@ -79,10 +81,11 @@ def members(
     summary = ", ".join(f"{statuses[key]} {key}" for key in sorted(statuses))
     echo(f"{listed.node} ({asked}) sees {summary or 'no matching members'}")
     columns = {} if detailed else _tag_columns(listed.members)
-    rows = []
+    rows: list[list[Cell]] = []
     for member in matches:
         details = [_cell(member, tag) for tag in columns.values()] if columns else [tag_text(member["Tags"])]
-        rows.append([member["Name"], address_of(member) if member["Addr"] else "", member["Status"], *details])
+        listed_as = StatusCell(member["Status"], member["Status"])
+        rows.append([member["Name"], address_of(member) if member["Addr"] else "", listed_as, *details])
     titles = list(columns) if columns else ["Tags"]
     print_table(["Name", "Address", "Status", *titles], rows)
 

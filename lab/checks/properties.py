@@ -379,7 +379,7 @@ def _describe_lateness(
     """Such as `moot-1 listed moot-3 as alive for 792ms after it crashed (limit: 100ms)`."""
     end = took(span.ended - cause.at) if span.ended < inf else f"at least {took(until - cause.at)}"
     when = f"for {end}" if span.began <= cause.at + _ROUNDING else f"from {took(span.began - cause.at)} to {end}"
-    if cause.text.startswith("it "):  # "after it crashed" needs no "although moot-3 was dead"
+    if cause.describes_subject:  # "after it crashed" needs no "although moot-3 was dead"
         answer = answer._replace(contrast="")
     limit = took(deadline - cause.at)
     if limit != took(within):

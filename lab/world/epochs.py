@@ -54,6 +54,8 @@ class Disturbance(NamedTuple):
 
     at: float
     text: str
+    describes_subject: bool = False
+    """Whether the text says what has happened to the subject of a check, as `it crashed` does."""
 
 
 class LeaderScope(NamedTuple):

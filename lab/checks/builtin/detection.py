@@ -180,7 +180,7 @@ class LossIsNoticed(MarkedAsGone):
 
     def _find_loss(self, epoch: Epoch, member: str) -> Disturbance | None:
         if last := epoch.last_exit(member):
-            return None if last.has_left else Disturbance(last.ended, "it crashed")
+            return None if last.has_left else Disturbance(last.ended, "it crashed", describes_subject=True)
         return epoch.silence_of(member)
 
     def wrong_spans(self, window: CheckWindow, subject: str) -> Iterator[WrongSpan]:

@@ -93,7 +93,12 @@ class EventArrives(Property[_ExpectedEvent]):
 
     def _news_of(self, sent: EventSent, delivered_at: dict[Process, float]) -> News:
         sender = self.world.process_at(sent.agent, sent.at)
-        return News(self.context, Disturbance(sent.at, "it was sent"), [sender] if sender else [], delivered_at)
+        return News(
+            self.context,
+            Disturbance(sent.at, "it was sent", describes_subject=True),
+            [sender] if sender else [],
+            delivered_at,
+        )
 
     def subjects(self, observer: str) -> Sequence[_ExpectedEvent]:
         return self._expected_events.get(observer, ())

@@ -162,7 +162,9 @@ class _RemovalIsShown(ViewProperty):
     def _news_of(self, removal: Removal) -> News:
         return News(
             self.context,
-            Disturbance(removal.at, "it was pruned" if removal.is_prune else "it was forced to leave"),
+            Disturbance(
+                removal.at, "it was pruned" if removal.is_prune else "it was forced to leave", describes_subject=True
+            ),
             self._sources_of(removal),
             shown_after(self.world, removal.member, self.shows, removal.at),
             MessageKind.LEAVE_INTENT if removal.is_prune else None,  # no push/pull carries a prune
@@ -351,4 +353,4 @@ class LeaveIsShown(LeftIsGone):
 
 
 def _departure(left: Process) -> Disturbance:
-    return Disturbance(left.ended, "it left")
+    return Disturbance(left.ended, "it left", describes_subject=True)

@@ -19,6 +19,7 @@ from msgspec import convert
 from msgspec.structs import replace
 
 from moot.agent.serf_rpc.client import RpcClient, RpcError
+from moot.cli.console import StatusCell
 from moot.cli.lab.cluster.commands import proxy_exceptions
 from moot.cli.lab.cluster.tables import matrix, status_json, table
 from moot.http.client.api import ApiClient, ApiError
@@ -100,7 +101,7 @@ def test_the_table_has_a_row_for_each_member_clone_and_client() -> None:
     views = {"a-1": {"a-1": "alive"}, "a-1~2": {"a-1": "alive"}}
     found = cluster(views, agent("a-1"), agent("a-1~2"), agent("a-client-1", "client", "ended"))
     _, rows = table(found)
-    assert [row[:3] for row in rows] == [
+    assert [list(map(str, row[:3])) for row in rows] == [
         ["a-1", "running", "alive in all 2 views"],
         ["a-1~2", "running", "(clone)"],
         ["a-client-1", "ended", "(client)"],
@@ -122,7 +123,7 @@ def test_the_table_shows_a_killed_process_beside_how_it_is_listed(statuses: str,
     words = enumerate(statuses.split(), 2)
     views = {f"a-{number}": {} if word == "unlisted" else {"a-1": word} for number, word in words}
     _, rows = table(cluster(views, agent("a-1", state="ended"), *map(agent, views)))
-    assert rows[0][1:3] == ["ended", listing]
+    assert rows[0][1:3] == ["ended", StatusCell(listing, status=listing.partition(" ")[0])]
 
 
 # wrong usage
