@@ -221,11 +221,11 @@ class Run:
             return too_early(summary, decided_at, longest=longest)
         if longest + self.polling > longer_than:
             text = problem(max(spans, key=attrgetter("seconds")).state)
-            summary = (
-                f'"{text}" lasted {took(longest)}, too close to the {took(longer_than)} limit to tell. '
-                f"Lower `poll_interval` ({took(self.polling)})."
-            )
-            return inconclusive(summary, longest=longest)
+            summary = f'"{text}" lasted {took(longest)}, too close to the {took(longer_than)} limit to tell.'
+            advice = f"Lower `poll_interval` ({took(self.polling)})."
+            if not longer_than:  # at any interval, a handover between the polls of two members looks like an overlap
+                advice = f"Allow for the time between polls: set `longer_than` to {took(2 * self.polling)} or more."
+            return inconclusive(f"{summary} {advice}", longest=longest)
         summary = f"the problem occurred {count(len(spans), 'time')}, for at most {took(longest)}"
         return self.qualify(passed(f"{summary} (limit: {took(longer_than)})", longest=longest))
 

@@ -44,6 +44,12 @@ def test_a_problem_is_measured_across_states_and_to_within_the_polling_interval(
     assert bool(verdict) == (expected == "passed")
 
 
+def test_the_advice_for_a_close_call_can_decide_it() -> None:
+    assert one_leader(two_leaders(1.8), overlap=2).summary.endswith("Lower `poll_interval` (500ms).")
+    assert one_leader(two_leaders(0.5), overlap=0).summary.endswith("set `longer_than` to 1s or more.")
+    assert one_leader(two_leaders(0.5), overlap=1)
+
+
 @pytest.mark.parametrize(("allowed", "expected"), [("5s", "passed"), ("500ms", "failed")])
 def test_the_time_that_a_problem_may_last_can_be_text(allowed: str, expected: str) -> None:
     run = Run(history(fault(10, 13, "cut c")))
