@@ -25,7 +25,7 @@ from moot.lab.checks.properties import CheckWindow, Exemption, ViewProperty
 from moot.lab.checks.verdicts import took
 from moot.lab.history.records import Seen
 from moot.lab.history.symptoms import Claim, Truth
-from moot.lab.language.operations import Fault
+from moot.lab.language.operations import Fault, LinkOperation
 from moot.lab.language.views import GONE
 from moot.lab.world.connectivity import Connectivity, is_block
 from moot.lab.world.processes import Span
@@ -91,18 +91,26 @@ def unnoticed_partition(context: CheckContext) -> str:
     for span, fault in context.epochs.faults:
         if is_block(fault) and _is_unnoticed(context, fault, span):
             seconds = round(min(span.ended, context.world.end) - span.began, 1)
+            is_partial = isinstance(fault, LinkOperation) and (fault.links.protocol or fault.links.port)
+            advice = "block all protocols and ports" if is_partial else "make it longer"
             return (
                 f"no view changed in response to `{context.world.name_of(fault)}`, which lasted {took(seconds)}; "
-                "make it longer to test whether members notice it"
+                f"{advice} to test whether members notice it"
             )
     return ""
 
 
 def _is_unnoticed(context: CheckContext, fault: Fault, span: Span) -> bool:
-    """Whether a fault cut running members off from observers, and neither end suspected or dropped the other."""
+    """Whether a fault cut running members off from observers, and neither end suspected or dropped the other.
+
+    Unlike the checks, this assumes that members only use the port and the protocols on which they listen for gossip.
+    """
     world, epoch = context.world, context.epochs.at(span.began)
-    links = Connectivity([fault], world.by_agent, transports={})
+    links = Connectivity([fault], world.by_agent, world.transports)
     watched = Span(span.began, span.ended + context.polling + context.shortest)
+
+    def unheard_by(observer: str) -> frozenset[str]:
+        return epoch.awake - epoch.links.reaching([observer], epoch.awake)
 
     def has_reacted(observer: str, member: str) -> bool:
         _, *changes = world.claims.timeline(observer, member, watched)
@@ -117,7 +125,7 @@ def _is_unnoticed(context: CheckContext, fault: Fault, span: Span) -> bool:
     pairs = [
         (observer, member)
         for observer in epoch.awake
-        for member in links.cuts(observer).incoming & epoch.unheard_by(observer) & epoch.awake
+        for member in links.cuts(observer).incoming & unheard_by(observer)
     ]
     if any(has_reacted(observer, member) or has_reacted(member, observer) for observer, member in pairs):
         return False

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from moot.lab.checks.judge import judge
 from moot.lab.history.history import History
-from moot.lab.history.records import Ended, Overload, Record
+from moot.lab.history.records import Ended, Overload, Record, Sockets
 from moot.lab.runs.simulated import run
 from tests.support.runs import (
     POLLED,
@@ -120,6 +120,18 @@ def test_a_result_names_a_partition_that_no_view_has_shown() -> None:
     assert judge(scenario_of(), partitioned(), lambda _: ()).unchecked_end == ""
     by_sender = history(fault(10, 30, "cut a>b,c"), all_see(20, "a", "bc", "failed"), all_see(31, "a", "bc", "alive"))
     assert judge(scenario_of(), by_sender, lambda _: ()).unchecked_end == ""
+
+
+def test_a_cut_of_the_only_known_protocol_passes_with_a_remark() -> None:
+    def remark(cut: str, *more: Sequence[Record]) -> str:
+        only_tcp = [Sockets(1, name, ("stream",)) for name in "abc"]
+        result = judge(scenario_of(), history(only_tcp, fault(10, 300, cut), *more, end=400), lambda _: ())
+        assert result.as_expected
+        return result.unchecked_end
+
+    assert remark("cut c tcp").startswith("no view changed in response to `cut c tcp`, which lasted 4m50s; block all")
+    assert remark("cut c tcp", all_see(20, "ab", "c", "failed"), all_see(301, "ab", "c", "alive")) == ""
+    assert remark("cut a<>c tcp") == remark("cut c udp") == ""
 
 
 def test_fast_probes_may_notice_a_brief_partition() -> None:
