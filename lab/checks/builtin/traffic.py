@@ -7,6 +7,7 @@ from statistics import mean
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta
+from msgspec.structs import replace
 
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
@@ -59,30 +60,8 @@ class TrafficSettles(Checker):
             return nothing_to_judge(
                 "nothing disturbed the cluster. Add a step such as `kill 3`, or remove this check."
             )
-        if disturbances[0] - self.window >= (context.world.formed_at or 0.0):
-            return self._judge_from(context, disturbances)
-        # A later lull may itself be a storm that never ended. It can expose a worse one, but cannot pass the check.
-        later = self._after_first_lull(context, disturbances)
-        if later and not (verdict := self._judge_from(context, later)):
-            return verdict
-        return self._without_idle_rate()
-
-    def _without_idle_rate(self) -> Verdict:
-        return nothing_to_judge(
-            f"the idle rate is unknown. Wait more than {took(self.window)} before the first operation."
-        )
-
-    def _after_first_lull(self, context: CheckContext, disturbances: list[float]) -> list[float]:
-        lull = (
-            TrafficSettles.within * context.world.time_factor + self.window
-        )  # a stricter `within` must not select a busier time
-        for index, (at, following) in enumerate(pairwise(disturbances), 1):
-            if following - at >= lull and context.epochs.at(at + RESOLUTION).is_calm:
-                return disturbances[index:]
-        return []
-
-    def _judge_from(self, context: CheckContext, disturbances: list[float]) -> Verdict:
-        """The idle rate is that before the first of these disturbances."""
+        if disturbances[0] - self.window < (context.world.formed_at or 0.0):
+            return self._without_idle_rate()
         samples = context.history.of(Sample)
         verdicts = [self._judge_traffic(context, _Traffic(context, samples, "messages"), disturbances)]
         if any(sample.datagrams for sample in samples):
@@ -90,6 +69,11 @@ class TrafficSettles(Checker):
         violations = [verdict for verdict in verdicts if verdict.outcome is Outcome.FAILED]
         undecided = [verdict for verdict in verdicts if verdict.outcome is Outcome.INCONCLUSIVE]
         return [*violations, *undecided, *verdicts][0]
+
+    def _without_idle_rate(self) -> Verdict:
+        return nothing_to_judge(
+            f"the idle rate is unknown. Wait more than {took(self.window)} before the first operation."
+        )
 
     def _judge_traffic(self, context: CheckContext, traffic: "_Traffic", disturbances: list[float]) -> Verdict:
         idle = traffic.rate(disturbances[0] - self.window, disturbances[0])
@@ -140,7 +124,8 @@ class TrafficSettles(Checker):
                 "traffic had no time to settle. End all faults, and wait longer between operations."
             )
         summary = f"traffic returned to {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
-        return passed(summary, idle=idle, rate=highest)
+        # A cluster that has stopped working is quiet too, so a default check must not pass a run for that.
+        return replace(passed(summary, idle=idle, rate=highest), is_vacuous=True)
 
 
 def _disturbances(context: CheckContext) -> list[float]:

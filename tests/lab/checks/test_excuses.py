@@ -22,6 +22,7 @@ from tests.support.runs import (
     fault,
     history,
     life,
+    outcome,
     pause,
     prune,
     saw,
@@ -196,10 +197,20 @@ def test_a_check_that_cannot_judge_a_member_replaces_no_default(polled: str) -> 
     assert judged(run, Expect(check="accuracy", parameters={"max_false_suspicions": 0})).outcome == "failed"
 
 
-@pytest.mark.parametrize(("storm", "expected"), [(0, []), (30, ["traffic-settles"])])
-def test_an_early_operation_hides_no_later_storm(storm: int, expected: list[str]) -> None:
-    samples = [Sample(at, "a", messages=2 * at + storm * max(0, at - 60)) for at in range(1, 150)]
-    assert failures(history(samples, pause(2, 4, "b"), pause(60, 62, "b"), end=150)) == expected
+def test_the_traffic_of_a_lone_survivor_is_not_the_idle_rate() -> None:
+    samples = [Sample(at, "a", messages=at + 20 * max(0, at - 60)) for at in range(1, 150)]
+    outage = [record for name in "bc" for record in (crash(2, name), life(60, name, "started"))]
+    assert outcome(history(samples, outage, end=150), "traffic-settles") == "inconclusive"
+
+
+@pytest.mark.parametrize(
+    ("storm", "by_default", "if_named"), [(0, "inconclusive", "passed"), (30, "failed", "failed")]
+)
+def test_quiet_traffic_alone_passes_only_a_run_that_asks_for_it(storm: int, by_default: str, if_named: str) -> None:
+    samples = [Sample(at, "a", messages=2 * at + storm * max(0, at - 20)) for at in range(1, 100)]
+    run = with_capabilities(history(samples, crash(20, "c")), replace(POLLED, observables=(Observable.TRAFFIC,)))
+    assert judged(run).outcome == by_default
+    assert judged(run, Expect(check="traffic-settles")).outcome == if_named
 
 
 # goals
