@@ -129,7 +129,7 @@ def test_a_cut_of_the_only_known_protocol_passes_with_a_remark() -> None:
         assert result.as_expected
         return result.unchecked_end
 
-    assert remark("cut c tcp").startswith("no view changed in response to `cut c tcp`, which lasted 4m50s; block all")
+    assert remark("cut c tcp").startswith("no view changed in response to `cut c tcp`, which lasted 290s; block all")
     assert remark("cut c tcp", all_see(20, "ab", "c", "failed"), all_see(301, "ab", "c", "alive")) == ""
     assert remark("cut a<>c tcp") == remark("cut c udp") == ""
 
@@ -137,6 +137,29 @@ def test_a_cut_of_the_only_known_protocol_passes_with_a_remark() -> None:
 def test_fast_probes_may_notice_a_brief_partition() -> None:
     settings = {"probe_interval": 0.2, "probe_timeout": 0.1}
     assert run(scenario_of(do("partition 1,2 3-5", lasts=0.9), settle=10, size=5, settings=settings), 1).as_expected
+
+
+@pytest.mark.parametrize(("resumed_at", "expected"), [(200, "passed"), (400, "failed")])
+def test_the_time_starts_again_between_two_pauses(resumed_at: float, expected: str) -> None:
+    pauses = [*pause(10, resumed_at, "c"), *pause(resumed_at, 500, "c")]
+    changes = [(20, "failed"), (205, "alive"), (220, "failed"), (501, "alive")]
+    seen = [record for at, status in changes for record in all_see(at, "ab", "c", status)]
+    assert outcome(history(pauses, seen, end=600), "convergence") == expected
+
+
+@pytest.mark.parametrize(("back_at", "expected"), [(310, []), (390, ["c c running-as-failed"])])
+def test_a_member_cannot_correct_its_own_entry_while_it_is_isolated(back_at: float, expected: list[str]) -> None:
+    # c learns that it has expired during its pause, and needs a peer to register again
+    expired = [saw(21, "c", "c", "failed"), saw(back_at, "c", "c", "alive")]
+    noticed = [
+        *all_see(15, "ab", "c", "failed"),
+        *all_see(30, "c", "ab", "failed"),
+        *all_see(301, "abc", "ab", "alive"),
+    ]
+    run = history(
+        pause(10, 20, "c"), fault(22, 300, "cut c"), expired, noticed, all_see(301, "ab", "c", "alive"), end=400
+    )
+    assert symptoms(run, "convergence") == expected
 
 
 def test_a_member_can_speak_between_two_pauses() -> None:
