@@ -1,5 +1,7 @@
 """The times in which a running process does not answer the polls of its member list, and their excuses.
 
+A process without a list is silent while none of its values can be read.
+
 | the process                                           | the run                                 |
 | ----------------------------------------------------- | --------------------------------------- |
 | is silent with an excuse, and answers again in time   | is judged without that list             |
@@ -40,7 +42,7 @@ class Silence(NamedTuple):
 def silences(context: CheckContext, process: Process) -> Iterator[Silence]:
     """Yield each silence of a process, without the parts that are excused."""
     for span, polls in failed_polls(process, is_silence=True):
-        last_answer_at = polls[0].at - polls[0].age if process.first_answer_at < span.began else None
+        last_answer_at = polls[0].at - polls[0].age if process.has_answered(span.began) else None
         # the failure of a poll is recorded only once it has timed out
         onset = span.began if last_answer_at is None else last_answer_at
         excuses = list(_excuses(context, process, Span(onset - RESOLUTION, span.ended)))
@@ -56,7 +58,7 @@ def failed_polls(process: Process, *, is_silence: bool) -> Iterator[tuple[Span, 
     def is_wanted(listing: Listing) -> bool:
         return not listing.is_readable and listing.failure.is_silence is is_silence
 
-    series = [list(listings) for _, listings in groupby(process.listings, key=is_wanted)]
+    series = [list(listings) for _, listings in groupby(process.polls, key=is_wanted)]
     ends = [*(listings[0].at for listings in series[1:]), inf]
     for listings, ended in zip(series, ends, strict=False):
         if is_wanted(listings[0]):
@@ -72,8 +74,10 @@ def _excuses(context: CheckContext, process: Process, silence: Span) -> Iterator
     for removal in context.world.removals:
         if removal.member == process.member:
             yield Span(removal.at, _back_at(context, removal))
+    # a recipe can only say of a list that it needs a majority, and a value such as the leader usually does
+    needs_majority = process.start.capabilities.needs_majority or not process.start.capabilities.has_list
     for epoch in context.epochs.during(silence):
-        lacks_majority = process.start.capabilities.needs_majority and not epoch.has_quorum(process.agent)
+        lacks_majority = needs_majority and not epoch.has_quorum(process.agent)
         if lacks_majority or (epoch.noise and context.excuses_noise):
             yield epoch.span
 

@@ -300,6 +300,8 @@ class PollFailure(enum.StrEnum):
 class Listing(_Record, frozen=True, tag="listing"):
     """An agent's member list cannot be read, or can be read again. In between, its view may be out of date.
 
+    For an agent without a list, it says the same of its values: none of them can be read, or one can again.
+
     The other fields describe a failed poll, and a new record follows if the error changes. `age` is the time since
     the process last answered, if it ever has.
     """

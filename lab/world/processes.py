@@ -45,8 +45,8 @@ class Process:
     """The times from a request to leave until the process exited, or until the request failed."""
     values: dict[str, list[Value]] = field(default_factory=dict)
     """The changes of each value that it has reported, by name."""
-    listings: list[Listing] = field(default_factory=list)
-    """The times at which its member list became unreadable, or readable again."""
+    polls: list[Listing] = field(default_factory=list)
+    """The times at which its member list, or else all its values, became unreadable, or readable again."""
 
     def __post_init__(self) -> None:
         self.agent = self.start.agent
@@ -97,6 +97,17 @@ class Process:
 
     def is_leaving(self, at: float) -> bool:
         return any(leave.covers(at) for leave in self.leaves)
+
+    def has_answered(self, until: float) -> bool:
+        """Whether the lab has got its member list, or else one of its values, before a time."""
+        if self.start.capabilities.has_list:
+            return self.first_answer_at < until
+        return any(self.values_during(name, Span(until, until)) for name in self.values)
+
+    @property
+    def listings(self) -> list[Listing]:
+        """Its `polls`, if they are those of a member list."""
+        return self.polls if self.start.capabilities.has_list else []
 
     @property
     def is_readable(self) -> bool:

@@ -175,7 +175,7 @@ class World:
             case Value(agent=agent) if process := self._still_up(agent):
                 self._apply_value(process, record)
             case Listing(agent=agent) if process := self._still_up(agent):
-                process.listings.append(record)
+                process.polls.append(record)
             case Sockets(agent=agent):
                 self.transports[agent] = record.transports
             case FaultBegan(at, fault):

@@ -1,11 +1,13 @@
 """The checker for members that stop answering."""
 
+from math import inf
+
 from msgspec.structs import replace
 
 from moot.common.text import count
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
-from moot.lab.checks.gaps import BRIEF_GAP
+from moot.lab.checks.gaps import BRIEF_GAP, unreadable_list, with_caveat
 from moot.lab.checks.silence import SILENCE_MAX, Silence, silences
 from moot.lab.checks.verdicts import (
     NO_MEMBERS,
@@ -26,25 +28,25 @@ from moot.lab.world.processes import Process
 
 
 class Responsiveness(Checker):
-    """A running member does not stop answering the polls of its member list for more than `within` seconds.
+    """A running member does not stop answering the lab's polls for more than `within` seconds.
 
     This finds deadlocks. If moot-2 stops answering at 10 s, it must answer again by 40 s. A timeout, a refused
     connection and an error all count as silence, but a refused token and output that does not fit the recipe do not.
+    Only the member list counts. A member without one is silent while none of its values can be read.
 
-    Silence is excused during noise, while the member starts, leaves, is paused or has been removed, and while its
-    list lacks the majority that it needs. The time starts again after that.
+    Silence is excused during noise, and while the member starts, leaves, is paused or has been removed. It is also
+    excused while the member lacks a majority, if its list needs one or it has no list. The time starts again after
+    that.
     """
 
     within: Seconds = SILENCE_MAX
 
-    def needs(self) -> list[Observable]:
-        return [Observable.MEMBERS]
-
     def judge(self, context: CheckContext) -> Verdict:
         if not context.processes:
             return nothing_to_judge(NO_MEMBERS)
-        if not context.polling:
-            raise NotApplicable("no member list is polled; use `http-responds` for moot's own agents")
+        programs = (context.world.capabilities[agent] for agent in context.observers)
+        if not any(each.interval and (each.has_list or Observable.VALUES in each.observables) for each in programs):
+            raise NotApplicable("no member list or value is polled; use `http-responds` for moot's own agents")
         # A poll is no quicker on a faster clock, so the default allows for two slow ones.
         limit = self.within if "within" in self.given else max(self.within, 2 * BRIEF_GAP * context.history.speed)
         found = [
@@ -54,15 +56,29 @@ class Responsiveness(Checker):
             if silence.last_answer_at is not None
         ]
         longest = max((silence.span.seconds for _, silence in found), default=0.0)
-        if late := [_evidence(context, process, each, limit) for process, each in found if each.span.seconds > limit]:
+        certain = limit + context.polling  # a member may be able to answer again before its next poll
+        if late := [
+            _evidence(context, process, each, limit) for process, each in found if each.span.seconds > certain
+        ]:
             summary = f"a running member stopped answering for more than {took(limit)}, {count(len(late), 'time')}"
             return failed(summary, late, longest=longest)
         for process, silence in found:
             if silence.span.ended == context.world.end:
-                return not_yet_due(f"the run ended while {process.agent} did not answer", silence.span.began + limit)
+                return not_yet_due(
+                    f"the run ended while {process.agent} did not answer", silence.span.began + certain
+                )
+        for process in filter(_has_no_usable_values, context.processes):
+            return nothing_to_judge(f"the values of {process.agent} could not be read. Look at that member's log.")
         # Answers alone say nothing about membership, so they must not pass a run.
         success = passed(f"no member was silent for more than {took(limit)} without an excuse", longest=longest)
-        return replace(success, is_vacuous=True)
+        return with_caveat(replace(success, is_vacuous=True), unreadable_list(context))
+
+
+def _has_no_usable_values(process: Process) -> bool:
+    """Whether a process without a list has never answered, or its last answer was of no use."""
+    if process.start.capabilities.has_list or process.exit or not process.polls or process.polls[-1].is_readable:
+        return False
+    return not (process.has_answered(inf) and process.polls[-1].failure.is_silence)
 
 
 def _evidence(context: CheckContext, process: Process, silence: Silence, limit: float) -> Evidence:
@@ -75,7 +91,8 @@ def _evidence(context: CheckContext, process: Process, silence: Silence, limit: 
         if not context.epochs.at(span.began).has_quorum(agent):
             text += "; if it cannot answer without a majority, set `members.needs_majority` in the recipe"
         if silence.poll.failure is PollFailure.TIMEOUT:
-            text += "; if it is only slow, raise `members.timeout` in the recipe"
-    has_recovered = any(listing.is_readable and listing.at >= span.ended for listing in process.listings)
+            key = "`members.timeout`" if process.start.capabilities.has_list else "the `timeout` of its values"
+            text += f"; if it is only slow, raise {key} in the recipe"
+    has_recovered = any(listing.is_readable and listing.at >= span.ended for listing in process.polls)
     symptom = Symptom("", agent, Truth.RUNNING, Claim.UNREADABLE)
     return Evidence(span.began + limit, text, silence.poll, symptom, span.seconds if has_recovered else None)

@@ -101,9 +101,12 @@ class KnownAgents:
 
 
 class Poller:
-    """Repeats one action. Each poller has its own task and connection, so a slow one delays no other."""
+    """Repeats one action. Each poller has its own task and connection, so a slow one delays no other.
 
-    def __init__(self, key: str, agent: ClusterAgent, caller: Caller, report: Report) -> None:
+    `gaps` is informed of each answer and each failure.
+    """
+
+    def __init__(self, key: str, agent: ClusterAgent, caller: Caller, report: Report, gaps: ListGaps | None) -> None:
         self.key = key
         """The recipe's file and key, for messages."""
         self.has_polled = False
@@ -115,6 +118,7 @@ class Poller:
         self._agent = agent
         self._caller = caller
         self._report = report
+        self._gaps = gaps
 
     async def run(self, interval: float, speed: float) -> None:
         """Poll until cancelled. Raises ClusterError if the output keeps differing from the recipe.
@@ -166,6 +170,8 @@ class Poller:
     def _succeed(self, now: float, output: bytes | None) -> None:
         self.output = output
         self.problem = self.failure = None
+        if self._gaps:
+            self._gaps.on_answer(now, self.key)
 
     def _fail(self, now: float, failure: PollFailure, problem: str) -> None:
         self.output = None
@@ -189,7 +195,8 @@ class Poller:
 
     def _on_unreadable(self, now: float, failure: PollFailure, problem: str) -> None:
         """Report that there is no result."""
-        raise NotImplementedError
+        if self._gaps and (self._agent.is_running or not (failure.is_silence or self._agent.has_ended)):
+            self._gaps.on_failure(now, failure, problem, self.key)
 
 
 class MemberPoller(Poller):
@@ -207,23 +214,14 @@ class MemberPoller(Poller):
         gaps: ListGaps,
         warn: Callable[[str], None],
     ) -> None:
-        super().__init__(key, agent, caller, report)
+        super().__init__(key, agent, caller, report, gaps)
         self._how = how
         self._known = known
         self._view: dict[str, tuple[ListedStatus, str]] = {}
         self._lists_itself = False
-        self._gaps = gaps
         self._warn = warn
         self.listed: list[str] = []
         """The names in the latest list."""
-
-    def _succeed(self, now: float, output: bytes | None) -> None:
-        super()._succeed(now, output)
-        self._gaps.on_answer(now, self.key)
-
-    def _on_unreadable(self, now: float, failure: PollFailure, problem: str) -> None:
-        if self._agent.is_running or not (failure.is_silence or self._agent.has_ended):
-            self._gaps.on_failure(now, failure, problem, self.key)
 
     def _on_output(self, now: float, output: bytes) -> None:
         entries = parse_members(self._how, output)
@@ -278,9 +276,17 @@ class ValuePoller(Poller):
     """The value is UNSET while it cannot be read."""
 
     def __init__(
-        self, key: str, agent: ClusterAgent, caller: Caller, report: Report, how: ValueSource, name: str
+        self,
+        key: str,
+        agent: ClusterAgent,
+        caller: Caller,
+        report: Report,
+        how: ValueSource,
+        name: str,
+        *,
+        gaps: ListGaps | None,
     ) -> None:
-        super().__init__(key, agent, caller, report)
+        super().__init__(key, agent, caller, report, gaps)
         self._how = how
         self._name = name
         self._last = Value(0.0, agent.name, name)
@@ -308,6 +314,7 @@ class ValuePoller(Poller):
             self._succeed(now, None)
 
     def _on_unreadable(self, now: float, failure: PollFailure, problem: str) -> None:
+        super()._on_unreadable(now, failure, problem)
         self._set(now, UNSET)
 
     def _set(self, now: float, value: Json | UnsetType, *, is_default: bool = False) -> None:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Record, Sample, Seen, Value
 from moot.lab.language.goals import Agreed, HasLeader

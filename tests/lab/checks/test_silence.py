@@ -6,8 +6,9 @@ from msgspec.structs import replace
 from moot.lab.checks.custom.run import Run
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.history import History
-from moot.lab.history.records import Command, Listing, Overload, PollFailure, Record
+from moot.lab.history.records import Command, Life, Listing, Overload, PollFailure, Record, Seen, Value
 from moot.lab.language.operations import Start
 from moot.lab.language.scenario import Expect
 from moot.lab.programs.list_gaps import ListGaps
@@ -19,6 +20,7 @@ from tests.support.runs import (
     force_leave,
     history,
     life,
+    outcome,
     pause,
     saw,
     started,
@@ -53,10 +55,10 @@ def judged(run: History, *in_recipe: Expect) -> Result:
 
 
 @pytest.mark.parametrize(
-    ("until", "outcome"), [(12, "passed"), (30, "inconclusive"), (45, "failed"), (END, "failed")]
+    ("until", "expected"), [(12, "passed"), (30, "inconclusive"), (45, "failed"), (END, "failed")]
 )
-def test_silence_is_judged_by_its_length(until: float, outcome: str) -> None:
-    assert judged(run_of(silent(10, until))).outcome == outcome
+def test_silence_is_judged_by_its_length(until: float, expected: str) -> None:
+    assert judged(run_of(silent(10, until))).outcome == expected
 
 
 EXCUSES: dict[str, list[Record]] = {
@@ -97,9 +99,9 @@ def test_a_recipe_can_change_the_deadline() -> None:
     assert judged(run_of(fault(10, 20, "loss 20%"), silent(12, 100)), longer).outcome == "passed"
 
 
-@pytest.mark.parametrize(("until", "outcome"), [(60, "inconclusive"), (END, "failed")])
-def test_an_overload_explains_only_a_silence_that_ends(until: float, outcome: str) -> None:
-    assert judged(run_of([Overload(40, 20, "machine")], silent(10, until))).outcome == outcome
+@pytest.mark.parametrize(("until", "expected"), [(60, "inconclusive"), (END, "failed")])
+def test_an_overload_explains_only_a_silence_that_ends(until: float, expected: str) -> None:
+    assert judged(run_of([Overload(40, 20, "machine")], silent(10, until))).outcome == expected
 
 
 @pytest.mark.parametrize("failure", [PollFailure.DENIED, PollFailure.MISMATCH])
@@ -119,7 +121,7 @@ def test_noise_does_not_excuse_a_process_that_never_answers() -> None:
 
 
 def test_a_run_does_not_end_while_a_member_is_silent() -> None:
-    assert ("responsiveness", 129.0) in judged(run_of(silent(99), end=100)).undecided
+    assert ("responsiveness", 129.5) in judged(run_of(silent(99), end=100)).undecided
 
 
 def test_a_new_process_has_no_view_until_it_answers() -> None:
@@ -132,11 +134,49 @@ def test_a_new_process_has_no_view_until_it_answers() -> None:
     assert judged(run_of(RESTART, first_answer(300), silent(12, 300))).outcome == "inconclusive"
 
 
-@pytest.mark.parametrize(("accused_at", "outcome"), [(100, "passed"), (101, "failed")])
-def test_the_first_answer_may_show_an_accusation_from_the_silence(accused_at: float, outcome: str) -> None:
+@pytest.mark.parametrize(("accused_at", "expected"), [(100, "passed"), (101, "failed")])
+def test_the_first_answer_may_show_an_accusation_from_the_silence(accused_at: float, expected: str) -> None:
     longer = Expect(check="responsiveness", parameters={"within": 90.0}, lenient=True)
     accusation: list[Record] = [saw(accused_at, "c", "a", "failed"), saw(102, "c", "a", "alive")]
-    assert judged(run_of(fault(10, 20, "loss 20%"), accusation, silent(12, 100)), longer).outcome == outcome
+    assert judged(run_of(fault(10, 20, "loss 20%"), accusation, silent(12, 100)), longer).outcome == expected
+
+
+def without_lists(*parts: list[Record]) -> History:
+    run = history([Value(1, name, "leader", "a") for name in "abc"], *parts, end=END)
+    records = [record for record in run.records if not isinstance(record, Seen)]
+    joined = [
+        started(0, record.agent, peers=("a",)) if record.at == 0 and isinstance(record, Life) else record
+        for record in records
+    ]
+    return with_capabilities(replace(run, records=joined), replace(POLLED, observables=(Observable.VALUES,)))
+
+
+@pytest.mark.parametrize(("until", "expected"), [(95, "passed"), (105, "failed")])
+def test_a_member_without_a_list_may_be_silent_only_while_it_lacks_a_majority(until: float, expected: str) -> None:
+    assert outcome(without_lists(fault(10, 70, "cut c"), silent(12, until)), "responsiveness") == expected
+
+
+def test_a_member_without_a_list_fails_by_default_if_it_hangs() -> None:
+    assert judged(without_lists([crash(10, "a")], silent(12))).outcome == "failed"
+    assert judged(without_lists([crash(10, "a")])).outcome == "inconclusive"
+
+
+def test_a_member_whose_values_were_of_no_use_has_not_shown_that_it_responds() -> None:
+    assert outcome(without_lists(silent(12, END, PollFailure.DENIED)), "responsiveness") == "inconclusive"
+    assert outcome(without_lists(RESTART, silent(12)), "responsiveness") == "inconclusive"
+
+
+def test_a_member_without_a_list_is_silent_only_while_no_value_can_be_read() -> None:
+    records: list[Record] = []
+    gaps = ListGaps("c", records.append, speed=1, tolerated=1)
+    gaps.on_answer(0, "role")
+    for second in 1, 2, 3:
+        gaps.on_failure(second, PollFailure.ERROR, "no leader", "leader")
+    gaps.on_failure(4, PollFailure.TIMEOUT, "late", "role")
+    gaps.on_failure(5, PollFailure.ERROR, "no leader", "leader")
+    gaps.on_answer(6, "role")
+    gaps.on_answer(7, "leader")
+    assert records == [Listing(4, "c", False, PollFailure.TIMEOUT, "late", age=4), Listing(6, "c", is_readable=True)]
 
 
 def test_failed_polls_are_recorded_when_the_error_changes() -> None:
