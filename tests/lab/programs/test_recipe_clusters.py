@@ -307,8 +307,9 @@ def test_a_value_that_stops_matching_also_ends_the_member_list(tmp_path: Path) -
 
 
 @pytest.mark.slow
-def test_a_gap_in_the_member_list_is_recorded(tmp_path: Path) -> None:
-    recipe = 'command = "sleep 600"\n[members]\nrun = "cat $here/list"'
+@pytest.mark.parametrize("table", ["members", "values.only"])
+def test_a_gap_in_the_member_list_or_else_in_the_values_is_recorded(tmp_path: Path, table: str) -> None:
+    recipe = f'command = "sleep 600"\n[{table}]\nrun = "cat $here/list"'
     (tmp_path / "list").write_text('{"moot-1": "up"}')
     with cluster_of(tmp_path, recipe) as cluster:
         (tmp_path / "list").rename(tmp_path / "hidden")
