@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from bench import bench_rapid
+from bench import bench_judge, bench_rapid
 from bench.anomalies import Anomalies, AnomalyResult, BlockedCluster, config_of, run_anomalies
 from bench.bench_large import event_seconds
 from bench.bench_truth import SCENARIOS, first, measure, scenarios
@@ -63,6 +63,13 @@ def test_the_experiments_of_the_rapid_paper_come_to_an_end(name: str) -> None:
     figures = [figure.moot for figure in experiment(10, 1)]
     assert figures
     assert "timeout" not in figures
+
+
+# long runs
+
+
+def test_a_long_run_can_be_judged_again() -> None:
+    assert bench_judge.cpu_time(bench_judge.simulate(bench_judge.KINDS[0], faults=3)) > 0
 
 
 # the comparison of simulated and real runs
