@@ -47,8 +47,8 @@ def headline_of(result: Result) -> Headline:
     for expect, verdict in decisive:
         if problem := published_problem(result, expect, verdict):
             return _failure(outcome, expect, verdict, problem.symptom)._replace(link=problem.link)
-    # a missed goal is usually the effect of another violation
-    return _failure(outcome, *min(decisive, key=lambda pair: pair[0].check == "goals-reached"))
+    # A violation comes before a pass that `must_fail` forbids. A missed goal is usually the effect of another one.
+    return _failure(outcome, *min(decisive, key=lambda pair: (bool(pair[1]), pair[0].check == "goals-reached")))
 
 
 def other_checks(result: Result) -> list[str]:

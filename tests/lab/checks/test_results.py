@@ -52,6 +52,7 @@ def result(*verdicts: tuple[Expect, Verdict], error: str = "") -> Result:
         (result(INCONCLUSIVE, FAILED), 1, "failed: prune-removes-dead: a still lists b"),
         (result(PASSED, EXPECTED), 0, "failed as expected: prune-removes-dead: a still lists b"),
         (result(MISSING), 1, "failed: prune-removes-dead: passed, although the scenario sets `must_fail`"),
+        (result(MISSING, FAILED), 1, "failed: prune-removes-dead: a still lists b"),
         (result(PASSED, MISSING, error="a hangs"), 2, "inconclusive: a hangs"),
         (result(FAILED, error="a hangs"), 1, "failed: prune-removes-dead: a still lists b"),
         (SKIPPED_RUN, 2, "skipped: it needs UDP"),
