@@ -2,7 +2,8 @@
 
 The supervisor keeps the parts of a host that outlast its processes: the network, the IPC objects, and the folders
 that replace /tmp, /run and /dev/shm. Each process mounts these folders in a namespace of its own. It can therefore
-keep those files of the machine that it needs, and its mounts end with it.
+keep those files of the machine that it needs, and its mounts end with it. Polled commands usually share
+such a namespace until their member starts again.
 """
 
 import os

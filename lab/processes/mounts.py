@@ -44,6 +44,12 @@ def mount_files(mounts: HostMounts, needed: Sequence[str]) -> None:
         os.chdir(directory)
 
 
+def may_show_new_sockets(mounts: HostMounts, needed: Sequence[str]) -> bool:
+    """Whether `mount_files` keeps a folder of the machine's /run, in which it can hide only the present sockets."""
+    paths = map(Path, with_link_targets(needed).union(mounts.visible).difference(mounts.shared))
+    return any(RUN in path.parents and os.path.isdir(path) and not path.is_symlink() for path in paths)
+
+
 def with_link_targets(paths: Iterable[str]) -> set[str]:
     """The real path of each file, and of every link that is followed on the way there."""
     found: set[str] = set()
@@ -76,7 +82,7 @@ def _prepare_run(own: Path, needed: Collection[Path], *, shared: Collection[Path
             _imitate(entry, at=own / entry.name)
     outermost = [path for path in needed if not any(parent in needed for parent in path.parents)]
     sources = _prepare_entries(RUN, own, outermost)
-    if not sources:  # the usual case; every command of a recipe comes here
+    if not sources:  # the usual case
         return sources
     # A disk, as in /run/media, holds the user's files, and would take long to search.
     disks = [path for path, kind in linux.mount_types().items() if RUN in path.parents and kind not in IN_MEMORY]

@@ -9,9 +9,9 @@ import os
 import socket
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
@@ -29,6 +29,7 @@ from moot.lab.processes import linux
 from moot.lab.processes.fork_server import Execute
 from moot.lab.processes.host import become_root, enter_host
 from moot.lab.processes.linux import Namespace
+from moot.lab.processes.mounts import may_show_new_sockets, working_directory
 
 T = TypeVar("T")
 _WAIT: Final = "import signal, sys; signal.signal(signal.SIGCHLD, signal.SIG_IGN); sys.stdin.read()"
@@ -45,6 +46,8 @@ class Host(NamedTuple):
     ipc: int
     root: int | None
     mounts: HostMounts | None
+    for_commands: dict[str, list[int] | None]
+    """The namespaces with the host's name and files in which each program starts; see `_namespaces_for`."""
 
     @property
     def location(self) -> HostLocation:
@@ -52,7 +55,13 @@ class Host(NamedTuple):
         root = None if self.root is None else path_of(self.root)
         return HostLocation(self.name, path_of(self.network), path_of(self.ipc), root, self.mounts)
 
+    def close_command_namespaces(self) -> None:
+        while self.for_commands:
+            for namespace in self.for_commands.popitem()[1] or ():
+                os.close(namespace)
+
     def close(self) -> None:
+        self.close_command_namespaces()
         for namespace in (self.network, self.ipc, self.root):
             if namespace is not None:
                 os.close(namespace)
@@ -91,7 +100,7 @@ class Hosts:
         queues = _set_up_network(address)
         network = linux.keep_namespace("/proc/thread-self/ns/net")
         ipc = linux.keep_namespace("/proc/thread-self/ns/ipc")
-        return Host(name, address, network, ipc, root, mounts), queues
+        return Host(name, address, network, ipc, root, mounts, {}), queues
 
     def _add_files(self, name: str, address: str, needs: HostNeeds) -> HostMounts | None:
         if self._files is None and not self.lacks_mounts:
@@ -101,9 +110,14 @@ class Hosts:
                 self.lacks_mounts = True
         return None if self._files is None else self._files.add(name, address, needs)
 
-    async def wipe(self, name: str) -> None:
+    async def wipe(self, host: Host) -> None:
         if self._files is not None:
-            await self._call(partial(self._files.wipe, name))
+            await self._call(partial(self._files.wipe, host.name))
+            await self.remount(host)  # the mount points are gone
+
+    async def remount(self, host: Host) -> None:
+        """Let the next commands see the files that a new process on the host would see."""
+        await self._call(host.close_command_namespaces)
 
     async def remove(self, host: Host) -> None:
         """The kernel frees the namespaces once their last process and socket are gone."""
@@ -120,14 +134,19 @@ class Hosts:
 
     async def start_command(self, host: Host, command: Execute) -> "subprocess.Popen[bytes]":
         """All commands share a PID namespace, so that the kernel kills them when the supervisor exits."""
-        location = host.location
+        program = command.command[0]
 
         def start_on_host() -> "subprocess.Popen[bytes]":
             if self._init is None:
                 linux.unshare(Namespace.PID)
                 self._init = subprocess.Popen(IDLE, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
             try:
-                return start_command(command, partial(_enter_for_command, location, host.root, command))
+                if program not in host.for_commands:
+                    host.for_commands[program] = _namespaces_for(host, command)
+                if (namespaces := host.for_commands[program]) is None:
+                    return start_command(command, partial(_enter_for_command, host.location, host.root, command))
+                with _visiting(host, namespaces):
+                    return start_command(command)
             except subprocess.SubprocessError:
                 raise OSError(f"cannot enter the host of {host.name}") from None
 
@@ -152,6 +171,40 @@ def _enter_for_command(host: HostLocation, root: int | None, command: Execute) -
         linux.mount_proc()
     if root is not None:
         become_root(root)
+
+
+def _namespaces_for(host: Host, command: Execute) -> list[int] | None:
+    """Create namespaces that all runs of a command's program can share. None if each run must enter the host itself.
+
+    That is much slower, because it forks the supervisor and repeats the mounts. But only a process can become the
+    host's root, and only new mounts hide the sockets that have appeared in the machine's /run. A thread can enter a
+    mount namespace only after `HostFiles` has given it one of its own.
+    """
+    program = os.path.join(command.folder, command.command[0])
+    if host.root is not None or host.mounts is None or may_show_new_sockets(host.mounts, [program]):
+        return None
+    enter = partial(_enter_for_command, host.location, None, command)
+    # Only a process in the commands' PID namespace can mount their /proc.
+    with subprocess.Popen(IDLE, cwd=command.folder, stdin=subprocess.PIPE, preexec_fn=enter) as holder:
+        try:
+            return [linux.keep_namespace(f"/proc/{holder.pid}/ns/{kind}") for kind in ("uts", "mnt")]
+        finally:
+            holder.kill()
+
+
+@contextmanager
+def _visiting(host: Host, namespaces: Sequence[int]) -> Iterator[None]:
+    """Move the thread to a host, so that its children start there. Afterwards it sees its own files again."""
+    directory = working_directory()
+    with Path("/proc/thread-self/ns/mnt").open("rb") as own_files:
+        try:
+            for namespace in (host.network, host.ipc, *namespaces):
+                linux.enter(namespace)
+            yield
+        finally:
+            linux.enter(own_files.fileno())
+            with suppress(OSError):  # it has been removed
+                os.chdir(directory)
 
 
 def _enter_network_of_new_root() -> int:

@@ -189,7 +189,7 @@ class Namespaces:
 
     async def wipe(self, agent: ClusterAgent) -> None:
         """Discard the temporary files on an agent's host. Raises OSError."""
-        await self._hosts.wipe(agent.name)
+        await self._hosts.wipe(self._host_of[agent.name])
 
     async def admit(self, agent: ClusterAgent) -> None:
         """Forward an agent's ports, and set its `moved_ports`, before its process starts. Raises OSError."""
@@ -228,8 +228,10 @@ class Namespaces:
     async def reveal(self, agent: ClusterAgent, paths: Sequence[str]) -> None:
         """Keep more of the machine's files visible on an agent's host, even if they are in /tmp."""
         found = await trio.to_thread.run_sync(with_link_targets, paths)
-        if mounts := self._host_of[agent.name].mounts:
+        host = self._host_of[agent.name]
+        if mounts := host.mounts:
             mounts.visible = sorted(found.union(mounts.visible))
+            await self._hosts.remount(host)
 
     def host_of(self, agent: ClusterAgent) -> HostLocation:
         return self._host_of[agent.name].location

@@ -57,6 +57,7 @@ machine_paths = ["/run/linked.sock", "/run/open"]
 environment = { SSH_AUTH_SOCK = "/run/open/ssh.sock" }
 ready = { run = "grep -q ssh.sock$$ $here/member" }
 serving = { run = "sh $here/look command" }
+operations.look = { run = "sh $here/look later" }
 """
 DAEMONS = """
 here=$PWD
@@ -71,8 +72,10 @@ ln -s ../store user/profile
 ln -s user/profile current
 cd user/1000
 export PATH="$PATH:/run/current/bin:$here" XDG_STATE_HOME=/run/state DOCKER_HOST=tcp://127.0.0.1:1
-moot cluster run 1 --program "$here/recipe.toml" -- moot cluster exec 1 -- \
-    sh -ec "SSH_AUTH_SOCK=/run/open/ssh.sock sh $here/look exec; moot cluster status"
+here=$here moot cluster run 1 --program "$here/recipe.toml" -- sh -ec '
+    python -Sc "import socket, sys; socket.socket(socket.AF_UNIX).bind(sys.argv[1])" /run/user/1000/new.sock
+    moot chaos call look by 1
+    moot cluster exec 1 -- sh -ec "SSH_AUTH_SOCK=/run/open/ssh.sock sh $here/look exec; moot cluster status"'
 test ! -e /run/postgresql/lock
 """
 
@@ -85,7 +88,7 @@ def test_a_host_has_the_files_that_it_needs_from_run_and_only_shared_sockets(tmp
     (tmp_path / "recipe.toml").write_text(DAEMONS_RECIPE)
     run_script(DAEMONS, tmp_path, user=1000)
     sockets = ["/run/linked.sock", "/run/open/ssh.sock", "/run/podman/shared.sock"]
-    for process in ("member", "command", "exec"):
+    for process in ("member", "command", "later", "exec"):
         seen = (tmp_path / process).read_text().splitlines()
         assert seen == [*sockets, "media/disk", "store/bin", "user/1000", "unset /run/open/ssh.sock"], process
 
