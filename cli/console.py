@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TextIO, TypeAlias, cast, ge
 import click
 
 from moot.cli.names import Target, clusters_for, find_agent, resolve_address
-from moot.common.credentials import redacted
+from moot.common.credentials import redacted, split_login
 from moot.common.durations import parse_duration
 from moot.common.errors import ConfigError, MootError
 from moot.common.text import printable
-from moot.http.client.api import ApiClient, ApiError, Product
+from moot.http.client.api import ApiClient, ApiError, Product, ProxyError, TokenRefused
 from moot.http.client.environment import TOKEN_VARIABLES
 from moot.http.client.inspection import member_list
 from moot.lab.cluster.access import connect
@@ -97,7 +97,7 @@ def connected(address: str | None, *, changes: bool = False) -> Iterator[ApiClie
     if address is None:
         address, source = find_agent()
         if changes and source:
-            click.echo(f"agent: {redacted(address)} ({source})", err=True)
+            _announce(address, source)
     with inspected(address, CHANGE_TIMEOUT) as client:
         if client.product != "moot":
             _refuse_other_program(client.url, usable=("moot",))
@@ -132,7 +132,12 @@ def inspected(address: str | None, timeout: float = READ_TIMEOUT) -> Iterator[Ap
 def note_override(address: str, source: str) -> None:
     """Say which agent a command asks, if the user may expect the one in NOMAD_ADDR. `source` is as in `Target`."""
     if source == "MOOT_ADDR" and os.environ.get("NOMAD_ADDR", address) != address:
-        click.echo(f"agent: {redacted(address)} (MOOT_ADDR, which overrides NOMAD_ADDR)", err=True)
+        _announce(address, "MOOT_ADDR, which overrides NOMAD_ADDR")
+
+
+def _announce(address: str, source: str) -> None:
+    _, url = split_login(address)
+    echo(f"agent: {redacted(url)} ({source})", err=True)
 
 
 def _refuse_other_program(address: str, usable: Sequence[str]) -> None:
@@ -152,14 +157,15 @@ def _refuse_other_program(address: str, usable: Sequence[str]) -> None:
 @contextlib.contextmanager
 def api_errors(product: Product) -> Iterator[None]:
     """Report an ApiError in the block with advice. The ApiError remains the `__cause__`."""
-    hints = {
-        403: f". Hint: the agent requires an access token that allows this; set {TOKEN_VARIABLES[product][0]}",
-        501: ". Hint: this agent is a client, not a member of a pool; ask one of its servers with --address",
-    }
     try:
         yield
     except ApiError as error:
-        raise click.ClickException(printable(f"{error}{hints.get(error.status, '')}")) from error
+        hint = ""
+        if isinstance(error, TokenRefused):
+            hint = f". Hint: the agent requires an access token that allows this; set {TOKEN_VARIABLES[product][0]}"
+        elif error.status == 501 and not isinstance(error, ProxyError):
+            hint = ". Hint: this agent is a client, not a member of a pool; ask one of its servers with --address"
+        raise click.ClickException(printable(f"{error}{hint}")) from error
 
 
 def complete_member(ctx: click.Context, _param: click.Parameter, incomplete: str) -> "list[CompletionItem]":

@@ -16,6 +16,7 @@ import click
 
 from moot import __version__
 from moot.cli.sections import write_sections
+from moot.common.credentials import redact_urls
 from moot.common.errors import MootError
 from moot.common.text import printable_lines
 
@@ -199,5 +200,5 @@ def _subcommands_named(name: str) -> list[str]:
 
 
 def _fail(message: str, code: int = 1) -> int:
-    click.echo(f"moot: {printable_lines(message)}", err=True)  # errors quote files and responses
+    click.echo(f"moot: {printable_lines(redact_urls(message))}", err=True)  # errors quote arguments and responses
     return code

@@ -12,7 +12,7 @@ from moot.cli.names import Target, agent_at, check_running, clusters_for, find_t
 from moot.cli.pool.serf import serf_members
 from moot.common.errors import ConfigError, MootError
 from moot.common.text import natural
-from moot.http.client.api import ApiError, Product
+from moot.http.client.api import Product, TokenRefused
 from moot.http.client.inspection import MemberList, member_list
 from moot.http.client.nomad import Member
 from moot.lab.cluster.client import Cluster, find
@@ -73,7 +73,7 @@ class LocalAgent(NamedTuple):
         try:
             yield
         except click.ClickException as error:
-            if not (isinstance(error.__cause__, ApiError) and error.__cause__.status == 403):
+            if not isinstance(error.__cause__, TokenRefused):
                 raise
             raise click.ClickException(
                 f"{self.agent.name} denies access with the cluster's own token. It may be unable to check tokens "

@@ -23,10 +23,11 @@ from moot.cli.pool.causes import processes_of, with_causes
 from moot.cli.pool.diagnoses import EVENTS_PERIOD, PORT_ANSWERS, Facts, Problem, abridge, find_problems
 from moot.cli.pool.local import LocalAgent, local_agent
 from moot.cli.pool.serf import serf_members
+from moot.common.credentials import split_login
 from moot.common.durations import format_duration
 from moot.common.errors import MootError
 from moot.common.text import count, printable
-from moot.http.client.api import ApiClient, ApiError, EventFollower, Unreachable
+from moot.http.client.api import ApiClient, ApiError, EventFollower, TokenRefused, Unreachable
 from moot.http.client.inspection import leader_problem, member_list
 from moot.http.client.nomad import Member
 from moot.http.schema import QueryAck
@@ -131,7 +132,11 @@ def _ask(address: str | None) -> tuple[Facts, str]:
     """Ask an agent of any product about its pool. Also returns the agent's address. Raises ClickException."""
     try:
         with inspected(address) as client:
-            facts = _ask_moot(client, address or "") if client.product == "moot" else _ask_nomad_or_consul(client)
+            facts = (
+                _ask_moot(client, split_login(address or "")[1])
+                if client.product == "moot"
+                else _ask_nomad_or_consul(client)
+            )
             return facts, client.url
     except click.ClickException as error:
         cause = error.__cause__  # serf has no HTTP API, so try its RPC if the port speaks something else
@@ -176,7 +181,7 @@ def _ask_nomad_or_consul(client: ApiClient) -> Facts:
     try:
         listed = member_list(client)
     except ApiError as error:
-        if problem and error.status != 403:  # a client agent needs its servers to list members or to check a token
+        if problem and not isinstance(error, TokenRefused):  # a client agent needs its servers to list members
             return replace(facts, leader_problem=problem)
         raise
     if problem:  # meanwhile an election may have ended, or a client may have switched to another server

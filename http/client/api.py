@@ -6,6 +6,7 @@ and msgspec import them when they are called: `moot members` needs neither.
 """
 
 import json
+import os
 import re
 import socket
 from base64 import b64decode, b64encode
@@ -14,9 +15,9 @@ from contextlib import closing, contextmanager, suppress
 from functools import partial
 from types import UnionType
 from typing import TYPE_CHECKING, Literal, TypeVar
-from urllib.parse import quote, urlencode, urlsplit
+from urllib.parse import quote, unquote_to_bytes, urlencode, urlsplit
 
-from moot.common.credentials import redacted
+from moot.common.credentials import redacted, split_login
 from moot.http.client.nomad import AgentSelf, JoinCount, Members, read_members
 from moot.http.client.response import INCOMPLETE, NO_RESPONSE, NOT_HTTP, TIMED_OUT, ClientResponse, explain_failure
 
@@ -39,6 +40,8 @@ QUERY_SLACK = 60.0
 """How long to wait for the agent's response beyond a query's own timeout, in seconds."""
 KEYS_TIMEOUT = 300.0
 """Timeout for key operations, in seconds. An operation sends up to six queries, and each waits for all members."""
+TOKEN_REFUSAL = r"Permission denied|\bACL\b"
+"""Occurs in a 403 response of moot, Nomad or Consul if the token is at fault. Only the body shows that."""
 
 Query = Mapping[str, object] | Sequence[tuple[str, str]]
 """Query parameters. In a mapping, a list value repeats the parameter once for each item."""
@@ -86,6 +89,17 @@ class NotAnAgent(ApiError):
         super().__init__(200, body[:200].decode("utf-8", "replace"), text)
 
 
+class TokenRefused(ApiError):
+    """The access token is missing or wrong, or does not allow the request."""
+
+    def __init__(self, body: str, text: str) -> None:
+        super().__init__(403, body, text)
+
+
+class ProxyError(ApiError):
+    """The error is not an agent's: it is a web page, or a demand for a password. The message omits the body."""
+
+
 class KeyChangeRefused(ApiError):
     """The agent refused a key change that could cut members off. `refusal.hints` suggest how to proceed."""
 
@@ -97,8 +111,9 @@ class KeyChangeRefused(ApiError):
 class ApiClient:
     """A client for one agent. Each call opens its own connection, so threads can share a client.
 
-    `url` is `[http[s]://]HOST[:PORT]`, with port 4646 by default and IPv6 addresses in brackets. `timeout` is the
-    limit in seconds for each socket operation. `tls` applies to `https://`; `server_name` overrides the name that the
+    `url` is `[http[s]://][USER:PASSWORD@]HOST[:PORT]`, with port 4646 by default and IPv6 addresses in brackets. The
+    user and password are sent as basic authentication, and omitted from the attribute `url`. `timeout` is the limit
+    in seconds for each socket operation. `tls` applies to `https://`; `server_name` overrides the name that the
     certificate must have. If `product` is not moot, the client sends only GET requests. Raises ValueError for an
     invalid URL or token.
 
@@ -117,6 +132,9 @@ class ApiClient:
         server_name: str = "",
         user_agent: str = "moot",
     ) -> None:
+        login, url = split_login(url)  # first, because the errors of `urlsplit` quote their input
+        if re.search("[/?#]", login):
+            raise ValueError("the agent address is ambiguous; percent-encode / ? # in a password, and @ in a path")
         parts = urlsplit(url if "://" in url else f"http://{url}")
         try:
             port = DEFAULT_PORT if parts.port is None else parts.port
@@ -146,6 +164,10 @@ class ApiClient:
             "Accept": "application/json",
             "User-Agent": user_agent,
         }
+        if login:
+            user, _, password = login.partition(":")
+            pair = unquote_to_bytes(os.fsencode(f"{user}:{password}"))
+            self._headers["Authorization"] = f"Basic {b64encode(pair).decode()}"
         if token:
             self._headers["X-Consul-Token" if product == "consul" else "X-Nomad-Token"] = token
 
@@ -381,7 +403,17 @@ class ApiClient:
     def _error(self, response: ClientResponse) -> ApiError:
         status = response.status
         body = response.read().decode("utf-8", "replace")
+        if status == 401:
+            problem = "requires a password; put USER:PASSWORD@ before the host"
+            if "Authorization" in self._headers:
+                problem = "rejects the user or the password in the address"
+            return ProxyError(status, body, f"the server at {self.url} {problem} (HTTP 401)")
+        if re.match(r"\W*<", body):
+            page = f"an error page: {response.phrase}" if response.phrase else "an error page"
+            return ProxyError(status, body, f"the server at {self.url} responds with {page} (HTTP {status})")
         text = f"{body.strip() or response.phrase} (HTTP {status})"
+        if status == 403 and re.search(TOKEN_REFUSAL, body):
+            return TokenRefused(body, text)
         if status == 400 and body.startswith("Client sent an HTTP request to an HTTPS server"):
             text = f"the agent at {self.url} speaks TLS: use https://"
         return ApiError(status, body, text)

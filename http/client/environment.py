@@ -62,12 +62,12 @@ def consul_url(address: str, variables: Mapping[str, str]) -> str:
 
 def with_standard_port(address: str) -> str:
     """Add the scheme's port to a URL that has none, as `nomad` and `consul` do. moot's own default is 4646."""
-    found = re.fullmatch(r"(https?)://([^:/]+|\[[^/]+\])(/.*)?", address)
+    found = re.fullmatch(r"(https?)://([^/]*@)?([^:/@]+|\[[^/]+\])(/.*)?", address)
     if found is None:
         return address
-    scheme, host, path = found.groups("")
+    scheme, login, host, path = found.groups("")
     port = 443 if scheme == "https" else 80
-    return f"{scheme}://{host}:{port}{path}"
+    return f"{scheme}://{login}{host}:{port}{path}"
 
 
 def _token(variables: Mapping[str, str], product: Product) -> str:

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from moot.common.errors import ConfigError
 from moot.common.text import natural
-from moot.http.client.api import ApiClient, ApiError, NotAnAgent, Product, Unreachable, Untrusted
+from moot.http.client.api import ApiClient, ApiError, NotAnAgent, Product, TokenRefused, Unreachable, Untrusted
 from moot.http.client.environment import client_of, consul_url, is_consul_address
 from moot.http.client.nomad import Member, read_consul_member
 
@@ -104,7 +104,7 @@ def _nomad_members(client: ApiClient) -> MemberList:
 def _consul_members(client: ApiClient) -> MemberList:
     rows = client.get("/v1/agent/members", list)
     if not rows:  # Consul omits the members that the token may not read; an agent always knows itself
-        raise ApiError(403, "", "Consul lists no members, because the token may not read nodes")
+        raise TokenRefused("", "Consul lists no members, because the token may not read nodes")
     try:
         members = [read_consul_member(row) for row in rows]
     except ValueError as error:

@@ -48,6 +48,10 @@ def test_plain_addresses_survive_next_to_a_cloud_lookup() -> None:
     [
         "agent --retry-join provider=aws secret=canary",
         "members --address ftp://user:canary@host",
+        "members --address http://user:12/canary@host",
+        "members --address user:canary\N{ACCOUNT OF}@host:port",
+        "members http://user:canary@host",
+        "ui http://user:canary@host",
     ],
 )
 def test_usage_errors_show_no_credentials(command: str) -> None:

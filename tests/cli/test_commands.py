@@ -27,6 +27,7 @@ from tests.cli.commands import moot
 from tests.cli.responses import member_view
 from tests.support.agents import run_agent
 from tests.support.processes import MOOT
+from tests.support.rpc import answering
 
 UNREACHABLE = "http://127.0.0.1:9"
 NEEDLESS = {
@@ -153,6 +154,27 @@ def test_commands_send_the_access_token_of_the_environment(tmp_path: Path) -> No
             assert moot(*command, **{variable: "s3cret"}).returncode == 0
         assert "Permission denied (HTTP 403). Hint: the agent requires an access token" in moot(*command).stderr
         assert "ACL token not found" in moot(*command, MOOT_TOKEN="wrong").stderr
+
+
+@pytest.mark.parametrize(
+    ("login", "status", "body", "ending"),
+    [
+        ("", "401 Unauthorized", "<html>", "requires a password; put USER:PASSWORD@ before the host (HTTP 401)"),
+        ("ops:canary@", "401 Unauthorized", "canary?", "rejects the user or the password in the address (HTTP 401)"),
+        ("", "403 Forbidden", "<p>Permission denied", "responds with an error page: Forbidden (HTTP 403)"),
+        ("", "501 Unsupported", "\n<!DOCTYPE html>", "responds with an error page: Unsupported (HTTP 501)"),
+        ("", "403 Forbidden", "the host name is not allowed", "the host name is not allowed (HTTP 403)"),
+        ("", "403 Forbidden", "rpc error: ACL token expired", "allows this; set MOOT_TOKEN"),
+    ],
+)
+def test_an_error_shows_no_web_page_and_only_a_hint_that_applies(
+    login: str, status: str, body: str, ending: str
+) -> None:
+    with answering(f"HTTP/1.0 {status}\r\n\r\n{body}".encode()) as (address, _):
+        errors = moot("members", "--address", f"http://{login}{address}").stderr
+    assert errors.endswith(f"{ending}\n")
+    assert "<" not in errors
+    assert "canary" not in errors
 
 
 @pytest.mark.parametrize(

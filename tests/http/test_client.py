@@ -2,6 +2,7 @@
 
 import itertools
 import re
+from base64 import b64encode
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -83,6 +84,25 @@ async def test_the_token_and_a_path_prefix_are_sent() -> None:
         body = await trio.to_thread.run_sync(api.request, "GET", "/v1/status/peers", [("region", "e u")])
         assert body == b"/behind/v1/status/peers?region=e+u secret"
         assert (await in_thread(live, lambda api: api.request("GET", "/"))).endswith(b"None")
+
+
+@pytest.mark.parametrize(
+    ("login", "sent"),
+    [
+        ("ops:a%2F%C3%A9=", "ops:a/\u00e9=".encode()),
+        ("ops:a@b:%ff+", b"ops:a@b:\xff+"),
+        ("ops", b"ops:"),
+        (":a", b":a"),
+    ],
+)
+async def test_a_password_in_the_address_is_sent_as_nomad_sends_it(login: str, sent: bytes) -> None:
+    async def note(request: Request) -> Response:
+        return Response(f"{request.headers['authorization']}, {request.headers['x-nomad-token']}".encode())
+
+    async with serving(note) as live:
+        api = ApiClient(f"http://{login}@{live.address}", token="secret")
+        assert await trio.to_thread.run_sync(api.request, "GET", "/") == b"Basic %s, secret" % b64encode(sent)
+        assert api.url == f"http://{live.address}"
 
 
 @pytest.mark.parametrize(

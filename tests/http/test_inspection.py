@@ -89,6 +89,8 @@ async def test_an_invalid_member_list_is_an_error(members: object) -> None:
         ("http://[::1]/behind", "http://[::1]:80/behind"),
         ("https://nomad.example:4646", "https://nomad.example:4646"),
         ("nomad.example", "nomad.example"),
+        ("https://ops:a@b@nomad.example", "https://ops:a@b@nomad.example:443"),
+        ("https://ops:secret@nomad.example:4646", "https://ops:secret@nomad.example:4646"),
     ],
 )
 def test_a_url_from_nomads_variable_has_the_port_of_its_scheme(address: str, expected: str) -> None:

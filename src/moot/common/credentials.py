@@ -1,7 +1,8 @@
 """Keeps credentials that are part of an address out of logs, errors and responses.
 
 Nomad's lists of addresses may contain cloud lookups, such as `provider=aws secret_access_key=KEY`, and a URL may
-contain `user:password@`. moot supports neither, so it removes the credentials wherever an address enters the program.
+contain `user:password@`. Agents support neither, so they remove the credentials wherever an address enters the
+program. Only commands use such a password, for a proxy in front of an agent's HTTP API.
 """
 
 import re
@@ -27,6 +28,19 @@ def redacted(address: str) -> str:
     if "@" in address:
         return f"{HIDDEN}@{address.rpartition('@')[2]}"
     return address
+
+
+def split_login(url: str) -> tuple[str, str]:
+    """A URL's `user:password`, which may be empty, and the URL without it. The scheme is optional."""
+    found = re.fullmatch(r"(\w+://)?(?:(.*)@)?(.*)", url, re.DOTALL)
+    assert found is not None
+    scheme, login, rest = found.groups("")
+    return login, scheme + rest
+
+
+def redact_urls(text: str) -> str:
+    """Hide the user and the password of each URL in a text."""
+    return re.sub(r"://\S*@", f"://{HIDDEN}@", text)
 
 
 def split_addresses(text: str) -> list[str]:
