@@ -9,7 +9,7 @@ from functools import partial
 import click
 from msgspec import Struct
 
-from moot.cli.console import client_options, echo, input_of, print_json, print_table
+from moot.cli.console import client_options, echo, input_of, print_json, print_table, print_wrapped
 from moot.common.text import count, printable
 from moot.http.client.api import ApiClient, ApiError, KeyChangeRefused
 from moot.http.schema import KeyHolder, KeyListing, KeyOperation
@@ -114,7 +114,10 @@ def install_command(key: str, client: ApiClient, as_json: bool) -> None:
 @client_options(changes=True)
 def use_command(key: str, force: bool, client: ApiClient, as_json: bool) -> None:
     """Make all members encrypt with an installed key. Refuses if any member, even a failed one, might lack it."""
+    left = _left_members(client)
     _change("use", key, force, client, as_json)
+    if not as_json:
+        _print_left(left)
 
 
 @keys.command()
@@ -152,6 +155,17 @@ def _change(operation: KeyOperation, key: str, force: bool, client: ApiClient, a
         )
 
 
+def _left_members(client: ApiClient) -> list[str]:
+    """The members that are listed as left. Key changes skip them, although they may only be restarting."""
+    return [member["Name"] for member in client.members()["Members"] if member["Status"] == "left"]
+
+
+def _print_left(names: Sequence[str]) -> None:
+    if names:
+        have = "has" if len(names) == 1 else "have"
+        print_wrapped("", printable(f"{', '.join(names)} {have} left, and cannot return without the new key"))
+
+
 @keys.command()
 @click.option("--new", metavar="KEY", type=_read_key, help="The new primary key.  [default: a random one]")
 @click.option("--keep-old", is_flag=True, help="Do not remove the old keys.")
@@ -177,8 +191,11 @@ def rotate_command(new: str | None, keep_old: bool, force: bool, client: ApiClie
         raise
     finally:
         if as_json:
-            print_json({"id": rotation.id, "old": rotation.old, "done": done, "steps": rotation.steps})
+            print_json(
+                {"id": rotation.id, "old": rotation.old, "left": rotation.left, "done": done, "steps": rotation.steps}
+            )
     if not as_json:
+        _print_left(rotation.left)
         click.echo(f"rotated to {rotation.id}; `moot keys list --show` prints the key")
 
 
@@ -205,6 +222,8 @@ class Rotation:
         self.id = ""
         """The id of the new key. Set as soon as any member may have received it."""
         self.old: list[str] = []
+        self.left: list[str] = []
+        """The members that were listed as left once all others had the new key."""
 
     def run(self, new: str) -> None:
         """Replace all keys with a new one, given as base64 or by its id. Raises KeyChangeFailed or ApiError."""
@@ -220,6 +239,7 @@ class Rotation:
         self._record("check", f"{members}, keys: {', '.join(installed)}", began)
         self._step("install", new, lambda member: "" if self.id in member.keys else f"lacks {self.id}")
         self.old = [key for key in installed if key != self.id]
+        self.left = _left_members(self._client)
         self._step("use", self.id, lambda member: "" if member.primary == self.id else f"does not use {self.id}")
         if not self._keep_old:
             for old in self.old:

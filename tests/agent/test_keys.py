@@ -208,7 +208,7 @@ def rotate(
         except UnsafeKeyChange as refusal:
             raise KeyChangeRefused(KeyRefusal(str(refusal), refusal.hints)) from None
 
-    client: Any = SimpleNamespace(keys=keys, change_keys=change_keys)
+    client: Any = SimpleNamespace(keys=keys, change_keys=change_keys, members=lambda: {"Members": []})
     rotation = Rotation(client, force=force, keep_old=keep_old)
     rotation.run(new)
     return " ".join(step.step for step in rotation.steps)
