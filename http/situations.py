@@ -9,6 +9,7 @@ class Situation(StrEnum):
     """A kind of problem. The values appear in the output of `moot why --json`."""
 
     ALONE = "alone"
+    UNHEALTHY = "unhealthy"
     LEADERLESS = "leaderless"
     MISSING = "missing"
     UNHEARD = "unheard"
@@ -19,6 +20,7 @@ class Situation(StrEnum):
     STUCK = "stuck"
     PAUSED = "paused"
     CUT = "cut"
+    PORT_OPEN = "port-open"
     SILENT = "silent"
     UDP = "udp"
     ADDRESS = "address"
@@ -42,6 +44,12 @@ class Description(NamedTuple):
     """The likely cause and the remedy, in whole sentences."""
     command: str = ""
     """A command that fixes or investigates the problem. It can contain {names}, {host} and {address}."""
+    caution: str = ""
+    """What to check first, if the remedy cannot be undone. Not shown for the members of a local cluster."""
+
+
+CHECK_BEFORE_JOIN: Final = "First check that the other agent belongs to this pool, because a join cannot be undone."
+CHECK_BEFORE_ADMITTING: Final = "First check which agent that is: one of another pool would merge the two pools."
 
 
 DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
@@ -49,6 +57,11 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
         state="alone, because it could not join a pool",
         advice="Check that the join address is a running member's gossip address, and that the key and label match.",
         command="moot join ADDRESS",
+        caution=CHECK_BEFORE_JOIN,
+    ),
+    Situation.UNHEALTHY: Description(
+        state="a client that fails its health check",
+        advice="Check that its servers are running, that it can reach them, and that they are in its region.",
     ),
     Situation.LEADERLESS: Description(
         state="unable to reach a leader",
@@ -66,11 +79,13 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
         state="listed as left, but still running",
         advice="Make one side join the other.",
         command="moot join {address}",
+        caution=CHECK_BEFORE_JOIN,
     ),
     Situation.FAILED: Description(
         state="failed",
         advice="Start the agent again, or mark it as left if it is gone for good.",
         command="moot force-leave {names}",
+        caution="First check on its host that it has stopped: if it is only cut off, a force-leave can keep it out.",
     ),
     Situation.UNNOTICED: Description(
         state="not running, but not listed as failed or left",
@@ -93,6 +108,11 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
         state="failed, but still running",
         advice="Try to join it. If that fails, check the network, the key and the label.",
         command="moot join {address}",
+    ),
+    Situation.PORT_OPEN: Description(
+        state="not listed as alive, but something accepts connections at its address",
+        advice="That can be this member, a proxy, or an agent of another pool. Check on that host which it is. "
+        "Join only this member, because a join with another pool cannot be undone.",
     ),
     Situation.SILENT: Description(
         state="alive, but not answering",
@@ -127,14 +147,16 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
         command="moot why --address {host}",
     ),
     Situation.KEY: Description(
-        state="using another key",
-        advice="Restart the agent with the key of this pool.",
+        state="failed, and an agent on its host uses another key",
+        advice="If that is this member, restart it with the key of this pool.",
         command="moot keys list --show",
+        caution=CHECK_BEFORE_ADMITTING,
     ),
     Situation.LABEL: Description(
-        state="using another label",
-        advice="Restart the agent with the --label of this pool.",
+        state="failed, and an agent on its host uses another label",
+        advice="If that is this member, restart it with the --label of this pool.",
         command="moot info",
+        caution=CHECK_BEFORE_ADMITTING,
     ),
     Situation.STRANGER: Description(
         state="contacting this agent, but is not a member, and was refused",
@@ -147,6 +169,7 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
     Situation.ID: Description(
         state="using the same node id",
         advice="Delete the node-id file below one agent's data directory, and restart it.",
+        caution="First check that both are running, and which had the id first. A renamed agent can be listed twice.",
     ),
 }
 

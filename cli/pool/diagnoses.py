@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from enum import StrEnum
 from shlex import quote
 from typing import Final, Literal, NamedTuple
 
@@ -16,7 +17,6 @@ from moot.lab.interpreter.backend import ProcessState
 
 EVENTS_PERIOD: Final = 300.0
 """How far back a diagnosis looks for events, in seconds."""
-PORT_ANSWERS: Final = "answers"
 REFUTATION_THRESHOLD: Final = 3
 """A member that has recently refuted this many suspicions is reported as a problem."""
 LISTED_MAX: Final = 3
@@ -25,23 +25,32 @@ FOREIGN_COMMANDS: Final[Mapping[str, Mapping[Situation, str]]] = {
         Situation.LEADERLESS: "nomad operator raft list-peers -address={agent} -stale",
         Situation.MISSING: "nomad operator autopilot health -address={agent}",
         Situation.FAILED: "nomad server force-leave -address={agent} {name}",
-        Situation.CUT: "nomad server join -address={agent} {address}",
-        Situation.SPLIT: "nomad server join -address={agent} {address}",
     },
     "consul": {
         Situation.LEADERLESS: "consul operator raft list-peers -http-addr={agent} -stale",
         Situation.MISSING: "consul operator raft list-peers -http-addr={agent}",
         Situation.FAILED: "consul force-leave -http-addr={agent} {name}",
-        Situation.CUT: "consul join -http-addr={agent} {address}",
-        Situation.SPLIT: "consul join -http-addr={agent} {address}",
     },
     "serf": {
         Situation.FAILED: "serf force-leave -rpc-addr={agent} {name}",
-        Situation.CUT: "serf join -rpc-addr={agent} {address}",
-        Situation.SPLIT: "serf join -rpc-addr={agent} {address}",
     },
 }
 """The other products' own commands for each situation. They take one member at a time."""
+
+
+class PortState(StrEnum):
+    """The result of probing a gossip port, worded to follow its address. It does not show which program is there."""
+
+    OPEN = "accepts connections"
+    CLOSED = "refuses connections"
+    SILENT = "does not answer"
+
+
+class FailedHealthCheck(NamedTuple):
+    """The name of a client agent, and the message of its health check."""
+
+    client: str
+    message: str
 
 
 class Process(NamedTuple):
@@ -56,22 +65,23 @@ class Facts(Struct, frozen=True, kw_only=True):
     """One agent's knowledge of its pool. Other products report only the members, and whether there is a leader."""
 
     observer: str
-    """The member that was asked."""
+    """The member that was asked, or the server whose list a client agent has passed on."""
     product: Literal["moot", "nomad", "consul", "serf", "other"] = "moot"
     """`other` is a local cluster's program whose members come from the supervisor."""
     address: str = ""
     """The observer's API address, if suggested commands need it."""
     members: Mapping[str, Member]
     """The entries of /v1/agent/members, by name."""
-    ports: Mapping[str, str] = field(default_factory=dict)
-    """The result of probing gossip ports, such as PORT_ANSWERS: those of members that are not alive, and those of
-    the servers if they have no leader."""
+    ports: Mapping[str, PortState] = field(default_factory=dict)
+    """The gossip ports of the members that are not alive, and those of the servers if they have no leader."""
     processes: Mapping[str, Process] = field(default_factory=dict)
     """The members that a local cluster has started, by name. Their ports are not probed."""
     pool: Sequence[str] = ()
     """Those of them that belong to the observer's pool, whether or not it lists them."""
     leader_problem: str = ""
     """Evidence that a Nomad or Consul agent cannot reach a leader; empty if it can."""
+    unhealthy: FailedHealthCheck | None = None
+    """Set if the agent that was asked is a client, and fails its health check."""
     view: Mapping[str, MemberView] = field(default_factory=dict)
     """The entries of /v1/moot/view, by name."""
     unanswered: Collection[str] = ()
@@ -98,10 +108,18 @@ class Facts(Struct, frozen=True, kw_only=True):
         return [*self.members, *self.unlisted]
 
     def is_running(self, name: str) -> bool:
-        """Whether a member is known to be running, and not paused."""
-        if name in self.processes:
-            return self.processes[name].state is ProcessState.RUNNING
-        return self.ports.get(name) == PORT_ANSWERS
+        """Whether a member is known to be running, and not paused. Only a local cluster's supervisor knows that."""
+        return name in self.processes and self.processes[name].state is ProcessState.RUNNING
+
+    def may_be_running(self, name: str) -> bool:
+        """Whether a member is running, or something accepts connections at its address."""
+        return self.is_running(name) or self.ports.get(name) is PortState.OPEN
+
+    def successor(self, name: str) -> str:
+        """The observer or the live member that now has a member's address, or "" if there is none."""
+        address = address_of(self.members[name])
+        present = (other for other in (self.observer, *self.with_status("alive")) if other in self.members)
+        return next((other for other in present if other != name and address_of(self.members[other]) == address), "")
 
     def in_state(self, state: ProcessState) -> set[str]:
         """The members whose processes a local cluster has in this state."""
@@ -111,7 +129,10 @@ class Facts(Struct, frozen=True, kw_only=True):
         """The evidence on whether a member is running, such as `10.0.0.3:4648 refuses connections`."""
         if name in self.processes:
             return self.processes[name].text
-        return f"{address_of(self.members[name])} {self.ports.get(name, 'was not probed')}"
+        address = address_of(self.members[name])
+        if self.may_be_running(name) and (successor := self.successor(name)):
+            return f"{address} now belongs to {successor}"
+        return f"{address} {self.ports.get(name, 'was not probed')}"
 
     def tag(self, name: str, key: str) -> str:
         """The value of a member's tag, or "" if the member or the tag is unknown."""
@@ -145,16 +166,21 @@ class Problem(Struct, frozen=True):
     own_command: str | None = None
     """These replace the situation's advice and command, if a local cluster knows better."""
 
-    @property
-    def advice(self) -> str:
-        return self.own_advice or DESCRIPTIONS[self.situation].advice
+    def advice(self, facts: Facts) -> str:
+        """The remedy, and what to check first unless a local cluster's supervisor knows all the members."""
+        description = DESCRIPTIONS[self.situation]
+        caution = "" if all(name in facts.processes for name in self.members) else description.caution
+        return f"{self.own_advice or description.advice} {caution}".rstrip()
 
     def command(self, facts: Facts) -> str:
         """Suggest a shell command that fixes or investigates the problem. Empty if there is none."""
         if self.own_command is not None:
             return self.own_command
+        if any(name.startswith("-") for name in self.members):  # it would become an option, such as -prune
+            return ""
         first = facts.members.get(self.members[0])
-        fields = {"host": first["Addr"], "address": address_of(first)} if first else {}
+        address = address_of(first) if first else ""
+        fields = {"host": quote(address.rpartition(":")[0]), "address": quote(address)}
         names = [quote(name) for name in self.members]
         if facts.product != "moot" and not facts.processes:  # moot changes only its own agents and clusters
             foreign = FOREIGN_COMMANDS[facts.product].get(self.situation, "")
@@ -175,7 +201,13 @@ def find_problems(facts: Facts) -> list[Problem]:
         return [Problem(Situation.LOST, [facts.observer], evidence, list(facts.members))]
     # a failed join already explains any refused messages
     rejections = list(_failed_joins(facts)) or list(_refused(facts))
-    causes = [*_stopped(facts), *_lost_leader(facts), *rejections, *_wrong_addresses(facts)]
+    causes = [
+        *_stopped(facts),
+        *_unhealthy_client(facts),
+        *_lost_leader(facts),
+        *rejections,
+        *_wrong_addresses(facts),
+    ]
     explained = {name for problem in causes for name in problem.members}
     effects = [*_silent(facts, explained), *_gone(facts, explained), *_missing_servers(facts)]
     effects = [problem for problem in effects if problem.members]
@@ -199,6 +231,11 @@ def _listing(facts: Facts, name: str) -> str:
     return f"listed as {facts.members[name]['Status']}" if name in facts.members else "not listed"
 
 
+def _unhealthy_client(facts: Facts) -> Iterator[Problem]:
+    if facts.unhealthy:
+        yield Problem(Situation.UNHEALTHY, [facts.unhealthy.client], facts.unhealthy.message)
+
+
 def _lost_leader(facts: Facts) -> Iterator[Problem]:
     """Report a missing leader, and name the servers that do not answer, even if gossip still lists them as alive."""
     if not facts.leader_problem:
@@ -207,7 +244,7 @@ def _lost_leader(facts: Facts) -> Iterator[Problem]:
     for name in facts.raft_peers:
         if name in facts.processes and not facts.is_running(name):
             evidence.append(facts.finding(name))
-        elif name in facts.ports and not facts.is_running(name):
+        elif name in facts.ports and not facts.may_be_running(name):
             evidence.append(f"{name} ({address_of(facts.members[name])}) {facts.ports[name]}")
     yield Problem(Situation.LEADERLESS, [facts.observer], "; ".join(evidence), facts.raft_peers)
 
@@ -268,19 +305,22 @@ def _silent(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
 
 
 def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
-    """Find failed members, and running members that are not listed as alive."""
-    addresses = {name: address_of(member) for name, member in facts.members.items()}
-    in_use = {addresses[name] for name in facts.with_status("alive")}
-    running = {name for name in facts.members if facts.is_running(name) and addresses[name] not in in_use}
+    """Find failed members, and members that are not listed as alive but may be running."""
     failed = set(facts.with_status("failed")).difference(explained)
+    left, leaving = set(facts.with_status("left")), set(facts.with_status("leaving"))
+    responding = {
+        name for name in failed | left | leaving if facts.may_be_running(name) and not facts.successor(name)
+    }
+    running = set(filter(facts.is_running, responding))
     if facts.leader_problem:  # these servers are already reported, and a force-leave would not restore the quorum
-        failed -= set(facts.raft_peers) - running
+        failed -= set(facts.raft_peers) - responding
     groups = {
-        Situation.SPLIT: running.intersection(facts.with_status("left")),
-        Situation.STUCK: running.intersection(facts.with_status("leaving")),
+        Situation.SPLIT: left & running,
+        Situation.STUCK: leaving & running,
         Situation.UNLISTED: set(filter(facts.is_running, facts.unlisted)),
         Situation.CUT: failed & running,
-        Situation.FAILED: failed - running,
+        Situation.PORT_OPEN: responding - running,
+        Situation.FAILED: failed - responding,
     }
     for situation, members in groups.items():
         names = [name for name in facts.names if name in members]
@@ -328,7 +368,7 @@ def _accusations(facts: Facts) -> Iterator[Problem]:
                 accusers[event.member.name].add(event.accuser)
     refuted = [name for name in alive if EventKind.REFUTED in kinds[name]]
     explained = set()
-    answering = [name for name in facts.members if name not in alive and facts.is_running(name)]
+    answering = [name for name in facts.members if name not in alive and facts.may_be_running(name)]
     for accuser in [*alive, *answering]:
         accused = [name for name in refuted if accusers[name] == {accuser}]  # accused only by this member
         if len(accused) > 1:

@@ -20,7 +20,15 @@ from moot.cli.console import (
 )
 from moot.cli.names import cluster_agent, full_name
 from moot.cli.pool.causes import processes_of, with_causes
-from moot.cli.pool.diagnoses import EVENTS_PERIOD, PORT_ANSWERS, Facts, Problem, abridge, find_problems
+from moot.cli.pool.diagnoses import (
+    EVENTS_PERIOD,
+    Facts,
+    FailedHealthCheck,
+    PortState,
+    Problem,
+    abridge,
+    find_problems,
+)
 from moot.cli.pool.local import LocalAgent, local_agent
 from moot.cli.pool.serf import serf_members
 from moot.common.credentials import split_login
@@ -28,7 +36,7 @@ from moot.common.durations import format_duration
 from moot.common.errors import MootError
 from moot.common.text import count, printable
 from moot.http.client.api import ApiClient, ApiError, EventFollower, TokenRefused, Unreachable
-from moot.http.client.inspection import leader_problem, member_list
+from moot.http.client.inspection import health_problem, leader_problem, member_list
 from moot.http.client.nomad import Member
 from moot.http.schema import QueryAck
 from moot.http.situations import DESCRIPTIONS
@@ -39,7 +47,6 @@ PING_TIMEOUT: Final = 2.0
 PORT_TIMEOUT: Final = 1.0
 PORTS_MAX: Final = 64
 """Maximum number of members whose ports are probed."""
-NO_ANSWER: Final = "does not answer"
 
 
 class AgentUnavailable(click.ClickException):
@@ -73,7 +80,7 @@ def why(member: str | None, address: str | None, as_json: bool) -> int:
             {
                 "situation": problem.situation,
                 "members": problem.members,
-                "text": f"{DESCRIPTIONS[problem.situation].state}. {problem.advice}",
+                "text": f"{DESCRIPTIONS[problem.situation].state}. {problem.advice(facts)}",
                 "evidence": problem.evidence,
                 "command": problem.command(facts),
             }
@@ -100,7 +107,7 @@ def _print(facts: Facts, problems: Sequence[Problem], faults: Sequence[str], unc
     for problem in problems:
         description = DESCRIPTIONS[problem.situation]
         click.echo(f"\n{click.style(printable(abridge(problem.members)), bold=True)}: {description.state}")
-        print_wrapped("  ", problem.advice)
+        print_wrapped("  ", problem.advice(facts))
         print_wrapped("  Evidence: ", printable(problem.evidence))
         if command := problem.command(facts):
             echo(f"  Run: {command}")
@@ -123,6 +130,8 @@ def _ask_locally(local: LocalAgent, address: str | None) -> tuple[Facts, str]:
         members = _by_name(local.member_list().members)
         facts = Facts(observer=local.agent.member, product="serf" if local.has_serf_rpc else "other", members={})
     facts = replace(facts, address=address or "", members=members, processes=processes_of(local))
+    if facts.unhealthy:
+        facts = replace(facts, unhealthy=facts.unhealthy._replace(client=local.agent.member))
     if not members:  # a client that has lost its servers cannot even tell its name
         return replace(facts, observer=local.agent.member), local.agent.http
     return replace(facts, pool=local.pool_of(facts.observer)), local.agent.http
@@ -132,12 +141,10 @@ def _ask(address: str | None) -> tuple[Facts, str]:
     """Ask an agent of any product about its pool. Also returns the agent's address. Raises ClickException."""
     try:
         with inspected(address) as client:
-            facts = (
-                _ask_moot(client, split_login(address or "")[1])
-                if client.product == "moot"
-                else _ask_nomad_or_consul(client)
-            )
-            return facts, client.url
+            if client.product != "moot":
+                return _ask_nomad_or_consul(client), client.url
+            _, without_password = split_login(address or "")
+            return _ask_moot(client, without_password), client.url
     except click.ClickException as error:
         cause = error.__cause__  # serf has no HTTP API, so try its RPC if the port speaks something else
         if isinstance(cause, Unreachable) and cause.is_other_protocol and cause.url.startswith("http://"):
@@ -149,20 +156,19 @@ def _ask(address: str | None) -> tuple[Facts, str]:
 
 
 def _ask_moot(client: ApiClient, address: str) -> Facts:
+    summary = client.agent()
+    if not summary.gossip_address:  # a client-only agent has only its health, and its server's list
+        message = health_problem(client)
+        unhealthy = FailedHealthCheck(summary.name, message) if message else None
+        return _with_members(Facts(observer=summary.name, address=address, members={}, unhealthy=unhealthy), client)
     listed = member_list(client)
     members = _by_name(listed.members)
-    try:
-        rows = client.view().members
-    except ApiError as error:
-        if error.status != 501:
-            raise
-        return Facts(observer=listed.observer, members=members)  # a client-only agent has only its server's list
+    rows = client.view().members
     missing = {name for name, member in members.items() if member["Status"] == "alive"}
     for _ in range(2):  # tolerate one lost packet
         if missing:
             with closing(client.query(PING, timeout=PING_TIMEOUT)) as replies:
                 missing -= {reply.sender for reply in replies if isinstance(reply, QueryAck)}
-    summary = client.agent()
     return Facts(
         observer=listed.observer,
         address=address,
@@ -177,16 +183,23 @@ def _ask_moot(client: ApiClient, address: str) -> Facts:
 
 def _ask_nomad_or_consul(client: ApiClient) -> Facts:
     facts = Facts(observer=client.url, product=client.product, address=client.url, members={})
-    problem = leader_problem(client)
+    # This also covers client agents. Nomad's pass their health check even if no server responds.
+    facts = _with_members(replace(facts, leader_problem=leader_problem(client)), client)
+    if facts.leader_problem and facts.members:
+        # meanwhile an election may have ended, or a client may have switched to another server
+        return replace(facts, leader_problem=leader_problem(client))
+    return facts
+
+
+def _with_members(facts: Facts, client: ApiClient) -> Facts:
+    """Add the member list. A client agent needs its servers for that, so a known problem can explain a failure."""
     try:
         listed = member_list(client)
     except ApiError as error:
-        if problem and not isinstance(error, TokenRefused):  # a client agent needs its servers to list members
-            return replace(facts, leader_problem=problem)
+        if (facts.leader_problem or facts.unhealthy) and not isinstance(error, TokenRefused):
+            return facts
         raise
-    if problem:  # meanwhile an election may have ended, or a client may have switched to another server
-        problem = leader_problem(client)
-    return replace(facts, observer=listed.observer, members=_by_name(listed.members), leader_problem=problem)
+    return replace(facts, observer=listed.observer, members=_by_name(listed.members))
 
 
 def _by_name(members: Sequence[Member]) -> dict[str, Member]:
@@ -216,20 +229,20 @@ def _unchecked(facts: Facts) -> list[str]:
     if facts.product == "other":
         lines.append("the leader, if the program has one; `moot cluster status` shows each member's values")
     probed = [name for name in _gone(facts) if name not in facts.processes]
-    if silent := [name for name in probed if facts.ports.get(name, NO_ANSWER) == NO_ANSWER]:
+    if silent := [name for name in probed if facts.ports.get(name, PortState.SILENT) is PortState.SILENT]:
         lines.append(f"whether these agents are running, because their ports did not answer: {abridge(silent)}")
     return lines
 
 
-def _probe_port(member: Member) -> tuple[str, str]:
+def _probe_port(member: Member) -> tuple[str, PortState]:
     """Return a member's name and its gossip port's state. A paused process accepts connections but never answers."""
     try:
         with socket.create_connection((member["Addr"], member["Port"]), PORT_TIMEOUT) as connection:
             with suppress(ConnectionError):
                 connection.sendall(b"GET / HTTP/1.0\r\n\r\n")  # any running agent rejects this at once
                 connection.recv(1)
-            return member["Name"], PORT_ANSWERS
+            return member["Name"], PortState.OPEN
     except ConnectionRefusedError:
-        return member["Name"], "refuses connections"
+        return member["Name"], PortState.CLOSED
     except OSError:
-        return member["Name"], NO_ANSWER
+        return member["Name"], PortState.SILENT

@@ -1,7 +1,9 @@
-"""Reads the members and the leader from a moot, Nomad or Consul agent. Every request here is a GET."""
+"""Reads the members, the health and the leader from a moot, Nomad or Consul agent. Every request here is a GET."""
 
+import json
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -122,6 +124,19 @@ def _consul_members(client: ApiClient) -> MemberList:
         case {"Config": {"NodeName": str(node), "Datacenter": str(datacenter)}}:
             return MemberList(node, "", datacenter, members)
     raise NotAnAgent(client.url, problem="it does not report its name and datacenter")
+
+
+def health_problem(client: ApiClient) -> str:
+    """Why a client agent fails its health check, or "" if it passes. Raises ApiError."""
+    try:
+        client.request("GET", "/v1/agent/health", {"type": "client"})
+    except ApiError as error:
+        with suppress(ValueError, RecursionError):
+            match json.loads(error.body):
+                case {"client": {"ok": False, "message": str(message)}} if message:
+                    return message
+        raise
+    return ""
 
 
 def leader_problem(client: ApiClient) -> str:

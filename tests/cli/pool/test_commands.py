@@ -268,7 +268,9 @@ def test_a_change_of_keys_that_could_cut_a_member_off_is_refused_by_name() -> No
         stopped = ask(first, "keys", "rotate", code=1)
         assert stopped.startswith("moot: nothing was changed: n3.global failed, so it cannot get the key\n")
         ask(first, "force-leave", "n3")
-        ask(first, "keys", "use", NEW_ID)
+        note = "n3.global has left, and cannot return without the new key\n"
+        assert note in ask(first, "keys", "use", NEW_ID)
+        assert note in ask(first, "keys", "rotate")
 
 
 # ---- `moot why`
@@ -295,6 +297,33 @@ def test_halves_that_forced_each_other_to_leave_are_joined_by_the_command(own_st
     assert "`partition moot-1,moot-2` ended " in healed.stdout or healed.stdout.endswith(" and no problem\n")
     assert moot(*join.split()[1:]).returncode == 0
     until(lambda: moot("why").stdout == "moot-1.global sees 4 members and no problem\n", "a healthy pool")
+
+
+def test_a_stranger_at_the_address_of_a_failed_member_is_not_offered_a_join() -> None:
+    with Pool() as pool:
+        first = pool.start("n1", 1)
+        old = pool.start("n2", 2, "--join", first.started["gossip"])
+        old.signal(signal.SIGKILL)
+        first.wait_for_status("n2.global", "failed")
+        address = first.url.replace("//", "//ops:canary@")
+        assert f"Run: moot force-leave n2.global --address {first.url}\n" in moot("why", "--address", address).stdout
+        ask(first, "force-leave", "n2")
+        pool.start("stranger", 2)
+        (problem,) = json.loads(moot("why", "--json", "--address", address).stdout)["problems"]
+        assert (problem["situation"], problem["members"], problem["command"]) == ("port-open", ["n2.global"], "")
+
+
+@pytest.mark.parametrize(
+    ("servers", "evidence"), [("", "this client's region"), ("127.0.0.1:9", "no server responds")]
+)
+def test_a_client_reports_its_health_check(three: list[Agent], servers: str, evidence: str) -> None:
+    options = ("--node", "c", "--region", "eu", "--servers", servers or three[0].started["rpc"])
+    with run_agent("--client", *options) as client:
+        until(lambda: evidence in client.log_text(), "the client's warning")
+        done = moot("why", "--address", client.url)
+    assert done.returncode == 1
+    assert "\nc: a client that fails its health check\n" in done.stdout
+    assert evidence in done.stdout
 
 
 def test_wrong_ports_are_named() -> None:

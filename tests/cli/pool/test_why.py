@@ -6,7 +6,7 @@ from typing import Any, Literal
 import pytest
 
 from moot.cli.pool.causes import _after_fault
-from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, Problem, Process, find_problems
+from moot.cli.pool.diagnoses import Facts, FailedHealthCheck, PortState, Problem, Process, find_problems
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.http.client.nomad import Member
 from moot.http.schema import Contact, Event, EventKind, MemberView
@@ -70,21 +70,38 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         [("alone", "a", "moot join ADDRESS")],
     ),
     "both sides forced each other to leave": (
-        facts(c="left", d="left", ports={"c": PORT_ANSWERS, "d": PORT_ANSWERS}),
+        facts(c="left", d="left", processes=processes()),
         [("split", "c d", "moot join 10.0.0.3:4648")],
+    ),
+    "open ports, which may belong to another pool": (
+        facts(b="leaving", c="left", d="failed", ports=dict.fromkeys("bcd", PortState.OPEN)),
+        [("port-open", "b c d", "")],
+    ),
+    "the observer has the address of a member that left, and a live member that of a failed one": (
+        facts(
+            hosts={**HOSTS, "c": HOSTS["a"], "d": HOSTS["b"]},
+            c="left",
+            d="failed",
+            ports=dict.fromkeys("cd", PortState.OPEN),
+        ),
+        [("failed", "d", "moot force-leave d")],
+    ),
+    "a client without servers": (
+        facts(ids="", unhealthy=FailedHealthCheck("x", "no known servers")),
+        [("unhealthy", "x", "")],
     ),
     "members that left, and one whose address has another agent now": (
         facts(
             hosts={**HOSTS, "d": HOSTS["b"]},
             c="left",
             d="left",
-            ports={"c": "refuses connections", "d": PORT_ANSWERS},
+            ports={"c": PortState.CLOSED, "d": PortState.OPEN},
         ),
         [],
     ),
-    "one ended and one is cut off": (
-        facts(c="failed", d="failed", ports={"c": PORT_ANSWERS}),
-        [("cut", "c", "moot join 10.0.0.3:4648"), ("failed", "d", "moot force-leave d")],
+    "a member that the local cluster did not start": (
+        facts(c="failed", ports={"c": PortState.OPEN}, processes={"a": processes()["a"]}),
+        [("port-open", "c", "")],
     ),
     "the supervisor knows which processes run, and moot can change any program there": (
         facts(product="consul", c="failed", d="failed", processes=processes(d="ended")),
@@ -174,15 +191,21 @@ def test_every_situation_is_found_by_some_facts() -> None:
 
 
 def test_commands_quote_names_and_go_to_the_agent_that_was_asked() -> None:
-    failed, split = Problem(Situation.FAILED, ["b; reboot", "c"], ""), Problem(Situation.SPLIT, ["b", "c"], "")
-    products = ("moot", "serf", "nomad", "consul")
-    moot, serf, nomad, consul = (facts(product=product, address="x") for product in products)
+    failed, accusing = Problem(Situation.FAILED, ["b; reboot", "c"], ""), Problem(Situation.ACCUSING, ["b"], "")
+    moot, serf, nomad = (facts(product=product, address="x") for product in ("moot", "serf", "nomad"))
     assert failed.command(moot) == "moot force-leave 'b; reboot' c --address x"
     assert failed.command(serf) == "serf force-leave -rpc-addr=x 'b; reboot'; serf force-leave -rpc-addr=x c"
-    assert split.command(nomad) == "nomad server join -address=x 10.0.0.2:4648"
-    assert split.command(consul) == "consul join -http-addr=x 10.0.0.2:4648"
+    assert Problem(Situation.FAILED, ["-prune", "c"], "").command(moot) == ""
     assert Problem(Situation.ID, ["b", "c"], "").command(nomad) == ""
-    assert Problem(Situation.ACCUSING, ["b"], "").command(moot) == "moot why --address 10.0.0.2"
+    assert accusing.command(moot) == "moot why --address 10.0.0.2"
+    assert accusing.command(facts(hosts={"b": "fd00::2"})) == "moot why --address '[fd00::2]'"
+
+
+@pytest.mark.parametrize("situation", ["alone", "failed", "key", "label", "id"])
+def test_advice_that_cannot_be_undone_says_what_to_check_unless_the_supervisor_knows(situation: str) -> None:
+    problem = Problem(Situation(situation), ["b"], "")
+    assert "First check" in problem.advice(facts())
+    assert "First check" not in problem.advice(facts(processes=processes()))
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from moot.cli.pool.diagnoses import PORT_ANSWERS, Facts, find_problems
+from moot.cli.pool.diagnoses import Facts, Process, find_problems
 from moot.http.client.nomad import Member
 from moot.http.situations import DESCRIPTIONS, Situation
 from moot.lab.history.capabilities import Capabilities, Observable
@@ -23,6 +23,7 @@ from moot.lab.history.records import (
     Seen,
     Value,
 )
+from moot.lab.interpreter.backend import ProcessState
 from moot.lab.language.operations import Fault, Responded
 from moot.lab.language.scenario import Expect
 from moot.lab.language.syntax import parse_operation
@@ -368,8 +369,9 @@ def facts_of(records: Sequence[Record]) -> Facts:
     members = {
         name: Member(Name=name, Addr=name, Port=1, Status=status, Tags={}) for name, status in statuses.items()
     }
-    ports = {name: "" if name in killed else PORT_ANSWERS for name, status in statuses.items() if status != "alive"}
-    return Facts(observer="b", members=members, ports=ports, events=events)
+    states = {name: ProcessState.ENDED if name in killed else ProcessState.RUNNING for name in NAMES}
+    processes = {name: Process(name, state, "") for name, state in states.items()}
+    return Facts(observer="b", members=members, processes=processes, events=events)
 
 
 @pytest.mark.slow
@@ -381,6 +383,10 @@ async def test_each_situation_has_its_explanation(browser: Chromium, tmp_path: P
             await shows(browser, "#member", expected)
             if name in SHARED:
                 assert DESCRIPTIONS[Situation(name)].advice in await text(browser, "#member")
+            if name in ("failed", "split"):
+                assert "First check" not in await text(browser, "#member")
+                await browser.run("page.model.isRemote = true; page.select(1); page.select(2)")
+                await shows(browser, "#member", DESCRIPTIONS[Situation(name)].caution)
 
 
 @pytest.mark.parametrize("name", SHARED)

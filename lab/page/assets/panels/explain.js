@@ -80,7 +80,7 @@ function explainEnded({ model, state, member, name, now, counts, life }) {
   if (unaware || (counts[FAILED] && model.heartbeatClients.has(member))) {
     sentences.push(`${describeStatuses(model, state, member)}.`);
   } else if (counts[FAILED]) {
-    sentences.push(`${describeStatuses(model, state, member)}.`, SITUATIONS.failed.advice);
+    sentences.push(`${describeStatuses(model, state, member)}.`, adviceFor(model, "failed"));
     return { sentences, offers: [start, { label: "Force-leave", ...removalOf(model, "force-leave", [member]) }] };
   } else if (sum(counts)) sentences.push("The others do not list it.");
   return { sentences, offers: [start] };
@@ -141,7 +141,7 @@ function explainRunning({ model, state, member, name, now, counts, others, life 
     const listsAsLeft = (agent) => state.processes[agent] === RUNNING && state.status(agent, member) === LEFT;
     const other = model.agents.filter(listsAsLeft).slice(0, 1);
     if (other.length && now - news?.last > FRESH) {
-      sentences.push(SITUATIONS.split.advice);
+      sentences.push(adviceFor(model, "split"));
       offers.push({ label: "Join now", operation: `join ${name} ${model.selector(other)}` });
     }
   } else if (!others) sentences.push("No other member with a member list is running.");
@@ -171,6 +171,12 @@ function describeStatuses(model, state, member, codes = [...NOT_ALIVE, ALIVE]) {
     return `${allNames(model, agents)} ${code === NONE ? `${does} not list it` : `${lists} it as ${STATUSES[code]}`}`;
   };
   return codes.filter((code) => byStatus.has(code)).map(describe).join("; ");
+}
+
+// The processes of remote agents are unknown, so advice that cannot be undone says what to check first.
+function adviceFor(model, situation) {
+  const { advice, caution } = SITUATIONS[situation];
+  return model.isRemote ? `${advice} ${caution}` : advice;
 }
 
 // The same sentences as those of `moot why`, without the subject.
