@@ -45,7 +45,7 @@ class Description(NamedTuple):
     command: str = ""
     """A command that fixes or investigates the problem. It can contain {names}, {host} and {address}."""
     caution: str = ""
-    """What to check first, if the remedy cannot be undone. Not shown for the members of a local cluster."""
+    """A check to make before a remedy that cannot be undone. Not shown for the members of a local cluster."""
 
 
 CHECK_BEFORE_JOIN: Final = "First check that the other agent belongs to this pool, because a join cannot be undone."
