@@ -20,7 +20,6 @@ from moot.lab.world.current_state import EndedFault
 NETWORK_SITUATIONS = frozenset(
     {
         Situation.ALONE,
-        Situation.UNHEALTHY,
         Situation.LEADERLESS,
         Situation.MISSING,
         Situation.UNHEARD,

@@ -130,8 +130,6 @@ def _ask_locally(local: LocalAgent, address: str | None) -> tuple[Facts, str]:
         members = _by_name(local.member_list().members)
         facts = Facts(observer=local.agent.member, product="serf" if local.has_serf_rpc else "other", members={})
     facts = replace(facts, address=address or "", members=members, processes=processes_of(local))
-    if facts.unhealthy:
-        facts = replace(facts, unhealthy=facts.unhealthy._replace(client=local.agent.member))
     if not members:  # a client that has lost its servers cannot even tell its name
         return replace(facts, observer=local.agent.member), local.agent.http
     return replace(facts, pool=local.pool_of(facts.observer)), local.agent.http
