@@ -113,6 +113,7 @@ findings: env
 # over an hour on two idle cores; BENCH_ARGS=--quick takes 5 minutes, and BENCH_ARGS="--only networks" 20
 bench: env
 	$(BIN)/python -m bench --write $(BENCH_ARGS)
+	$(BIN)/python -m docs.pictures.chart
 
 # for nightly runs: every scenario with many seeds, generated cases, planted lies, a long Hypothesis search, and the fuzzers
 explore: env
@@ -134,7 +135,7 @@ lint: env
 	$(BIN)/python -m pytest -q tests/style.py
 	$(BIN)/mypy
 	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
-	$(BIN)/mypy tests bench examples/cache examples/shards examples/workers docs/site
+	$(BIN)/mypy tests bench examples/cache examples/shards examples/workers docs/pictures docs/site
 
 validate:
 	biome lint --error-on-warnings

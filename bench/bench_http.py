@@ -1,49 +1,136 @@
-"""Measure how many member lists an agent serves per CPU second, in a Nomad pool of 100 real agents."""
+"""Measure how many member lists moot and a real Nomad server each serve per CPU second.
 
-import http.client
+Each agent runs alone in a private network namespace, and joins a pool whose other members are played by one process.
+"""
+
+import json
+import shutil
+import subprocess
+import sys
+import tempfile
 import time
-from urllib.parse import urlsplit
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass
+from http.client import HTTPConnection
+from pathlib import Path
+from statistics import median
+from typing import Final
 
 import click
 
-from bench.peer.machine import cpu_seconds
-from bench.peer.table import summary
-from bench.sections import Table, write_option
-from moot.lab.cluster.client import Cluster
-from moot.lab.language.goals import Agreed
-from moot.lab.language.spec import build_spec
+from bench.fake_peers import fake_peers, peer
+from bench.peer.machine import cpu_seconds, isolate
+from bench.peer.table import number, summary
+from bench.sections import Table, repeats_option, write_option
+from moot.gossip.config import WireConfig
+from moot.gossip.serf.pools import pool_wire
+from tests.support.processes import HTTP_PORT, TIMEOUT, until
 
-CONNECTIONS = 8
-ROUNDS = 1000
+HOST: Final = "127.9.0.1"
+SIZES: Final = (5, 100, 1000)
+CONNECTIONS: Final = 8
+SAMPLE_SECONDS: Final = 2.0
+HEADERS: Final = {"kept open": {}, "new for each request": {"Connection": "close"}}
+"""The request's headers for each way to use a connection."""
+# The region differs from the peers', so that Nomad does not add them to Raft.
+CONFIG: Final = f"""
+name = "me"
+region = "bench"
+bind_addr = "{HOST}"
+log_level = "error"
+disable_update_check = true
+advertise {{
+  http = "{HOST}"
+  rpc = "{HOST}"
+  serf = "{HOST}"
+}}
+server {{
+  enabled = true
+  bootstrap_expect = 1
+  retry_join = ["{peer(0).address}"]
+}}
+"""
 
 
-def responses_per_cpu_second(url: str, pid: int) -> float:
-    """Send requests over several connections, with one outstanding request on each."""
-    before = cpu_seconds(pid)
-    connections = [http.client.HTTPConnection(urlsplit(url).netloc) for _ in range(CONNECTIONS)]
-    for _ in range(ROUNDS):
-        for connection in connections:
+@dataclass(frozen=True)
+class Program:
+    command: tuple[str, ...]
+    wire: WireConfig
+
+
+MOOT: Final = Program((sys.executable, "-m", "moot"), pool_wire("nomad", WireConfig()))
+NOMAD: Final = Program(("nomad",), WireConfig())
+
+
+def alive_members() -> int:
+    """How many members the agent lists as alive, or 0 if it is not listening yet."""
+    with closing(HTTPConnection(HOST, HTTP_PORT, timeout=TIMEOUT)) as connection:
+        try:
             connection.request("GET", "/v1/agent/members")
+        except ConnectionRefusedError:
+            return 0
+        return sum(member["Status"] == "alive" for member in json.load(connection.getresponse())["Members"])
+
+
+@contextmanager
+def agent_in_pool(program: Program, size: int) -> Iterator[int]:
+    """Run an agent that lists `size` members as alive, and yield its pid."""
+    with tempfile.TemporaryDirectory() as folder, fake_peers(size, program.wire):
+        config = Path(folder, "agent.hcl")
+        config.write_text(CONFIG)
+        command = [*program.command, "agent", f"-config={config}", f"-data-dir={folder}/data"]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as agent:
+            try:
+                until(lambda: alive_members() == size, "the agent lists all members")
+                time.sleep(3)  # Nomad is still electing itself
+                yield agent.pid
+                assert alive_members() == size, "the list has changed during the measurement"
+            finally:
+                agent.kill()
+
+
+def responses_per_cpu_second(pid: int, headers: dict[str, str]) -> float:
+    """Send requests over several connections, with one outstanding request on each. A closed one is opened again."""
+    with ExitStack() as stack:
+        connections = [HTTPConnection(HOST, HTTP_PORT, timeout=TIMEOUT) for _ in range(CONNECTIONS)]
         for connection in connections:
-            response = connection.getresponse()
-            body = response.read()
-            assert response.status == 200, body
-    for connection in connections:
-        connection.close()
-    return ROUNDS * CONNECTIONS / (cpu_seconds(pid) - before)
+            stack.callback(connection.close)
+        responses, before, end = 0, cpu_seconds(pid), time.monotonic() + SAMPLE_SECONDS
+        while time.monotonic() < end:
+            for connection in connections:
+                connection.request("GET", "/v1/agent/members", headers=headers)
+            for connection in connections:
+                response = connection.getresponse()
+                body = response.read()
+                assert response.status == 200, body
+            responses += CONNECTIONS
+        return responses / (cpu_seconds(pid) - before)
+
+
+def measure(program: Program, size: int, repeats: int) -> dict[str, list[float]]:
+    """The samples for each key of HEADERS."""
+    with agent_in_pool(program, size) as pid:
+        return {
+            kind: [responses_per_cpu_second(pid, headers) for _ in range(repeats)]
+            for kind, headers in HEADERS.items()
+        }
 
 
 @click.command(help=__doc__)
+@repeats_option
 @write_option
-def main(write: bool) -> None:
-    table = Table("http", "|  | measured |\n| --- | ---: |")
-    with Cluster.start(build_spec(size=100, pool="nomad", profile="lan"), "bench", numbered=True) as cluster:
-        cluster.start_agents()
-        assert cluster.wait(Agreed(), 120.0) is not None
-        time.sleep(5)  # wait until the gossip about the joins has ended
-        agent = cluster.status().agents[0]
-        rates = [responses_per_cpu_second(agent.url, agent.pid) for _ in range(5)]
-    table.add("lists of 100 members per CPU second", summary(rates))
+def main(repeats: int, write: bool) -> None:
+    if shutil.which("nomad") is None:
+        raise click.ClickException("nomad is not installed; conda-forge has it")
+    if not isolate():
+        raise click.ClickException("cannot create a network namespace, which this benchmark needs for its addresses")
+    table = Table("http", "| members | connection | moot | Nomad | ratio |\n| ---: | --- | ---: | ---: | ---: |")
+    for size in SIZES:
+        moot, nomad = measure(MOOT, size, repeats), measure(NOMAD, size, repeats)
+        for kind in HEADERS:
+            ratio = median(moot[kind]) / median(nomad[kind])
+            table.add(f"{size:,}", kind, summary(moot[kind]), summary(nomad[kind]), number(ratio))
     if write:
         table.save()
 

@@ -10,12 +10,10 @@ import multiprocessing
 import socket
 import subprocess
 import sys
-import threading
 import time
-import uuid
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from functools import partial
 from itertools import count
 from typing import Final
@@ -23,15 +21,13 @@ from typing import Final
 import click
 import msgpack
 
+from bench.fake_peers import fake_peers, peer, push_pull_of, read_to_end
 from bench.peer.machine import cpu_seconds, isolate
 from bench.peer.table import summary
 from bench.sections import Table, write_option
 from moot.gossip.address import Address
 from moot.gossip.config import WireConfig
-from moot.gossip.messages.member import Member, SwimStatus
-from moot.gossip.messages.serf import SerfPushPull
-from moot.gossip.messages.swim import Ack, Alive, Ping, PushPull
-from moot.gossip.serf.members import encode_tags
+from moot.gossip.messages.swim import Alive, Ping
 from moot.gossip.serf.pools import pool_wire
 from moot.gossip.wire.packet import PacketCodec
 from moot.gossip.wire.stream import frame
@@ -40,13 +36,10 @@ from tests.support.processes import within
 
 HOST: Final = "127.9.0.1"
 HTTP_PORT, RPC_PORT, GOSSIP_PORT, SERF_RPC_PORT = 4646, 4647, 4648, 7373
-PEER_PORT: Final = 14648
-IP_PKTINFO: Final = 8
 NOMAD_RPC: Final = b"\x01"
 """The first byte of a connection to Nomad's RPC."""
 WIRE: Final = pool_wire("nomad", WireConfig())
 CODEC: Final = PacketCodec(WIRE, None)
-TAGS: Final = {"role": "nomad", "region": "global", "dc": "dc1", "build": "1.11.3", "port": "4647", "raft_vsn": "3"}
 PATHS: Final = (
     "agent/members",
     "agent/members?pretty",
@@ -60,45 +53,6 @@ PATHS: Final = (
     "moot/view?pretty",
 )
 TIMEOUT: Final = 120.0
-
-
-def peer(number: int, incarnation: int = 1) -> Member:
-    tags = encode_tags({**TAGS, "id": str(uuid.UUID(int=number)), "version": str(incarnation)})
-    address = Address(bytes((127, 10, number // 250, number % 250 + 1)), PEER_PORT)
-    return Member(f"node-{number}.global", address, incarnation, SwimStatus.ALIVE, tags)
-
-
-def push_pull_of(size: int, incarnation: int = 1) -> PushPull:
-    members = [peer(number, incarnation) for number in range(size - 1)]
-    state = SerfPushPull(5, {member.name: incarnation for member in members}, [], 1, [], 1)
-    return PushPull(False, members, state)
-
-
-def read_to_end(connection: socket.socket) -> None:
-    while connection.recv(1 << 20):
-        pass
-
-
-def play_peers(reply: bytes) -> None:
-    """Answer pings at the addresses of all peers, and every stream with `reply`."""
-
-    def serve_streams() -> None:
-        listener = socket.create_server(("", PEER_PORT))
-        while True:
-            with listener.accept()[0] as connection, suppress(OSError):
-                connection.recv(1 << 20)
-                connection.sendall(reply)
-                read_to_end(connection)
-
-    threading.Thread(target=serve_streams, daemon=True).start()
-    udp = socket.socket(type=socket.SOCK_DGRAM)
-    udp.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)  # so that the ack comes from the address that was pinged
-    udp.bind(("", PEER_PORT))
-    while True:
-        data, destination, _, source = udp.recvmsg(65535, 64)
-        for message in CODEC.decode(data).messages:
-            if isinstance(message, Ping):
-                udp.sendmsg([CODEC.encode([Ack(message.seq)], False)], destination, 0, source)
 
 
 def join(size: int) -> None:
@@ -170,14 +124,10 @@ def is_listening() -> bool:
 
 def stalls(size: int) -> Iterator[tuple[str, float]]:
     """Start an agent, and yield each operation with its longest stall in seconds."""
-    reply = frame(push_pull_of(size), WIRE, None, dialer=False)
     command = [sys.executable, "-m", "moot", "agent", "--dev", "--log-level=info", "--node=me", "--profile=lan"]
     command += [f"--bind={HOST}", f"--ipc-addr={HOST}:{SERF_RPC_PORT}"]
     with ExitStack() as stack:
-        peers = multiprocessing.get_context("fork").Process(target=play_peers, args=(reply,))
-        peers.start()
-        stack.callback(peers.join)
-        stack.callback(peers.kill)
+        stack.enter_context(fake_peers(size, WIRE))
         agent = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL))
         stack.callback(agent.kill)
         if not within(30.0, is_listening):

@@ -1,4 +1,4 @@
-"""Renew the README's animation of the live page: `python -m bench.animation`.
+"""Renew the README's animation of the live page: `python -m docs.pictures.animation`.
 
 This needs Chromium and ImageMagick. The frames come from a replay of a real cluster, so a slow browser drops none.
 """
@@ -11,7 +11,7 @@ from pathlib import Path
 
 import trio
 
-from bench.pictures import HEIGHT, IMAGES, WIDTH
+from docs.pictures.screenshots import HEIGHT, IMAGES, WIDTH
 from moot.lab.cluster.client import Cluster
 from moot.lab.programs.description import local_spec
 from tests.lab.page.pages import shows, until

@@ -1,4 +1,4 @@
-"""Renew the pictures of the live page in docs/images: `python -m bench.pictures`.
+"""Renew the pictures of the live page in docs/images: `python -m docs.pictures.screenshots`.
 
 This needs Chromium and pngquant. The pictures look best with the font Inter.
 """
@@ -18,7 +18,7 @@ from tests.lab.page.pages import shows, until
 from tests.support.agents import do, run_cluster
 from tests.support.chromium import Chromium, chromium
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 IMAGES = ROOT / "docs" / "images"
 WIDTH, HEIGHT = 1280, 800
 CONSUL_RUN = ROOT / "tests" / "fixtures" / "lab" / "corpus" / "consul-servers-return.jsonl"
