@@ -14,7 +14,17 @@ if TYPE_CHECKING:
     from moot.lab.checks.custom.run import Run, State
     from moot.lab.checks.verdicts import Evidence, Outcome, Verdict, failed, inconclusive, passed
 
-__all__ = ["Evidence", "Outcome", "Run", "State", "Verdict", "checker", "failed", "inconclusive", "passed"]
+__all__ = [  # noqa: RUF022 - in the order of the reference
+    "checker",
+    "Run",
+    "State",
+    "passed",
+    "failed",
+    "inconclusive",
+    "Evidence",
+    "Verdict",
+    "Outcome",
+]
 _MODULES = {"checker": "custom.loading", "Run": "custom.run", "State": "custom.run"}
 
 

@@ -23,11 +23,14 @@ NO_MEMBERS = "no member was started. Start one, or remove this check."
 
 
 class Outcome(enum.StrEnum):
-    """The outcome of one check. It is INCONCLUSIVE if the history has too little data to tell."""
+    """The outcome of one check. Each value is also a string."""
 
     PASSED = "passed"
+    """The check found nothing wrong."""
     FAILED = "failed"
+    """The check found a violation."""
     INCONCLUSIVE = "inconclusive"
+    """The history has too little data to tell."""
     SKIPPED = "skipped"
     """No member supplies what the checker needs. This neither passes nor fails a run."""
     ERROR = "error"
@@ -42,7 +45,9 @@ class Evidence(Struct, frozen=True):
     """
 
     at: float
+    """When it happened, in seconds since the run began."""
     text: str
+    """What happened."""
     record: Record | None = None
     symptom: Symptom | None = None
     lasted: float | None = None
@@ -76,9 +81,13 @@ class Verdict(Struct, frozen=True):
     """
 
     outcome: Outcome
+    """Whether the check passed."""
     summary: str
+    """What the check found, in one line."""
     evidence: tuple[Evidence, ...] = ()
+    """The earliest observations that support a failure."""
     metrics: dict[str, float] = {}
+    """Measurements by name."""
     evidence_count: int = 0
     """The total number of observations, including those omitted from `evidence`."""
     decided_at: float | None = None
@@ -151,7 +160,7 @@ def too_early(summary: str, decided_at: float | None, **metrics: float) -> Verdi
 
 
 def failed(summary: str, evidence: Sequence[Evidence] = (), **metrics: float) -> Verdict:
-    """The verdict of a check that failed. It keeps the earliest `EVIDENCE_MAX` pieces of evidence."""
+    """The verdict of a check that failed. It keeps only the earliest pieces of evidence."""
     first = tuple(sorted(evidence, key=lambda piece: piece.at)[:EVIDENCE_MAX])
     return Verdict(Outcome.FAILED, summary, first, metrics, len(evidence))
 

@@ -58,6 +58,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
     backend: BackendKind = "simulator"
     began: Time = 0.0
     records: list[Record] = []
+    """All that happened, in order."""
     speed: Annotated[float, Meta(ge=1.0, le=1e6)] = 1.0
     versions: dict[str, str] = {}
     system: str = ""
@@ -66,6 +67,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
         self.records.append(record)
 
     def of(self, kind: type[R]) -> list[R]:
+        """The records of one type, in order."""
         return [record for record in self.records if isinstance(record, kind)]
 
     def digest(self) -> str:

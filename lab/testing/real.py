@@ -31,7 +31,8 @@ from moot.lab.testing.watchers import WATCHERS
 class BlockingCluster(BaseCluster):
     """A cluster of real agents, 3 by default: `with BlockingCluster(5) as cluster: cluster.do("kill 3")`.
 
-    `ClusterOptions` describes the keyword arguments. Raises ConfigError if they are invalid.
+    It has the methods of `BaseCluster`, and those below. `ClusterOptions` describes the keyword arguments. Raises
+    ConfigError if they are invalid.
     """
 
     _fail_fast = FailFast.ALWAYS
@@ -58,7 +59,11 @@ class BlockingCluster(BaseCluster):
         return self.cluster.status().agents
 
     def agent(self, member: str | int) -> ClusterAgent:
-        """Look up an agent by name, by its 1-based number, or by value, as in `leader`. Raises ConfigError."""
+        """Look up an agent by name, by its 1-based number, or by value, as in `leader`. Raises ConfigError.
+
+        The result has the agent's `name`, `host`, `pid` and `ports` by name, the `url` of its HTTP API, and the
+        addresses `gossip`, `rpc` and `http` as `ip:port`.
+        """
         agents = self.cluster.status().select(parse_selector(str(member)))
         if len(agents) != 1:
             raise ConfigError(f"{member} must select exactly one member")
@@ -73,7 +78,10 @@ class BlockingCluster(BaseCluster):
         return {reporter.agent: dict(reporter.data) for reporter in self.cluster.status().reporters}
 
     def client(self, member: str | int, *, timeout: Duration = 10.0) -> ApiClient:
-        """A client for an agent's HTTP API. Raises ConfigError for a program that has none."""
+        """A client for an agent's HTTP API, as in `client(2).view().members[0].status`.
+
+        Raises ConfigError for a program that has no such API.
+        """
         agent = self.agent(member)
         if not agent.url:
             raise ConfigError(f"{agent.name} runs {agent.program}, which has no HTTP API")

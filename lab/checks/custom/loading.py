@@ -107,8 +107,9 @@ def checker(function: Function[P] | None = None, /, *, needs: Sequence[str] = ()
         return run.never(split_brain, longer_than=overlap)
     ```
 
-    `needs` lists `Observable`s, such as `["events"]`. If no member supplies them all, the check is skipped.
-    You need not list views and values: the check is also skipped if it reads them and no member supplies them.
+    If the function reads more than views and values, declare that, as in `@checker(needs=["events"])`. There are also
+    `suspicions`, `incarnations`, `keys`, `http` and `traffic`. The check is skipped if no member supplies all that it
+    needs.
     """
     if function is None:
         return partial(OwnChecker, needs=needs)

@@ -53,10 +53,13 @@ class State:
     """The cluster during an interval in which nothing changed. Times are seconds since the run began."""
 
     began: float
+    """The start of the interval."""
     ended: float
+    """Its end."""
     running: list[str]
     """The members that are running and not paused."""
     paused: list[str]
+    """The members that are paused."""
     _views: Views = field(repr=False)
     _values: Mapping[str, Mapping[str, Value]] = field(repr=False)
     _context: CheckContext = field(repr=False)
@@ -177,7 +180,10 @@ class Run:
         return found
 
     def spans(self, condition: Callable[[State], object]) -> list[StateSpan]:
-        """The uninterrupted intervals during which `condition(state)` was true."""
+        """The uninterrupted intervals during which `condition(state)` was true.
+
+        Each has `began`, `ended`, `seconds`, and its first `state`.
+        """
         spans: list[StateSpan] = []
         was_true = False
         for state in self.states():
