@@ -5,6 +5,7 @@
 #   make test-all   also run those with the marker `slow`, in about fifteen minutes (PYTEST_ARGS)
 #   make test-flood run the one test that needs an idle machine, and that test-all leaves out
 #   make test-like-macos  on Linux, test the code for macOS in an imitation of it (PYTEST_ARGS)
+#   make coverage   run test-all with branch coverage, and write build/coverage/html (PYTEST_ARGS)
 #   make dist       build the sdist, and from it the wheel, in dist/, and check their metadata
 #   make lint       check style, layers and types
 #   make validate   check the page's JavaScript, the workflow and the compose file; needs biome, actionlint and docker-compose
@@ -20,8 +21,9 @@ PYTHON ?= python3
 VENV   ?= .venv
 UV     ?= $(shell command -v uv)
 BIN    := $(VENV)/bin
+BY_FILE := --dist loadfile --no-loadscope-reorder
 # bytecode is cached even if the environment forbids that, because every worker and agent would compile it again
-PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --dist loadfile --no-loadscope-reorder
+PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest $(BY_FILE)
 FLOOD_TEST := tests/gossip/net/test_flood.py
 QUICK_SEEDS ?= 2
 EXPLORE_SEEDS ?= 450
@@ -29,7 +31,7 @@ EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
 PROGRAMS ?= nomad consul alertmanager serf moot
 
-.PHONY: demo test test-all test-flood test-like-macos lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs site dist
+.PHONY: demo test test-all test-flood test-like-macos coverage lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs site dist
 
 ifeq ($(UV),)
 CREATE  = $(PYTHON) -m venv
@@ -88,6 +90,13 @@ test-flood: env
 test-like-macos: env
 	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m tests.support.like_macos $(BIN)/python -m pytest -n 3 --dist loadfile \
 	    -m macos $(PYTEST_ARGS)
+
+# measuring slows every process down, so a test may fail here that passes otherwise; the report is written anyway
+coverage: env
+	rm -rf build/coverage
+	@status=0; \
+	PYTHONDONTWRITEBYTECODE= $(BIN)/coverage run -m pytest $(BY_FILE) -n 3 --ignore $(FLOOD_TEST) $(PYTEST_ARGS) || status=$$?; \
+	$(BIN)/coverage combine --quiet && $(BIN)/coverage report && $(BIN)/coverage html && exit $$status
 
 dist: runtime
 	$(INSTALL) $(VERSIONS) build==1.6.1 twine==7.0.0
