@@ -8,10 +8,9 @@ browser treats the agent as the page's origin. The agent therefore serves only r
 import ipaddress
 import re
 from collections.abc import Collection, Iterable
-from functools import lru_cache
 
 from moot.common.errors import ConfigError
-from moot.http.messages import HttpError, Request
+from moot.http.messages import HttpError, Request, cache_if_short
 
 LABEL = r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?"
 PATTERN = re.compile(rf"\*|(\*\.)?{LABEL}(\.{LABEL})*\.?")
@@ -38,9 +37,8 @@ def check_host(request: Request, patterns: Collection[str] = ()) -> None:
         return
     parts = HOST.fullmatch(host)
     name = parts["name"].lower().removesuffix(".") if parts and parts["name"] else ""
-    labels = name.split(".")
-    parents = {f"*.{'.'.join(labels[start:])}" for start in range(1, len(labels))}
-    if name and not parents.union((name, "*")).isdisjoint(patterns):
+    suffixes = tuple(pattern.removeprefix("*") for pattern in patterns if pattern.startswith("*"))
+    if name and (name in patterns or name.endswith(suffixes)):
         return
     safe = "".join(char for char in host[:100] if "!" <= char <= "~")
     raise HttpError(
@@ -67,7 +65,7 @@ def check_origin(request: Request) -> None:
         raise HttpError(403, "requests from other sites are refused")
 
 
-@lru_cache(maxsize=256)
+@cache_if_short
 def is_local(host: str) -> bool:
     """Whether the value of a Host header is an IP address or a name that always means this machine."""
     parts = HOST.fullmatch(host)

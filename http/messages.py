@@ -5,9 +5,9 @@ import re
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import lru_cache, wraps
 from http import HTTPStatus
-from typing import Final
+from typing import Final, TypeVar
 from urllib.parse import parse_qs, unquote
 
 JSON: Final = "application/json"
@@ -17,8 +17,11 @@ LINES: Final = "application/x-ndjson"
 """One JSON object per line."""
 EVENT_STREAM: Final = "text/event-stream"
 BAD_ESCAPE: Final = re.compile("%(?![0-9a-fA-F]{2})")
+CACHED_LENGTH_MAX: Final = 256
 
 Headers = tuple[tuple[str, str], ...]
+S = TypeVar("S", str, bytes)
+T = TypeVar("T")
 
 
 class HttpError(Exception):
@@ -109,33 +112,39 @@ def text_response(status: int, text: str) -> Response:
 
 def head_of(response: Response, is_compressed: bool = False) -> bytes:
     """Encode the status line and headers, except the length and connection headers."""
-    lines = _head_lines(response.status, response.content_type, response.headers, is_compressed)
-    return b"%bDate: %b\r\n" % (lines, _date(int(time.time())))
-
-
-@lru_cache(maxsize=256)
-def _head_lines(status: int, content_type: str, headers: Headers, is_compressed: bool) -> bytes:
-    all_headers = [("Vary", "Accept-Encoding"), *headers]
-    if content_type:
-        all_headers.append(("Content-Type", content_type))
+    headers = [("Vary", "Accept-Encoding"), *response.headers]
+    if response.content_type:
+        headers.append(("Content-Type", response.content_type))
     if is_compressed:
-        all_headers.append(("Content-Encoding", "gzip"))
-    lines = "".join(f"{name}: {value}\r\n" for name, value in all_headers)
-    return f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\n{lines}".encode("latin-1")
+        headers.append(("Content-Encoding", "gzip"))
+    headers.append(("Date", _date(int(time.time()))))
+    lines = "".join(f"{name}: {value}\r\n" for name, value in headers)
+    return f"HTTP/1.1 {response.status} {HTTPStatus(response.status).phrase}\r\n{lines}".encode("latin-1")
 
 
 @lru_cache(maxsize=2)
-def _date(now: int) -> bytes:
-    return time.strftime("%a, %d %b %Y %H:%M:%S GMT", time.gmtime(now)).encode()
+def _date(now: int) -> str:
+    return time.strftime("%a, %d %b %Y %H:%M:%S GMT", time.gmtime(now))
 
 
-@lru_cache(maxsize=64)
+def cache_if_short(parse: Callable[[S], T]) -> Callable[[S], T]:
+    """Cache the results for short parts of a request. A long query string can take megabytes once it is parsed."""
+    cached = lru_cache(maxsize=64)(parse)
+
+    @wraps(parse)
+    def parse_or_look_up(text: S) -> T:
+        return cached(text) if len(text) <= CACHED_LENGTH_MAX else parse(text)
+
+    return parse_or_look_up
+
+
+@cache_if_short
 def accepts_gzip(accept_encoding: str) -> bool:
     """Whether an Accept-Encoding value lists gzip with a quality above 0."""
     return bool(re.search(r"\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))", accept_encoding, re.IGNORECASE))
 
 
-@lru_cache(maxsize=64)
+@cache_if_short
 def parse_target(target: bytes) -> tuple[str, Parameters]:
     """Split a request target into its path and query parameters. Proxies may send an absolute URL as the target.
 

@@ -13,6 +13,7 @@ from moot.http.messages import HttpError, Parameters, Request
 from moot.http.routes import build_app
 from tests.http.fakes import FakeApiAgent, dev_agent, identity
 from tests.http.servers import RunningServer, serving, serving_api
+from tests.support.counting import memory_below
 
 TOKEN = "c69af909-9ad4-4dc1-a098-90e50bf82496"
 OPEN = {
@@ -178,6 +179,11 @@ def test_other_names_are_accepted_only_over_tls_or_if_all_are(host: str) -> None
     assert not accepts(host, "web-1", "*.wide.example")
     assert accepts(host, secure=True)
     assert accepts("anything.example", "*")
+
+
+def test_a_name_with_many_labels_takes_little_memory() -> None:
+    with memory_below(1024 * 1024):
+        assert accepts("a." * 4000 + "wide.example", "*.wide.example")
 
 
 async def test_a_refused_name_is_repeated_without_its_special_characters(agent: FakeApiAgent) -> None:
