@@ -9,20 +9,12 @@ from typing import Final
 import trio
 
 from moot.agent.serf_rpc.session import ServedAgent, Session
-from moot.common.system import TCP_KEEPIDLE
 from moot.gossip.address import Address
 from moot.gossip.net.listeners import serve_clients
 from moot.gossip.net.sockets import listen_socket
 from moot.gossip.net.transport import to_address
 
 CONNECTIONS_MAX: Final = 128
-KEEPALIVE: Final = (
-    (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
-    (socket.IPPROTO_TCP, TCP_KEEPIDLE, 60),
-    (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 15),
-    (socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 4),
-)
-"""Socket options that detect a vanished client within two minutes."""
 
 
 class RpcServer:
@@ -45,11 +37,6 @@ class RpcServer:
         await serve_clients(self._listeners, self._serve_client, self._report_bug)
 
     async def _serve_client(self, stream: trio.SocketStream, client: Address) -> None:
-        try:
-            for level, option, value in KEEPALIVE:
-                stream.setsockopt(level, option, value)
-        except OSError:  # the client has disconnected already
-            return
         if self.open_count >= CONNECTIONS_MAX:
             self._agent.counters.connections_refused += 1
             self._agent.log.warn("too many clients, connection closed", client=client)

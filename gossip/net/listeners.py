@@ -13,11 +13,19 @@ from typing import Final
 
 import trio
 
+from moot.common.system import TCP_KEEPIDLE
 from moot.gossip.address import Address
 from moot.gossip.net.transport import peer_address
 
 DESCRIPTORS_PER_CONNECTION: Final = 4
 """A server may have one connection for this many of the process's file descriptors, so that gossip never runs out."""
+KEEPALIVE: Final = (
+    (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
+    (socket.IPPROTO_TCP, TCP_KEEPIDLE, 60),
+    (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 15),
+    (socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 4),
+)
+"""Socket options that detect within two minutes that the client of a quiet connection has vanished."""
 
 
 async def serve_clients(
@@ -36,6 +44,9 @@ async def serve_clients(
         client = peer_address(stream)
         if client is None:
             return
+        with contextlib.suppress(OSError):  # the client has disconnected already, which `serve` will notice
+            for level, option, value in KEEPALIVE:
+                stream.setsockopt(level, option, value)
         _limit_unsent(stream)
         try:
             await serve(stream, client)

@@ -4,6 +4,7 @@ import contextlib
 import gzip
 import json
 import re
+import socket
 import time
 from urllib.parse import quote
 
@@ -89,6 +90,13 @@ def test_a_request_that_offers_an_upgrade_keeps_its_body(piece: int) -> None:
     assert [request.body for request in parser.requests] == [b"abc", b"de", b"", b""]
     assert parser.error is None
     assert all(request.keep_alive for request in parser.requests)
+
+
+async def test_tcp_keepalive_is_on_so_that_the_stream_of_a_vanished_client_ends() -> None:
+    async with serving(echo) as live, await live.connect() as stream:
+        await exchange(stream)
+        (connection,) = live.server.connections
+        assert connection._transport.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
 
 
 async def test_a_large_body_is_compressed_too() -> None:
@@ -321,6 +329,7 @@ async def test_pieces_of_a_stream_arrive_when_they_are_sent() -> None:
     async with serving(Streaming(b"one\n")) as live, live.open_request("GET", "/") as stream:
         response = await stream.until(lambda response: response.body == b"one\n")
         assert response.headers["transfer-encoding"] == "chunked"
+        assert response.headers["x-accel-buffering"] == "no"
         assert "content-encoding" not in response.headers
     async with serving(Streaming(b"a", b"", b"b", ends=True)) as live:
         assert (await live.request("GET", "/")).body == b"ab"

@@ -104,7 +104,7 @@ HEADERS = [
     ("Origin", "http://example.test"),
     ("Host", "nomad.service.consul"),
 ]
-IGNORED_HEADERS = {"date", "content-length", "transfer-encoding", "connection"}
+IGNORED_HEADERS = {"date", "content-length", "transfer-encoding", "connection", "x-accel-buffering"}
 DESCRIBES_POOL = re.compile("join|health|regions|peers|servers")
 """The paths whose values must be equal, not only their shapes."""
 
