@@ -181,17 +181,18 @@ class ClientMode:
             except ResolveError as error:
                 errors.append(NoResponse(str(error)))
 
-        async with trio.open_nursery() as nursery:
-            for target in self._configured:
-                nursery.start_soon(look_up, target)
-        if lists:
-            return lists[0]
-        if not self._servers:
-            self._servers[:] = tried
-        for error in errors:
-            if isinstance(error, WrongRegion):
-                raise error
-        raise errors[-1]
+        try:
+            async with trio.open_nursery() as nursery:
+                for target in self._configured:
+                    nursery.start_soon(look_up, target)
+            if lists:
+                return lists[0]
+            if not self._servers:
+                self._servers[:] = tried
+            raise next((error for error in errors if isinstance(error, WrongRegion)), errors[-1])
+        finally:
+            # The errors' tracebacks refer to these variables, and that cycle would keep the responses in memory.
+            del errors[:], failure
 
     def _addresses_of(self, member: SerfMember) -> list[str]:
         return self._addresses([MemberInfo.of(member)])

@@ -14,6 +14,10 @@ class WireError(MootError):
         self.kind = kind
         self.detail = detail
 
+    def without_traceback(self) -> "WireError":
+        """A copy that is safe to store. The frames in a traceback would keep the input in memory."""
+        return WireError(self.kind, self.detail)
+
 
 class CryptoError(WireError):
     """Decryption failed because the key is wrong or missing, or plaintext arrived where encryption is required."""

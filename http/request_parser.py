@@ -11,7 +11,10 @@ PIPELINED_REQUESTS_MAX: Final = 64
 
 
 class RequestParser:
-    """Call `feed`, then take `requests`. httptools calls the `on_...` methods. `client` is the peer's IP address."""
+    """Call `feed`, take `requests`, and finally call `close`. httptools calls the `on_...` methods.
+
+    `client` is the peer's IP address.
+    """
 
     def __init__(self, client: str, header_bytes_max: int, body_bytes_max: int) -> None:
         self.requests: deque[Request] = deque()
@@ -49,6 +52,11 @@ class RequestParser:
             data = self._parse(data)
         if self._header_bytes > self._header_bytes_max:
             self._fail(431, "the request headers are too large")
+
+    def close(self) -> None:
+        """Break the reference cycles, which would keep the input in memory until the garbage collector runs."""
+        del self._parser  # it refers to the `on_...` methods
+        self.error = None  # once it is raised, its traceback refers to this object
 
     def _parse(self, data: bytes | bytearray) -> bytes:
         """Parse input, and return what remains to be parsed."""

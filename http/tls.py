@@ -1,7 +1,8 @@
-"""TLS for the HTTP server.
+"""TLS for the HTTP server and for Nomad's RPC.
 
 `trio.SSLStream` is not sufficient here: it sends no alert when a handshake fails, does not recognize plain HTTP,
 cannot half-close a connection, and encrypts a long body as a whole, which costs a copy per slow client.
+It also refers to itself, so its buffers outlive the connection until the garbage collector runs.
 """
 
 import contextlib
@@ -27,29 +28,39 @@ class HandshakeFailed(Exception):
 
 
 class TlsStream:
-    """The server's side of TLS on `transport`. Call `handshake` first. One task may read while another one writes.
+    """TLS on `transport`, which the caller closes. One task may read while another one writes.
 
-    A handshake is the most expensive work that an unauthenticated client can trigger. All of a server's connections
-    therefore share `lock`, so that only one handshake advances per iteration of the event loop.
+    A server calls `accept` first. A client passes the `server_name` that it expects, and calls `connect` first. Both
+    methods raise HandshakeFailed, or BrokenResourceError if the peer disconnects.
     """
 
-    def __init__(self, transport: trio.SocketStream, context: ssl.SSLContext, lock: trio.Lock) -> None:
+    def __init__(self, transport: trio.SocketStream, context: ssl.SSLContext, server_name: str | None = None) -> None:
         self._transport = transport
-        self._handshake_lock = lock
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
-        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_name is None, server_name)
         self._sending = trio.StrictFIFOLock()
         self._is_closed = False
 
-    async def handshake(self) -> None:
-        """Do the handshake. Raises HandshakeFailed on failure, or BrokenResourceError if the client disconnects."""
+    async def accept(self, lock: trio.Lock) -> None:
+        """Do the server's side of the handshake.
+
+        This is the most expensive work that an unauthenticated client can trigger. All of a server's connections
+        therefore share `lock`, so that only one handshake advances per iteration of the event loop.
+        """
         data = await self._transport.receive_some(RECORD_SIZE)
         if data and data[0] != HANDSHAKE:
             raise HandshakeFailed("the client does not use TLS", is_plain=True)
-        while data:
-            self._incoming.write(data)
-            async with self._handshake_lock:
+        self._incoming.write(data)
+        await self._handshake(lock)
+
+    async def connect(self) -> None:
+        """Do the client's side of the handshake."""
+        await self._handshake(trio.Lock())
+
+    async def _handshake(self, lock: trio.Lock) -> None:
+        while True:
+            async with lock:
                 try:
                     self._tls.do_handshake()
                     is_complete = True
@@ -63,7 +74,9 @@ class TlsStream:
             if is_complete:
                 return
             data = await self._transport.receive_some(RECORD_SIZE)
-        raise trio.BrokenResourceError("the client disconnected during the handshake")
+            if not data:
+                raise trio.BrokenResourceError("the connection closed during the TLS handshake")
+            self._incoming.write(data)
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Receive and decrypt data; empty at EOF. After `send_eof`, data is returned without decryption."""

@@ -18,6 +18,7 @@ from moot.gossip.net.threads import thread_errors_as_os_errors
 from moot.gossip.wire.pack import unpack_large
 from moot.http.errors import PERMISSION_DENIED, TOKEN_NOT_FOUND, AccessDenied, ServerError
 from moot.http.nomad_schema import MembersResponse
+from moot.http.tls import HandshakeFailed, TlsStream
 
 RESPONSE_MAX: Final = 16 * 1024 * 1024
 """Maximum size of a result in bytes. A list of 10,000 members needs a third of this."""
@@ -77,15 +78,16 @@ class NomadRpcClient:
 
         Servers that do not respond move to the end of the list, so that the next call tries the others first.
         """
-        failure = NoResponse("no servers")
-        for address in servers[:TRIES_MAX]:
+        chosen = servers[:TRIES_MAX]
+        for number, address in enumerate(chosen, start=1):
             try:
                 return await self.call(address, method, kind, region=region, stale=stale, token=token)
-            except NoResponse as error:
-                failure = error
+            except NoResponse:
                 servers.remove(address)
                 servers.append(address)
-        raise failure
+                if number == len(chosen):
+                    raise
+        raise NoResponse("no servers")
 
     async def call(
         self,
@@ -109,7 +111,7 @@ class NomadRpcClient:
                 return decode_result(body, kind)
         except trio.TooSlowError:
             raise NoResponse(f"failed to get conn: dial tcp {address}: i/o timeout") from None
-        except (OSError, OverflowError, ValueError, trio.BrokenResourceError, WireError) as error:
+        except (OSError, OverflowError, ValueError, trio.BrokenResourceError, HandshakeFailed, WireError) as error:
             # OverflowError and ValueError mean that a peer has announced an invalid host, port or region
             raise NoResponse(f"failed to get conn: dial tcp {address}: {_reason(error)}") from error
         if header.error in (PERMISSION_DENIED, TOKEN_NOT_FOUND):
@@ -122,11 +124,13 @@ class NomadRpcClient:
         with contextlib.suppress(ValueError):  # a peer may have announced something other than an IP address
             host = self.zones.host(Address.parse(host, 0))
         with thread_errors_as_os_errors():
-            stream: trio.abc.Stream = await trio.open_tcp_stream(host, int(port))
+            connection = await trio.open_tcp_stream(host, int(port))
+        stream: trio.SocketStream | TlsStream = connection
         try:
             if self.tls is not None:
                 await stream.send_all(bytes([Mode.TLS]))
-                stream = trio.SSLStream(stream, self.tls, server_hostname=server_name)
+                stream = TlsStream(connection, self.tls, server_name)
+                await stream.connect()
             await stream.send_all(bytes([Mode.RPC]) + request)
             reader = MessageReader(stream, RESPONSE_MAX)
             response = await reader.read()
@@ -135,7 +139,7 @@ class NomadRpcClient:
                 raise NoResponse(found) from None
             raise
         finally:
-            await trio.aclose_forcefully(stream)
+            await trio.aclose_forcefully(connection)
         if response is None:
             raise trio.BrokenResourceError(f"EOF. {CONNECTION_HINT}")
         return response

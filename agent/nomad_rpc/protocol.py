@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from moot.gossip.errors import LimitExceeded
 from moot.gossip.wire import pack
+from moot.http.tls import TlsStream
 
 HEADER_MAX: Final = 4096
 RECEIVE_BYTES: Final = 16 * 1024
@@ -45,7 +46,7 @@ def encode_request(method: str, seq: int, arguments: dict[str, object]) -> bytes
 class MessageReader:
     """Reads requests or responses from a stream. Sizes and nesting are checked before anything is decoded."""
 
-    def __init__(self, stream: trio.abc.ReceiveStream, size_max: int) -> None:
+    def __init__(self, stream: trio.abc.ReceiveStream | TlsStream, size_max: int) -> None:
         self._stream = stream
         self._size_max = size_max
         self._cursor = pack.Cursor(waits=True)

@@ -24,11 +24,10 @@ from moot.http.agent import ApiAgent
 from moot.http.app import check_token
 from moot.http.errors import AccessDenied, ServerError
 from moot.http.handlers.agent_api import NO_PATH, Regions, without_members
+from moot.http.tls import HandshakeFailed, TlsStream
 
 REQUEST_MAX: Final = 16 * 1024
 """Maximum size of a request's arguments in bytes. Real requests need a few hundred."""
-SEND_BYTES: Final = 64 * 1024
-"""TLS encrypts each write as a whole, so large results are sent in pieces of this size."""
 FORWARDS_MAX: Final = 32
 """Maximum number of concurrent requests forwarded to other regions. The rest wait."""
 METHODS: Final = frozenset({"Status.Ping", "Status.Leader", "Status.Peers", "Status.Members", "Region.List"})
@@ -68,6 +67,7 @@ class NomadRpcServer:
         self._log = log
         self._limits = limits or RpcLimits()
         self._connections = OpenConnections()
+        self._handshake_lock = trio.Lock()
         self._forwards = trio.CapacityLimiter(FORWARDS_MAX)
         self._regions = Regions(agent)
         self._members = b""
@@ -89,7 +89,7 @@ class NomadRpcServer:
                 await self._serve(stream)
         except (OSError, trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError) as error:
             self._log.debug("connection ended", client=ip, reason=type(error).__name__)
-        except WireError as error:
+        except (WireError, HandshakeFailed) as error:
             self._refuse(ip, str(error))
 
     def _report_bug(self, client: Address, error: Exception) -> None:
@@ -100,12 +100,16 @@ class NomadRpcServer:
         self._log.debug("connection refused", client=ip, reason=reason)
 
     async def _serve(self, connection: trio.SocketStream) -> None:
-        """Negotiate the mode, then serve requests. Raises WireError, TooSlowError or BrokenResourceError."""
-        stream: trio.abc.Stream = connection
+        """Negotiate the mode, then serve requests.
+
+        Raises WireError, HandshakeFailed, TooSlowError or BrokenResourceError.
+        """
+        stream: trio.SocketStream | TlsStream = connection
         with trio.fail_after(self._limits.handshake_timeout):
             mode = await stream.receive_some(1)
             if mode == bytes([Mode.TLS]) and self.tls is not None:
-                stream = trio.SSLStream(stream, self.tls, server_side=True)
+                stream = TlsStream(connection, self.tls)
+                await stream.accept(self._handshake_lock)
                 mode = await stream.receive_some(1)
             elif mode not in (b"", bytes([Mode.RPC])):
                 await refuse_protocol(connection, RPC)
@@ -117,7 +121,7 @@ class NomadRpcServer:
         while await self._serve_request(stream, reader):
             pass  # returning from each call frees the request's memory, so an idle client holds none
 
-    async def _serve_request(self, stream: trio.abc.Stream, reader: MessageReader) -> bool:
+    async def _serve_request(self, stream: trio.SocketStream | TlsStream, reader: MessageReader) -> bool:
         """Serve one request. Returns False if the client has disconnected."""
         with trio.fail_after(self._limits.idle_timeout):
             request = await reader.read()
@@ -135,8 +139,7 @@ class NomadRpcServer:
                 result = EMPTY
                 response = Header(header.method, header.seq, str(error))
             await stream.send_all(response.encode())
-            for start in range(0, len(result), SEND_BYTES):
-                await stream.send_all(memoryview(result)[start : start + SEND_BYTES])
+            await stream.send_all(result)
         return True
 
     async def _call(self, method: str, body: bytes) -> bytes:

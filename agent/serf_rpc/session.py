@@ -144,28 +144,34 @@ class Session:
 
     async def run(self) -> None:
         """Serve until the client disconnects or has to be disconnected. The caller closes the stream."""
-        log = self._agent.log
-        client = self._client
         self._handshake_scope.deadline = trio.current_time() + HANDSHAKE_TIMEOUT
         with self._handshake_scope:
-            try:
-                async with trio.open_nursery() as self._nursery:
-                    self._nursery.start_soon(self._connection.write)
-                    try:
-                        while True:
-                            await self._serve_request()
-                    except (Disconnect, WireError, trio.TooSlowError) as reason:
-                        log.warn("connection closed", client=client, reason=str(reason) or "incomplete request")
-                    for scope in self._streams.values():  # nothing may be sent after EOF
-                        scope.cancel()
-                    await self._connection.close()
-                    self._nursery.cancel_scope.cancel()
-            except* (trio.EndOfChannel, trio.BrokenResourceError, trio.ClosedResourceError):
-                log.debug("client disconnected", client=client)
-            except* trio.TooSlowError:
-                log.warn("client stopped reading, connection closed", client=client)
+            async with trio.open_nursery() as self._nursery:
+                self._nursery.start_soon(self._end_after, self._connection.write)
+                await self._end_after(self._serve_requests)
         if self._handshake_scope.cancelled_caught:
-            log.warn("handshake or authentication timed out, connection closed", client=client)
+            self._agent.log.warn("handshake or authentication timed out, connection closed", client=self._client)
+
+    async def _end_after(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Run `work` until it returns or the connection fails, and then end the session."""
+        # An error that passes through the nursery becomes part of a cycle, which would keep the session in memory.
+        try:
+            await work()
+        except (trio.EndOfChannel, trio.BrokenResourceError, trio.ClosedResourceError):
+            self._agent.log.debug("client disconnected", client=self._client)
+        except trio.TooSlowError:
+            self._agent.log.warn("client stopped reading, connection closed", client=self._client)
+        self._nursery.cancel_scope.cancel()
+
+    async def _serve_requests(self) -> None:
+        try:
+            while True:
+                await self._serve_request()
+        except (Disconnect, WireError, trio.TooSlowError) as reason:
+            self._agent.log.warn("connection closed", client=self._client, reason=str(reason) or "incomplete request")
+        for scope in self._streams.values():  # nothing may be sent after EOF
+            scope.cancel()
+        await self._connection.close()
 
     async def _serve_request(self) -> None:
         if self._has_handshake and self._is_authenticated:

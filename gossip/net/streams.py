@@ -9,6 +9,7 @@ import os
 import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import closing
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
 
@@ -124,7 +125,6 @@ class Streams:
 
         wire = self._wire if label is None else replace(self._wire, label=label)
         data = self._frame(first, wire, dialer=True)
-        reader = StreamReader(wire, self._keyring, expect_label=False)
         self._counters.streams_out += 1
         step = "dial"
         try:
@@ -135,7 +135,8 @@ class Streams:
                 with trio.fail_after(within):
                     await stream.send_all(data)
                 step = "read"
-                reply = await self._read_reply(stream, reader, within, may_be_large=isinstance(first, PushPull))
+                with closing(StreamReader(wire, self._keyring, expect_label=False)) as reader:
+                    reply = await self._read_reply(stream, reader, within, may_be_large=isinstance(first, PushPull))
         except trio.TooSlowError as error:
             kind = FailureKind.UNREACHABLE if step == "dial" else FailureKind.STALLED
             raise StreamError(kind, f"{step} tcp {to}: i/o timeout") from error
@@ -228,8 +229,10 @@ class Streams:
 
         reader = StreamReader(self._wire, self._keyring, expect_label=True)
         try:
-            with trio.fail_after(self._timeout):
+            with closing(reader), trio.fail_after(self._timeout):
                 message = await self._read(stream, reader, track_memory)
+                if isinstance(message, PushPull):
+                    track_memory(reader.memory_used)
         except _OtherProtocol:
             with trio.fail_after(self._timeout):
                 await refuse_protocol(stream, GOSSIP)
@@ -242,9 +245,8 @@ class Streams:
             if reader.kind is None and error.kind != "label":
                 await self._send(stream, served, ErrorReply(error_text(error)), reader.label)
             raise
-        if isinstance(message, PushPull):
-            track_memory(reader.memory_used)
         reply = await answer(source, message)
+        del message  # from here on, only the reply counts towards the limit
         if reply is not None:
             await self._send(stream, served, reply, reader.label)
 

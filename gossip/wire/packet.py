@@ -112,7 +112,7 @@ class DecodedPacket:
             try:
                 self._add(data[offset : offset + size], depth)
             except WireError as error:
-                self.errors.append(error)
+                self.errors.append(error.without_traceback())
             offset += size
 
 

@@ -31,6 +31,7 @@ class StreamReader:
 
     Set `expect_label` if the peer is the client, which sends the label first. The input and its decompressed content
     are limited to 20 MiB each. The decoded message may take several times as much memory; see `memory_used`.
+    Call `close` if the message may stay incomplete.
     """
 
     def __init__(self, config: WireConfig, keyring: Keyring | None, *, expect_label: bool) -> None:
@@ -82,12 +83,17 @@ class StreamReader:
             raise LimitExceeded("stream", f"more than {limits.STREAM_MAX} bytes")
         return None
 
+    def close(self) -> None:
+        """Free the input and the unfinished message. `label`, `kind` and `errors` stay available."""
+        self._parser.close()  # the generator refers to this reader, and so forms a cycle until it ends
+        self._cursor = Cursor()
+
     def _byte(self) -> Slices[int]:
         return (yield from self._cursor.take(1))[0]
 
     def _add_error(self, error: WireError) -> None:
         if len(self.errors) < limits.STREAM_ERRORS_MAX:
-            self.errors.append(WireError(error.kind, error.detail))  # a traceback would keep the input in memory
+            self.errors.append(error.without_traceback())
 
     def _message(self) -> Slices[StreamMessage]:
         kind = yield from self._byte()

@@ -23,65 +23,77 @@ TLS_HINTS = {
 """Advice after a failed handshake, keyed by a regular expression for OpenSSL's reason code. `{0}` is a prefix."""
 
 
-class ClientResponse:
-    """The response to one request. httptools calls the `on_...` methods while it parses. Raises OSError."""
+class _Message:
+    """The parts of a response that have arrived. httptools calls the `on_...` methods.
 
-    def __init__(self, connection: socket.socket, request: bytes) -> None:
+    This object must not refer to the parser, because that cycle would keep the body in memory.
+    """
+
+    def __init__(self) -> None:
         self.phrase = ""
-        self._socket = connection
-        self._parser = httptools.HttpResponseParser(self)
-        self._body = bytearray()
-        self._received = 0
-        self._has_headers = False
-        self._is_complete = False
-        self._ends_with_connection = True
-        connection.sendall(request)
-        while not self._has_headers:
-            self._receive()
-        self.status = self._parser.get_status_code()
-
-    def read(self, end: bytes = b"") -> bytes:
-        """Read the body up to and including the byte `end`, or all of it if `end` is omitted."""
-        searched = 0
-        while not self._is_complete and (not end or self._body.find(end, searched) < 0):
-            searched = len(self._body)
-            self._receive()
-        found = self._body.find(end) if end else -1
-        size = len(self._body) if found < 0 else found + 1
-        part = bytes(self._body[:size])
-        del self._body[:size]
-        return part
-
-    def _receive(self) -> None:
-        data = self._socket.recv(READ_SIZE)
-        if not data:
-            if not (self._has_headers and self._ends_with_connection):
-                raise ConnectionError(INCOMPLETE if self._received else NO_RESPONSE)
-            self._is_complete = True
-            return
-        self._received += len(data)
-        try:
-            self._parser.feed_data(data)
-        except httptools.HttpParserError:
-            raise ConnectionError(NOT_HTTP) from None
-        if self._received > HEAD_MAX and not self._has_headers:
-            raise ConnectionError(NOT_HTTP)
+        self.body = bytearray()
+        self.has_headers = False
+        self.is_complete = False
+        self.ends_with_connection = True
 
     def on_status(self, phrase: bytes) -> None:
         self.phrase += phrase.decode("latin-1")
 
     def on_header(self, name: bytes, _value: bytes) -> None:
         if name.lower() in (b"content-length", b"transfer-encoding"):
-            self._ends_with_connection = False
+            self.ends_with_connection = False
 
     def on_headers_complete(self) -> None:
-        self._has_headers = True
+        self.has_headers = True
 
     def on_body(self, body: bytes) -> None:
-        self._body += body
+        self.body += body
 
     def on_message_complete(self) -> None:
-        self._is_complete = True
+        self.is_complete = True
+
+
+class ClientResponse:
+    """The response to one request. Raises OSError."""
+
+    def __init__(self, connection: socket.socket, request: bytes) -> None:
+        self._socket = connection
+        self._message = _Message()
+        self._parser = httptools.HttpResponseParser(self._message)
+        self._received = 0
+        connection.sendall(request)
+        while not self._message.has_headers:
+            self._receive()
+        self.status = self._parser.get_status_code()
+        self.phrase = self._message.phrase
+
+    def read(self, end: bytes = b"") -> bytes:
+        """Read the body up to and including the byte `end`, or all of it if `end` is omitted."""
+        body = self._message.body
+        searched = 0
+        while not self._message.is_complete and (not end or body.find(end, searched) < 0):
+            searched = len(body)
+            self._receive()
+        found = body.find(end) if end else -1
+        size = len(body) if found < 0 else found + 1
+        part = bytes(body[:size])
+        del body[:size]
+        return part
+
+    def _receive(self) -> None:
+        data = self._socket.recv(READ_SIZE)
+        if not data:
+            if not (self._message.has_headers and self._message.ends_with_connection):
+                raise ConnectionError(INCOMPLETE if self._received else NO_RESPONSE)
+            self._message.is_complete = True
+            return
+        self._received += len(data)
+        try:
+            self._parser.feed_data(data)
+        except httptools.HttpParserError:
+            raise ConnectionError(NOT_HTTP) from None
+        if self._received > HEAD_MAX and not self._message.has_headers:
+            raise ConnectionError(NOT_HTTP)
 
 
 def explain_failure(error: OSError, prefix: str) -> str:

@@ -132,6 +132,7 @@ class Caller:
         except (httptools.HttpParserError, httptools.HttpParserUpgrade, ValueError) as error:
             raise ActionFailed(f"{self.description} got no valid HTTP response: {error}") from None
         finally:
+            response.close()
             if not response.keeps_connection:
                 self.close()
         body = b"".join(response.chunks)
@@ -165,6 +166,10 @@ class _Response:
             self.is_complete = True
         else:
             raise ValueError("the connection closed too early")
+
+    def close(self) -> None:
+        """Drop the parser. It refers to this object, and that cycle would keep the body in memory."""
+        del self._parser
 
     def on_header(self, name: bytes, _value: bytes) -> None:
         if name.lower() in (b"content-length", b"transfer-encoding"):
