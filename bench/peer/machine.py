@@ -42,6 +42,12 @@ def memory_mib(pid: int) -> float:
     return next(int(line.split()[1]) / 1024 for line in lines if line.startswith("Pss_Anon:"))
 
 
+def peak_memory_mib(pid: int) -> float:
+    """The largest resident size that a process has had, in MiB. This includes mapped files."""
+    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    return next(int(line.split()[1]) / 1024 for line in lines if line.startswith("VmHWM:"))
+
+
 def isolate() -> bool:
     """Move this process, and its future children, into a network namespace that has only loopback.
 

@@ -13,13 +13,13 @@ from collections.abc import Sequence
 import click
 
 from bench.networks import table as networks
-from bench.peer import behind, costs, gossip, machine
+from bench.peer import attacks, behind, costs, gossip, machine
 from bench.peer.pool import Plan
 from bench.peer.rpc import Poller
 from bench.peer.table import HEADER, SECTION
 from bench.sections import Table
 
-BENCHMARKS = {function.__name__: function for function in (*costs.BENCHMARKS, *gossip.BENCHMARKS)}
+BENCHMARKS = {function.__name__: function for module in (costs, attacks, gossip) for function in module.BENCHMARKS}
 NETWORKS = "networks"
 
 
