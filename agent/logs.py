@@ -56,6 +56,8 @@ Scalar = str | int | float | None
 LEVELS: Final = ("trace", "debug", "info", "warn", "error")
 MODULES: Final = frozenset({"agent", "agent.ipc", "http", "nomad", "nomad.client", "nomad.rpc", "serf"})
 """Modules that can have their own log level. A submodule such as `agent.ipc` inherits its parent's level."""
+HISTORY_LINE_MAX: Final = 4096
+"""How many characters of each line the history keeps. A line may quote a long request from any host."""
 REPEATS_MAX: Final = 64
 REPEAT_AFTER: Final = 60.0
 """Seconds before a warning about the same subject is repeated. Refused messages are reported at this interval."""
@@ -182,7 +184,7 @@ class Logs:
             return lines[as_json]
 
         if self._history is not None:
-            self._history.append(LogLine(level, line(as_json=False)))
+            self._history.append(LogLine(level, line(as_json=False)[:HISTORY_LINE_MAX]))
         for follower in self._followers:
             if reaches(level, follower.level):
                 follower.sink(line(follower.as_json))
