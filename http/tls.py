@@ -11,6 +11,8 @@ from typing import Final
 
 import trio
 
+from moot.common.tracebacks import SuppressAndFree
+
 RECORD_SIZE: Final = 16_640
 """Maximum size of a TLS record, in bytes."""
 PIECE_SIZE: Final = 65_536
@@ -67,7 +69,7 @@ class TlsStream:
                 except ssl.SSLWantReadError:
                     is_complete = False
                 except ssl.SSLError as error:
-                    with contextlib.suppress(trio.BrokenResourceError):
+                    with SuppressAndFree(trio.BrokenResourceError):
                         await self._flush()  # send the alert
                     raise HandshakeFailed(error.reason or str(error)) from error
             await self._flush()

@@ -10,6 +10,7 @@ import trio
 
 from moot.agent.nomad_rpc.protocol import Header, MessageReader, Mode, encode_request
 from moot.common.decoding import convert
+from moot.common.tracebacks import drop_tracebacks
 from moot.gossip.address import Address
 from moot.gossip.errors import WireError
 from moot.gossip.net.sockets import Zones
@@ -109,9 +110,11 @@ class NomadRpcClient:
                 header, body = await self._exchange(address, server_name, encode_request(method, 1, arguments))
             if not header.error:
                 return decode_result(body, kind)
-        except trio.TooSlowError:
+        except trio.TooSlowError as error:
+            drop_tracebacks(error)
             raise NoResponse(f"failed to get conn: dial tcp {address}: i/o timeout") from None
         except (OSError, OverflowError, ValueError, trio.BrokenResourceError, HandshakeFailed, WireError) as error:
+            drop_tracebacks(error)
             # OverflowError and ValueError mean that a peer has announced an invalid host, port or region
             raise NoResponse(f"failed to get conn: dial tcp {address}: {_reason(error)}") from error
         if header.error in (PERMISSION_DENIED, TOKEN_NOT_FOUND):

@@ -13,6 +13,7 @@ from msgspec import Struct
 from moot.agent.go_formats import rpc_member
 from moot.agent.logs import Log
 from moot.agent.nomad_rpc.protocol import EMPTY, HEADER_MAX, Header, MessageReader, Mode
+from moot.common.tracebacks import drop_tracebacks
 from moot.gossip.address import Address
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, WireError
@@ -88,6 +89,7 @@ class NomadRpcServer:
             with self._connections.counted(ip):
                 await self._serve(stream)
         except (OSError, trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError) as error:
+            drop_tracebacks(error)
             self._log.debug("connection ended", client=ip, reason=type(error).__name__)
         except (WireError, HandshakeFailed) as error:
             self._refuse(ip, str(error))

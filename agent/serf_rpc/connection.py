@@ -1,12 +1,12 @@
 """Reads a client's requests and writes its responses and records, enforcing size and time limits."""
 
-import contextlib
 from collections.abc import Iterable
 from typing import Final
 
 import trio
 
 from moot.agent.serf_rpc.protocol import fields_of
+from moot.common.tracebacks import SuppressAndFree
 from moot.gossip.wire.pack import Cursor, Fields, unpack_large
 
 REQUEST_MAX: Final = 64 * 1024
@@ -83,7 +83,7 @@ class RpcConnection:
 
     async def close(self) -> None:
         """Flush, send EOF and drain the input. Unread input would cause a reset that could lose the last response."""
-        with trio.move_on_after(CLOSE_TIMEOUT), contextlib.suppress(trio.BrokenResourceError):
+        with trio.move_on_after(CLOSE_TIMEOUT), SuppressAndFree(trio.BrokenResourceError):
             await self.flush()
             await self._stream.send_eof()
             drained = 0

@@ -25,6 +25,7 @@ from moot.agent.logs import Log, Logs, reaches
 from moot.agent.serf_rpc.connection import RpcConnection
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED, COMMANDS, KEY_COMMANDS, VERSION, WITHOUT_ARGUMENTS
 from moot.common.errors import ConfigError
+from moot.common.tracebacks import drop_tracebacks
 from moot.gossip import expressions
 from moot.gossip.counters import RpcCounters
 from moot.gossip.errors import CommandError, WireError
@@ -157,9 +158,11 @@ class Session:
         # An error that passes through the nursery becomes part of a cycle, which would keep the session in memory.
         try:
             await work()
-        except (trio.EndOfChannel, trio.BrokenResourceError, trio.ClosedResourceError):
+        except (trio.EndOfChannel, trio.BrokenResourceError, trio.ClosedResourceError) as error:
+            drop_tracebacks(error)
             self._agent.log.debug("client disconnected", client=self._client)
-        except trio.TooSlowError:
+        except trio.TooSlowError as error:
+            drop_tracebacks(error)
             self._agent.log.warn("client stopped reading, connection closed", client=self._client)
         self._nursery.cancel_scope.cancel()
 
@@ -168,6 +171,7 @@ class Session:
             while True:
                 await self._serve_request()
         except (Disconnect, WireError, trio.TooSlowError) as reason:
+            drop_tracebacks(reason)
             self._agent.log.warn("connection closed", client=self._client, reason=str(reason) or "incomplete request")
         for scope in self._streams.values():  # nothing may be sent after EOF
             scope.cancel()

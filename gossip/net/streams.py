@@ -16,6 +16,7 @@ from typing import Final, TypeAlias
 import trio
 
 from moot.common.errors import MootError
+from moot.common.tracebacks import drop_tracebacks
 from moot.gossip.address import Address
 from moot.gossip.config import WireConfig
 from moot.gossip.counters import Counters
@@ -138,9 +139,11 @@ class Streams:
                 with closing(StreamReader(wire, self._keyring, expect_label=False)) as reader:
                     reply = await self._read_reply(stream, reader, within, may_be_large=isinstance(first, PushPull))
         except trio.TooSlowError as error:
+            drop_tracebacks(error)
             kind = FailureKind.UNREACHABLE if step == "dial" else FailureKind.STALLED
             raise StreamError(kind, f"{step} tcp {to}: i/o timeout") from error
         except (OSError, trio.BrokenResourceError) as error:
+            drop_tracebacks(error)
             kind = _dial_failure(error) if step == "dial" else FailureKind.DROPPED
             raise StreamError(kind, f"{step} tcp {to}: {_cause(error, step)}") from error
         except _OtherProtocol as error:
@@ -215,7 +218,8 @@ class Streams:
             if error.kind == "label" or isinstance(error, CryptoError):
                 refusal = StreamRefused(source, error.detail, "label" if error.kind == "label" else "key")
                 self._refused.add(refusal, (source.ip, error.kind))
-        except (OSError, trio.BrokenResourceError, trio.TooSlowError, StreamError):
+        except (OSError, trio.BrokenResourceError, trio.TooSlowError, StreamError) as error:
+            drop_tracebacks(error)
             counters.streams_broken += 1
         finally:
             if served in self._served:

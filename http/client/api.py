@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Literal, TypeVar
 from urllib.parse import quote, unquote_to_bytes, urlencode, urlsplit
 
 from moot.common.credentials import redacted, split_login
+from moot.common.tracebacks import drop_tracebacks
 from moot.http.client.nomad import AgentSelf, JoinCount, Members, read_members
 from moot.http.client.response import INCOMPLETE, NO_RESPONSE, NOT_HTTP, TIMED_OUT, ClientResponse, explain_failure
 
@@ -395,6 +396,7 @@ class ApiClient:
                         raise self._error(response)
                     yield response
         except OSError as error:
+            drop_tracebacks(error)
             reason = explain_failure(error, VARIABLE_PREFIXES[self.product])
             if hasattr(error, "verify_message"):  # ssl.SSLCertVerificationError, without importing `ssl`
                 raise Untrusted(self.url, reason) from error

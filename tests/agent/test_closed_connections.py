@@ -27,6 +27,7 @@ from moot.agent.logs import Logs
 from moot.agent.nomad_rpc.client import NomadRpcClient
 from moot.agent.nomad_rpc.protocol import Header, Mode
 from moot.agent.serf_rpc.client import RpcClient, RpcClosed
+from moot.common.tracebacks import SuppressAndFree
 from moot.gossip.errors import WireError
 from moot.gossip.wire.codec import ENCRYPT
 from moot.gossip.wire.pack import pack
@@ -78,6 +79,7 @@ REQUESTS: dict[str, tuple[str, Callable[[], bytes]]] = {
     "http stream": ("http", lambda: http_request(b"/v1/moot/events?member=" + text())),
     "nomad rpc": ("rpc", lambda: bytes([Mode.RPC]) + pack({"Seq": "text"}) + pack({"Region": text()})),
     "serf rpc": ("ipc", lambda: request("handshake", 1, Version=text())),
+    "serf rpc event": ("ipc", lambda: request("handshake", 1, Version=1) + request("event", 2, Payload=[text()])),
     "serf rpc query": ("ipc", lambda: request("handshake", 1, Version=1) + request("query", 2, Payload=text())),
 }
 """By name: a port, and a function that makes a request which is invalid or useless once its last byte arrives."""
@@ -108,7 +110,7 @@ async def send_and_end(
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         return
     async with trio.open_nursery() as nursery:
-        with suppress(trio.BrokenResourceError):
+        with SuppressAndFree(trio.BrokenResourceError):
             if ending == "timed out":
                 nursery.start_soon(skip_time, clock)
             else:
@@ -259,7 +261,7 @@ def call_serf_rpc(address: str, timeout: float) -> None:
 @pytest.mark.parametrize(
     ("call", "respond"),
     [
-        (call_http, lambda: b"HTTP/1.1 500 Error\r\nContent-Length: %d\r\n\r\n%b" % (SIZE, text())),
+        (call_http, lambda: b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (SIZE, text())),
         (call_serf_rpc, lambda: pack({"Seq": text()})),
     ],
     ids=["http", "serf rpc"],
