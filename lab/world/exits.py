@@ -28,7 +28,10 @@ class Exit(NamedTuple):
 
     @property
     def is_orderly(self) -> bool:
-        """Whether the process has finished without an error, or has reacted to a signal in an ordinary way."""
+        """Whether the process has finished without an error, or has reacted to a signal in an ordinary way.
+
+        After a signal, it may die of that signal, or exit with 0, 1, 130, the signal's number, or 128 plus that.
+        """
         if not self.code:
             return True
         if self.output is not None and self.output.is_fatal:

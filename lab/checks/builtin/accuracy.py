@@ -50,15 +50,16 @@ class _Accusations:
 class Accuracy(Checker):
     """No view lists a running member as gone without an excuse, or lists a member that never existed.
 
-    A false failure is a change from alive to failed, left, leaving or unlisted, although the member is running.
-    `max_false_failures` limits their total, `max_per_view` limits them for each observer and member, and
-    `max_false_suspicions` limits false suspicions. If you set `max_per_view` but not `max_false_failures`, the total
-    has no limit.
+    A *false failure* happens when a view changes a running member from alive to failed, leaving, left or unlisted.
+    Often the program's timeouts are too short, so that it takes a slow member for a dead one.
 
-    A fault can excuse a false failure, until `grace` seconds after the fault ends. If the link between moot-1 and
-    moot-2 is cut from 10 s to 20 s, moot-1 may list moot-2 as failed until 50 s. So may moot-3, which hears it from
-    moot-1, unless you set `direct_only`. With `healthy_only`, members that are slow or have a clock fault may be
-    listed as failed too.
+    A fault excuses false failures until `grace` seconds after it ends. If your program needs longer to recover, raise
+    `grace`. To tolerate a few, set `max_false_failures` for the whole run, or `max_per_view` for each observer and
+    member. With only `max_per_view`, the total has no limit. `healthy_only` also excuses false failures of members
+    that are slow or have a wrong clock.
+
+    Two parameters make the check stricter. `max_false_suspicions` limits suspicions too. With `direct_only`, an
+    observer has no excuse if it has only heard of the failure from others.
     """
 
     max_false_failures: Count = 0

@@ -38,13 +38,15 @@ DETECTION_TIME: Final = 45.0
 class Detection(Checker):
     """Every member lists a crashed or unreachable member as gone in at most `within` seconds.
 
-    Gone means failed, left or unlisted. If moot-3 is killed at 10 s, all others must list it as gone by 55 s. The
-    same applies if it is paused, or if its messages to all others are blocked. If a view takes such a member back,
-    its time starts again. Unless this check is lenient, the larger side of a partition must also list the other side
-    as gone, and keep it so.
+    If moot-3 is killed at 10 s, all others must list it as gone by 55 s. The same applies if it is paused, or if all
+    its messages are blocked. Unless the check is lenient, the larger side of a partition must also list the other
+    side as gone.
 
-    The metrics are the minimum, median, 99th percentile and maximum latency in seconds. If several members are lost,
-    each metric is the highest of them.
+    A failure means that a member noticed too late, or never. If your program is slow by design, raise `within`. If a
+    view takes the lost member back, its time starts again; `no-resurrection` judges that return.
+
+    The metrics are the minimum, median, 99th percentile and maximum time to notice, in seconds. If several members
+    are lost, each metric shows the worst case.
     """
 
     within: Seconds = DETECTION_TIME

@@ -24,13 +24,12 @@ from moot.lab.world.world import World
 class NoUnexpectedExits(Checker):
     """No process crashes or exits unless an operation asks it to. `max_exits` of them may.
 
-    For example, the check fails if moot-2 panics after `kill 3`. It also fails if a process crashes while it leaves,
-    or while `restart` or `move` stops it. After a signal, a process may die of that signal, or exit with 0, 1, 130,
-    the signal's number, or 128 plus that, but not with a panic or an uncaught exception. `call` does not count as
-    asking.
+    For example, the check fails if moot-2 panics after `kill 3`. Its log usually says why. A process that the lab
+    stops may exit with the usual codes, but must not panic or raise an uncaught exception. `call` does not count as
+    asking it to exit.
 
-    With `allow_clones`, a clone may exit. A member of a program with a recipe may also exit within 30 s (times
-    `time_factor`) of learning that it was removed.
+    A program with a recipe may exit within 30 s of learning that it was removed. If yours exits on a name conflict,
+    `allow_clones` lets the clone do so.
     """
 
     max_exits: Count = 0

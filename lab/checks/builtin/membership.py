@@ -28,12 +28,12 @@ _LOSSES: Final = {
 class NoResurrection(Checker):
     """Once a view lists a lost member as gone, it does not list it as running until the member is really back.
 
-    A member is lost while it is down, paused, or cut off from all others. If moot-3 is killed at 10 s, and moot-1
-    lists it as failed at 12 s and as alive at 50 s, an old message has overridden newer state.
+    A member is lost while it is down, paused, or cut off from all others. Suppose that moot-3 is killed at 10 s, and
+    moot-1 lists it as failed at 12 s, but as alive at 50 s. Then an old message has overridden newer state.
 
-    One return is allowed if the member had a reason to announce that it is alive, such as a restart or a cut link, in
-    its last `grace` seconds. That message may arrive up to `grace` seconds after the loss, or after a fault or a
-    pause has ended.
+    One return can be innocent: the member announced that it was alive just before it was lost, as after a restart,
+    and that message arrived late. The check allows `grace` seconds for this, and longer if a fault or a pause held
+    the message up. If your program spreads news more slowly, raise `grace`.
     """
 
     grace: Seconds = 30.0

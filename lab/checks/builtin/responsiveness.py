@@ -30,13 +30,13 @@ from moot.lab.world.processes import Process
 class Responsiveness(Checker):
     """A running member does not stop answering the lab's polls for more than `within` seconds.
 
-    This finds deadlocks. If moot-2 stops answering at 10 s, it must answer again by 40 s. A timeout, a refused
-    connection and an error all count as silence, but a refused token and output that does not fit the recipe do not.
-    Only the member list counts. A member without one is silent while none of its values can be read.
+    This finds deadlocks. If moot-2 stops answering at 10 s, it must answer again by 40 s. The lab polls the member
+    list, or the values if there is no list. A timeout, a refused connection and an error all count as silence. A
+    refused token and output that does not fit the recipe do not.
 
-    Silence is excused during noise, and while the member starts, leaves, is paused or has been removed. It is also
-    excused while the member lacks a majority, if its list needs one or it has no list. The time starts again after
-    that.
+    A member may be silent during noise, and while it starts, leaves, is paused or has been removed. A member without
+    a list may also be silent while it lacks a majority. If your list needs a majority too, set
+    `members.needs_majority` in the recipe. If it is only slow, raise `members.timeout`.
     """
 
     within: Seconds = SILENCE_MAX

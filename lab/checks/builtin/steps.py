@@ -23,9 +23,9 @@ from moot.lab.world.processes import Span
 class OperationsSucceed(Checker):
     """Operations succeed, each in at most `within` seconds. `max_failures` of them may fail.
 
-    For example, the check fails if `join 1 2` returns an error. With `ignore_allowed_failures`, an error does not
-    count if its step has `allow_failure`, or if the member exited during the request, but `within` still applies. An
-    operation that moot refuses to run in a step with `allow_failure` never counts.
+    For example, the check fails if `join 1 2` returns an error. If you expect that error, give the step
+    `allow_failure`, and set `ignore_allowed_failures` here. That also excuses a request during which the member
+    exited. `within` still applies to both.
     """
 
     max_failures: Count = 0

@@ -39,12 +39,12 @@ class TrafficSettles(Checker):
     """At most `within` seconds after a disturbance, traffic is back below `factor` times the idle rate.
 
     This finds messages that circulate without end. If an idle member sends 4 messages per second and moot-3 is killed
-    at 20 s, the average member may send at most 12 per second between 45 s and 55 s.
+    at 20 s, the average member may send at most 12 per second between 45 s and 55 s. If your program needs longer to
+    calm down, raise `within`. If it rightly stays busier, raise `factor`.
 
-    Rates are measured over `window` seconds. The idle rate is that of the window before the first operation, and
-    grows with the number of peers. Every operation is a disturbance. Traffic is not judged while a running member is
-    paused or affected by a fault. Where the network counts packets, UDP is also judged by itself, because a busy TCP
-    protocol such as Raft would hide a storm.
+    The lab measures the idle rate in the `window` before the first operation, so wait that long at the start. Traffic
+    is not judged while a running member is paused or affected by a fault. Where the network counts packets, UDP is
+    also judged alone, because a busy TCP protocol such as Raft would hide a storm.
     """
 
     within: Seconds = 25.0
@@ -76,6 +76,7 @@ class TrafficSettles(Checker):
         )
 
     def _judge_traffic(self, context: CheckContext, traffic: "_Traffic", disturbances: list[float]) -> Verdict:
+        """The limit is `factor` times the idle rate, and grows in proportion if the cluster has gained peers."""
         idle = traffic.rate(disturbances[0] - self.window, disturbances[0])
         if idle is None:
             return self._without_idle_rate()

@@ -36,6 +36,12 @@ class UnheardIsGone(ListedAsGone):
         return self.timed_from_excused_returns(super().wrong_spans(window, subject), window, subject)
 
     def limit_for(self, observer: Process, limit: TimeLimit) -> TimeLimit:
+        """Extend the limit to `DETECTION_TIME` for each member that the observer has to probe, if that is longer.
+
+        So a member that is cut off from 29 peers gets 29 * 45 s = 1,305 s. Under heavy loss, and under any other
+        noise, every member gets as long as an isolated one. Delays and slow clocks add to that.
+        """
+
         def slowdown(epoch: Epoch) -> float:
             probing = DETECTION_TIME * self.world.time_factor * _members_to_probe(epoch, observer.agent)
             seconds = max(limit.within, probing) + _delay(epoch)

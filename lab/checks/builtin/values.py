@@ -30,13 +30,14 @@ from moot.lab.world.world import World
 class SameValue(Checker):
     """At most `within` seconds after a disturbance, a connected majority reports the same value, and keeps doing so.
 
-    `name` is a key of the recipe's `[values]`. The value must not be empty, and must be `equals` if that is set. If
-    it has the name, address or id of one member, that member must be running and within reach. So if the leader
-    moot-1 is killed at 10 s, the others must agree on a new leader by 70 s.
+    If the leader moot-1 is killed at 10 s, the others must agree on a new leader by 70 s. If your elections take
+    longer, raise `within`.
 
-    Servers are compared if they run the same program in the same pool, region and datacenter. While any port is
-    blocked between some of them, one majority whose members all reach each other must agree. Nothing is checked while
-    there is no majority. With `calm_only`, nothing is checked while a server is down, or a fault or a pause lasts.
+    `name` is a key of the recipe's `[values]`. Agreement is not enough: the value must not be empty, and must match
+    `equals` if you set that. If it names a member, that member must be running and within reach.
+
+    Nothing is checked while there is no majority. If your program need not agree during faults, set `calm_only`. The
+    check then waits until all servers run, and no fault or pause is left.
     """
 
     within: Seconds = 60.0
@@ -213,10 +214,11 @@ class _Vote:
 class AtMost(Checker):
     """At most `max_members` members have the value `equals` at the same time, except for `grace` seconds in a row.
 
-    `name` is a key of the recipe's `[values]`. Paused members do not count, but faults excuse nothing: with the
-    defaults, the check fails if moot-1 and moot-3 both lead for 2 s, even on different sides of a partition. Members
-    are counted together if they run the same program in the same pool, region and datacenter. Nothing is checked
-    while a member has a clone, which can vote a second time.
+    With the defaults, this finds two leaders: it fails if moot-1 and moot-3 both lead for 2 s. A partition is no
+    excuse. If your old leader needs time to step down, raise `grace`.
+
+    `name` is a key of the recipe's `[values]`. Each program, pool, region and datacenter is counted separately.
+    Paused members do not count. Nothing is checked while a member has a clone, which can vote a second time.
     """
 
     name: str = "role"
