@@ -13,7 +13,7 @@ from packaging.requirements import Requirement
 ROOT = Path(__file__).parents[1]
 PACKAGES = ("agent", "cli", "gossip", "http", "lab")
 CODE = [path for folder in (*PACKAGES, "src/moot/common") for path in sorted((ROOT / folder).rglob("*.py"))]
-PYTHON = [*CODE, *sorted((ROOT / "tests").rglob("*.py")), *sorted((ROOT / "bench").rglob("*.py"))]
+PYTHON = [*CODE, *(path for folder in ("tests", "bench", "docs") for path in sorted((ROOT / folder).rglob("*.py")))]
 SEEDED = ("gossip", "lab/language", "lab/history", "lab/world", "lab/interpreter")
 SHADOWED = {"queue", "types", "select", "random", "time", "logging", "signal"}
 
