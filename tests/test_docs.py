@@ -227,8 +227,7 @@ def test_every_dotted_name_is_a_key_or_can_be_imported(page: Path) -> None:
             resolve_name(span)
 
 
-def test_imports_in_examples_resolve(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(ROOT / "examples" / "leader")
+def test_imports_in_examples_resolve() -> None:
     programs = list(blocks("python"))
     assert programs
     for _, _, content in programs:
