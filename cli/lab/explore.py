@@ -77,6 +77,10 @@ class _Setting(NamedTuple):
     jobs: int | None
     dask: str | None
 
+    @property
+    def has_own_recipe(self) -> bool:
+        return any(map(is_recipe_file, self.programs))
+
     def runner(self) -> AbstractContextManager[runners.Runner]:
         if self.programs:
             return runners.real_agents(self.jobs, self.dask, self.speed)
@@ -225,7 +229,7 @@ def explore(
     with exit_on_signal("the findings so far are saved", stop), setting.runner() as runner:
         search = Search(runner, source, shrinks=is_new, stop=stop)
         try:
-            follow(search, inf if seconds is None else seconds, file_of)
+            follow(search, inf if seconds is None else seconds, file_of, has_own_recipe=setting.has_own_recipe)
         finally:
             if warning := _few_cases_warning(search, setting, wanted=(seeds or inf) * max(1, len(scenarios))):
                 warnings.append(warning)
@@ -290,7 +294,7 @@ def _few_cases_warning(search: Search, setting: _Setting, *, wanted: float) -> s
             remedies.append(f"--jobs {2 * search.most_running}")
         if setting.speed == 1 and not any(kind_of_program(program).is_native for program in setting.programs):
             remedies.insert(0, "--speed 5")
-        if any(map(is_recipe_file, setting.programs)):
+        if setting.has_own_recipe:
             remedies.insert(0, "a lower `time_factor` in the recipe")
     return f"too few cases to rely on: {reason}; try {' or '.join(remedies)}"
 
@@ -411,7 +415,12 @@ def shrink(
             stop=stop,
         )
         try:
-            follow(search, inf if seconds is None else seconds, lambda each: reserve() if each is wanted() else None)
+            follow(
+                search,
+                inf if seconds is None else seconds,
+                lambda each: reserve() if each is wanted() else None,
+                has_own_recipe=setting.has_own_recipe,
+            )
         finally:
             if (finding := wanted()) is not None and as_json:
                 print_json({"subject": subject, **finding_json(finding, reserve(), save(finding, reserve()))})

@@ -28,6 +28,7 @@ from moot.lab.search.findings import Example, Finding
 from moot.lab.search.search import Search
 from moot.lab.search.shrink import Size
 from moot.lab.search.timeline import timeline_of, title_of
+from moot.lab.session.session import LongWait
 
 SUGGESTED_REPEATS: Final = 10
 ERASE_LINE: Final = "\r\x1b[K"
@@ -70,11 +71,16 @@ def _create(file: Path) -> bool:
     return True
 
 
-def follow(search: Search, seconds: float, file_of: Callable[[Finding], Path | None]) -> None:
-    """Run a search with progress on stderr. The file of a finding, if it has one, is kept up to date."""
+def follow(
+    search: Search, seconds: float, file_of: Callable[[Finding], Path | None], *, has_own_recipe: bool
+) -> None:
+    """Run a search with progress on stderr. The file of a finding, if it has one, is kept up to date.
+
+    `has_own_recipe` says whether the user can change the program's recipe.
+    """
     progress = _Progress(seconds)
     saved: dict[str, Example] = {}
-    has_warned = False
+    has_warned = has_explained_wait = False
     try:
         for _ in search.run(seconds):
             for finding in search.findings:
@@ -89,9 +95,20 @@ def follow(search: Search, seconds: float, file_of: Callable[[Finding], Path | N
             if not has_warned and Category.INVALID in search.reasons:
                 has_warned = True
                 progress.announce(f"a run was invalid: {search.reasons[Category.INVALID]}")
+            if not has_explained_wait and (wait := search.first_long_wait):
+                has_explained_wait = True
+                progress.announce(_describe_wait(wait, has_own_recipe=has_own_recipe))
             progress.show(search)
     finally:
         progress.erase()
+
+
+def _describe_wait(wait: LongWait, *, has_own_recipe: bool) -> str:
+    advice = " If your program should recover much sooner, a lower `time_factor` in its recipe shortens this wait."
+    return (
+        f"a run has waited for {go_duration(round(wait.waited))}, because {wait.problem.text}. "
+        f"That becomes a failure in {go_duration(ceil(wait.remaining))}.{advice if has_own_recipe else ''}"
+    )
 
 
 class _Progress:

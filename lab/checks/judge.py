@@ -112,10 +112,12 @@ class _Checks(NamedTuple):
 
 
 def _with_verdicts(result: Result, judged: Sequence[_Judged], setup_problems: Sequence[_Judged]) -> Result:
+    upcoming = (each.next_violation for expect, each in judged if each.next_violation and not expect.must_fail)
     return replace(
         result,
         verdicts=(*(pair for pair in judged if _counts(*pair)), *setup_problems),
         undecided=tuple((expect.name, each.decided_at) for expect, each in judged if each.decided_at is not None),
+        next_violation=min(upcoming, key=lambda evidence: evidence.at, default=None),
         unchecked_end=next((verdict.unchecked_end for _, verdict in judged if verdict.unchecked_end), ""),
     )
 

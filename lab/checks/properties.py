@@ -26,6 +26,8 @@ from itertools import groupby, pairwise
 from math import inf
 from typing import Any, Final, Generic, NamedTuple, TypeAlias, TypeVar
 
+from msgspec.structs import replace
+
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import list_gaps
 from moot.lab.checks.verdicts import (
@@ -198,6 +200,8 @@ class Evaluation:
     """One for each window in which the observer was wrong at first, and right in time."""
     decided_at: float | None = None
     """If a window is undecided: the time until which the run would have to continue, at most."""
+    next_violation: Evidence | None = None
+    """The wrong answer at the end of the run that has the earliest deadline. `at` is that deadline."""
     exemptions: dict[str, None] = field(default_factory=dict)
     """The causes that kept an observer from being judged for longer than the limit, or until the end of the run."""
     reaches_end: bool = False
@@ -210,7 +214,7 @@ class Evaluation:
         known = {evidence.symptom for evidence in self.late}
         self.late += [evidence for evidence in other.late if evidence.symptom not in known]
         if self.decided_at is None:
-            self.decided_at = other.decided_at
+            self.decided_at, self.next_violation = other.decided_at, other.next_violation
 
     def verdict(self, success: Verdict, *, failure: str, subject: str, untested: str) -> Verdict:
         """Choose the verdict. `subject` is what observers react to, such as `crash`.
@@ -221,6 +225,7 @@ class Evaluation:
             verdict = failed(failure, self.late, **success.metrics)
         elif self.decided_at is not None:
             verdict = not_yet_due(f"the run ended too early after the last {subject}", self.decided_at)
+            verdict = replace(verdict, next_violation=self.next_violation)
         elif not self.met:
             verdict = nothing_to_judge(untested)
         else:
@@ -359,6 +364,9 @@ def _judge(
     elif is_last:
         due_at = max(max(wrong.span.began, deadline_of(wrong)) for wrong in wrong_spans)
         evaluation.decided_at = max(due_at, evaluation.decided_at or 0.0)
+        for wrong in (each for each in wrong_spans if each.span.covers(until)):
+            if evaluation.next_violation is None or deadline_of(wrong) < evaluation.next_violation.at:
+                evaluation.next_violation = wrong.describe().evidence(deadline_of(wrong))
 
 
 def _unbroken(wrong: WrongSpan, wrong_spans: Sequence[WrongSpan]) -> Span:

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct, field
 
-from moot.lab.checks.verdicts import Outcome, Verdict
+from moot.lab.checks.verdicts import Evidence, Outcome, Verdict
 from moot.lab.history.history import BackendKind, History
 from moot.lab.history.records import Ended
 from moot.lab.language.scenario import Expect, Scenario
@@ -61,6 +61,8 @@ class Result(Struct, frozen=True):
     """A clause about what was not judged, such as a wrong entry at the end that has an excuse."""
     undecided: tuple[tuple[str, float], ...] = ()
     """The checks that more time would decide, each with the time until which the run would have to continue."""
+    next_violation: Evidence | None = None
+    """The earliest `Verdict.next_violation` that would fail the run."""
 
     def __str__(self) -> str:
         """A text such as `crash (simulator, seed 1)` or `crash (real, seed 1, speed 10)`."""

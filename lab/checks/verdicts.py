@@ -92,6 +92,8 @@ class Verdict(Struct, frozen=True):
     """The total number of observations, including those omitted from `evidence`."""
     decided_at: float | None = None
     """If the run ended too early: the time until which it would have to continue, at most."""
+    next_violation: Evidence | None = None
+    """If the run ended too early: a wrong answer that becomes a violation if it lasts until its `at`."""
     is_vacuous: bool = False
     """Whether the run gave the check nothing to test, as when no member crashed. Such a verdict cannot pass a run."""
     description: str = ""

@@ -1,5 +1,6 @@
 """Plays a scenario as calls of a session, on real agents or simulated ones."""
 
+from collections.abc import Callable
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -17,7 +18,7 @@ from moot.lab.language.syntax import format_operation
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.session.injections import Injection
-from moot.lab.session.session import Session
+from moot.lab.session.session import LongWait, Session
 
 
 class _StepEnd(NamedTuple):
@@ -61,12 +62,20 @@ class Player:
             session.report(f"observing for {format_duration(self._scenario.settle)}")
             session.sleep_until(session.now + self._scenario.settle)
 
-    def result(self, within: float, fail_fast: FailFast, *, trusted: bool = True) -> Result:
-        """Judge the run, which goes on for up to `within` seconds if it is undecided. `trusted` is as for `judge`."""
+    def result(
+        self,
+        within: float,
+        fail_fast: FailFast,
+        *,
+        trusted: bool = True,
+        on_long_wait: Callable[[LongWait], None] | None = None,
+    ) -> Result:
+        """Judge the run, which goes on as in `Session.decide` if it is undecided. `trusted` is as for `judge`."""
         result = self._session.decide(
             lambda history: judge(self._scenario, self.labelled(history), checks_of_recipes, trusted=trusted),
             within,
             fail_fast,
+            on_long_wait,
         )
         return replace(result, omitted=tuple(self.omitted))
 

@@ -35,6 +35,7 @@ from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.play import Player
 from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.session.real import ProcessSession
+from moot.lab.session.session import LongWait
 
 JUDGE_TIME: Final = 3.0
 """A run that is still undecided is judged this many of the machine's seconds before its timeout."""
@@ -56,7 +57,13 @@ def _capture_path(report: Path, name: str) -> Path:
     return report.absolute() / f"{name}.pcap"
 
 
-def _play(scenario: Scenario, seed: int, session: ProcessSession, options: "RunOptions") -> Result:
+def _play(
+    scenario: Scenario,
+    seed: int,
+    session: ProcessSession,
+    options: "RunOptions",
+    on_long_wait: Callable[[LongWait], None] | None,
+) -> Result:
     """Start the agents, and play and judge a scenario. Raises Unsupported if it does not apply."""
     cluster = session.cluster
     player = Player(scenario, seed, session)
@@ -72,7 +79,8 @@ def _play(scenario: Scenario, seed: int, session: ProcessSession, options: "RunO
         has_formed = True
         player.play()
         _check_observed(cluster)
-        result = player.result(session.timeout - JUDGE_TIME * options.speed - session.now, options.fail_fast)
+        within = session.timeout - JUDGE_TIME * options.speed - session.now
+        result = player.result(within, options.fail_fast, on_long_wait=on_long_wait)
         _check_observed(cluster)
     except Unsupported:
         raise
@@ -191,9 +199,17 @@ def check_on_agents(trial: Trial) -> None:
 
 
 def run_trial_on_agents(
-    trial: Trial, name: str, options: RunOptions, progress: Callable[[str], None], stop: threading.Event
+    trial: Trial,
+    name: str,
+    options: RunOptions,
+    progress: Callable[[str], None],
+    stop: threading.Event,
+    on_long_wait: Callable[[LongWait], None] | None = None,
 ) -> Result:
-    """Run one trial, whose files in the report have this name. Setting `stop` aborts it."""
+    """Run one trial, whose files in the report have this name. Setting `stop` aborts it.
+
+    `on_long_wait` is as for `Session.decide`.
+    """
     scenario, seed = trial
     report = options.report
     history = History(scenario.cluster.names, scenario.name, seed, "real", speed=options.speed)
@@ -208,7 +224,7 @@ def run_trial_on_agents(
             known = cluster.status().warnings
             for warning in known:
                 progress(f"warning: {warning}")
-            result = _play(scenario, seed, session, options)
+            result = _play(scenario, seed, session, options, on_long_wait)
             cluster.keeps_run = options.keeps_failed and result.outcome is RunOutcome.FAILED
             if logs is not None:
                 result = replace(result, logs=_copy_logs(cluster, logs))

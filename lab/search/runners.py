@@ -3,7 +3,7 @@
 import itertools
 import tempfile
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -18,6 +18,7 @@ from moot.lab.runs.real import RunOptions, run_trial_on_agents
 from moot.lab.runs.simulated import run_trial
 from moot.lab.runs.workers import dask_threads, workers
 from moot.lab.search.throttle import Throttle
+from moot.lab.session.session import LongWait
 
 START_TIME: Final = 3.0
 """Without a throttle, each core starts one cluster in this many seconds. Most programs are busiest at their start."""
@@ -36,6 +37,8 @@ class Runner(NamedTuple):
     slots: int
     spacing: float = 0.0
     throttle: Throttle | None = None
+    long_waits: Sequence[LongWait] = ()
+    """Real runs on this machine add to it while they go on."""
 
     def discard(self, result: Result) -> None:
         """Delete a run's logs. Those of the other runs last as long as the runner."""
@@ -65,6 +68,7 @@ def real_agents(jobs: int | None, dask: str | None, speed: float) -> Iterator[Ru
         spacing = START_TIME / usable_cores()
     names = (f"run-{number}" for number in itertools.count(1))
     stop = threading.Event()
+    long_waits: list[LongWait] = []
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="moot-")))
         options = RunOptions(report=folder, speed=speed, keeps_failed=False, fail_fast=FailFast.INVARIANTS)
@@ -73,5 +77,11 @@ def real_agents(jobs: int | None, dask: str | None, speed: float) -> Iterator[Ru
         if dask:
             run = partial(run_on_worker, stack.enter_context(workers(1, dask)), options=options)
         else:
-            run = partial(run_trial_on_agents, options=options, progress=lambda line: None, stop=stop)
-        yield Runner(lambda trial: threads.submit(run, trial, next(names)), slots, spacing, throttle)
+            run = partial(
+                run_trial_on_agents,
+                options=options,
+                progress=lambda line: None,
+                stop=stop,
+                on_long_wait=long_waits.append,
+            )
+        yield Runner(lambda trial: threads.submit(run, trial, next(names)), slots, spacing, throttle, long_waits)

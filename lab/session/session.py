@@ -20,13 +20,14 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from math import ceil, inf
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
 from moot.common.durations import format_duration
 from moot.common.errors import MootError
 from moot.lab.checks.results import FailFast, Result
+from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Ended, Overload, Record, Waited
 from moot.lab.history.symptoms import Obstacle
@@ -50,12 +51,22 @@ LATE_POLLS: Final = 10
 """A session that is late by more than this many polling intervals was suspended, or its output was blocked."""
 JUDGE_INTERVAL: Final = 1.0
 """The shortest time between attempts to judge a run that continues for an undecided check, in seconds."""
+LONG_WAIT: Final = 40.0
+"""After this many seconds without a verdict, a wrong answer has outlasted one of memberlist's repair rounds."""
 OBSTACLE_POLLS: Final = 10
 """A wait looks for obstacles to report after every so many checks of its goal."""
 OBSTACLES_MAX: Final = 2
 """How many obstacles a line of progress names."""
 Progress: TypeAlias = Callable[[float, str], None]
 """Receives the time and a line of text for each action."""
+
+
+class LongWait(NamedTuple):
+    """A run has waited for its verdict for `waited` seconds. It fails if `problem` lasts for `remaining` more."""
+
+    waited: float
+    problem: Evidence
+    remaining: float
 
 
 class Session(ABC):
@@ -266,11 +277,17 @@ class Session(ABC):
         history = self._history_until(end)
         return replace(history, records=[*history.records, Ended(end)])
 
-    def decide(self, judge: Callable[[History], Result], within: float, fail_fast: FailFast) -> Result:
+    def decide(
+        self,
+        judge: Callable[[History], Result],
+        within: float,
+        fail_fast: FailFast,
+        on_long_wait: Callable[[LongWait], None] | None = None,
+    ) -> Result:
         """Let the cluster run until no check needs more time, or for `within` seconds. Returns the last attempt.
 
         Call this once all timed undos have run. If the wait is aborted, this returns a failure that is already
-        certain, and otherwise raises Aborted.
+        certain, and otherwise raises Aborted. `on_long_wait` is called at most once, after `LONG_WAIT` seconds.
         """
         began = self.now
         announced: set[str] = set()
@@ -286,6 +303,9 @@ class Session(ABC):
             for name in needed.keys() - announced:
                 self.report(f"observing until {name} is decided, {format_duration(ceil(needed[name] - end))} at most")
             announced.update(needed)
+            if on_long_wait and end - began >= LONG_WAIT and (problem := result.next_violation):
+                on_long_wait(LongWait(end - began, problem, problem.at - end))
+                on_long_wait = None
             next_attempt = end + max(JUDGE_INTERVAL, self._judging_interval(began, end))
             try:
                 self._observe_until(min(next_attempt, min(max(needed.values()), began + within) + POLL_INTERVAL))

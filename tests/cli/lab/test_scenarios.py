@@ -440,7 +440,7 @@ def test_a_search_says_when_its_time_was_too_short() -> None:
 
 
 def test_more_time_is_no_cure_once_all_seeds_have_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    def run_out_of_time(search: Search, *_: object) -> None:
+    def run_out_of_time(search: Search, *_: object, **__: object) -> None:
         list(search.run(60))
         search.is_out_of_time = True  # as happens while a finding is shrunk
 

@@ -8,6 +8,7 @@ from math import inf
 import pytest
 from msgspec.structs import replace
 
+from moot.cli.lab.findings import follow
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result, Trial
 from moot.lab.checks.verdicts import Evidence, failed, inconclusive, passed
@@ -23,6 +24,7 @@ from moot.lab.search.findings import Example, Finding
 from moot.lab.search.runners import Runner
 from moot.lab.search.search import Search
 from moot.lab.search.shrink import Size
+from moot.lab.session.session import LongWait
 from tests.support.runs import history, life, saw
 
 SYMPTOM = Symptom("moot-1", "moot-2", Truth.RUNNING, Claim.LEAVING)
@@ -64,6 +66,24 @@ def test_a_stopped_search_ignores_the_runs_that_the_same_signal_has_hit() -> Non
     list(search.run(5))
     assert not search.findings
     assert not search.is_out_of_time
+
+
+@pytest.mark.parametrize("has_own_recipe", [False, True])
+def test_a_search_explains_only_its_first_long_wait(has_own_recipe: bool, capsys: pytest.CaptureFixture[str]) -> None:
+    waits: list[LongWait] = []
+
+    def submit(trial: Trial) -> Future[Result]:
+        waits.append(LongWait(40.2, Evidence(160.0, f"run {trial.seed} was wrong"), 104.5))
+        future: Future[Result] = Future()
+        future.set_result(result_of(trial, fails=False))
+        return future
+
+    trials = (Trial(generate(Target(), seed), seed) for seed in (1, 2))
+    search = Search(Runner(submit, 1, long_waits=waits), lambda _: next(trials, None), lambda _: True)
+    follow(search, inf, lambda _: None, has_own_recipe=has_own_recipe)
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.startswith("a run has waited for 40s, because run 1 was wrong. That becomes a failure in 1m45s.")
+    assert ("time_factor" in line) is has_own_recipe
 
 
 def long_case() -> Scenario:

@@ -17,6 +17,7 @@ from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.syntax import parse_operation
 from moot.lab.runs.headlines import headline_of, other_checks
 from moot.lab.runs.play import Player
+from moot.lab.session.session import LONG_WAIT, LongWait
 from moot.lab.session.simulated import SimulatedSession
 from tests.support.engine_bugs import no_probes
 from tests.support.simulated import do, scenario_of, wait
@@ -46,15 +47,38 @@ def interrupt(_session: SimulatedSession) -> None:
     raise Aborted("the run was interrupted")
 
 
-def play(scenario: Scenario, session: SimulatedSession | None = None, fail_fast: FailFast = FailFast.NEVER) -> Result:
+def play(
+    scenario: Scenario,
+    session: SimulatedSession | None = None,
+    fail_fast: FailFast = FailFast.NEVER,
+    on_long_wait: Callable[[LongWait], None] | None = None,
+) -> Result:
     session = session or SimulatedSession(scenario.cluster, 1)
     player = Player(scenario, 1, session)
     try:
         session.start(30)
         player.play()
-        return player.result(600, fail_fast)
+        return player.result(600, fail_fast, on_long_wait=on_long_wait)
     finally:
         session.end()
+
+
+# a long wait
+
+
+def test_a_long_wait_is_reported_once_with_the_failure_that_will_end_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    scenario = scenario_of(do("pause 3"), expects=(Expect(check="detection", off=True),))
+    waits: list[LongWait] = []
+    assert play(scenario, on_long_wait=waits.append).outcome is RunOutcome.PASSED
+    assert not waits
+
+    no_probes(monkeypatch)
+    result = play(scenario, on_long_wait=waits.append)
+    (long_wait,) = waits
+    assert LONG_WAIT <= long_wait.waited < 2 * LONG_WAIT
+    assert long_wait.waited + long_wait.remaining == pytest.approx(150, abs=1)
+    violations = [(piece.at, piece.symptom) for _, verdict in result.verdicts for piece in verdict.evidence]
+    assert (long_wait.problem.at, long_wait.problem.symptom) in violations
 
 
 # a certain failure
