@@ -70,13 +70,22 @@ class _FailedRuns:
             command = shlex.join(["pytest", item.nodeid])
             for snapshot in self._snapshots:
                 with self._noting_problems():
-                    report.sections.append(("moot cluster", snapshot.report(item.name, call.excinfo.value, command)))
-            report.sections += [("moot cluster", problem) for problem in self._problems]
+                    _add_section(report, snapshot.report(item.name, call.excinfo.value, command))
+            for problem in self._problems:
+                _add_section(report, problem)
         else:
             for snapshot in self._snapshots:
                 shutil.rmtree(snapshot.folder, ignore_errors=True)
         self._snapshots.clear()
         self._problems.clear()
+
+
+def _add_section(report: pytest.TestReport, text: str) -> None:
+    """Add the text to the traceback if there is one, because pytest's JUnit file omits a report's other sections."""
+    if add_to_traceback := getattr(report.longrepr, "addsection", None):
+        add_to_traceback("moot cluster", text)
+    else:
+        report.sections.append(("moot cluster", text))
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -179,7 +179,7 @@ def test_the_report_of_a_failed_test_has_the_operations_the_views_and_the_path_o
     (tmp_path / "tests").mkdir()
     (tmp_path / "tests" / "agent.hcl").write_text('region = "eu"')
     (tmp_path / "tests" / "test_failing.py").write_text(FAILING_TESTS)
-    command = [sys.executable, "-m", "pytest", "-q", "--basetemp=runs", "tests"]
+    command = [sys.executable, "-m", "pytest", "-q", "--basetemp=runs", "--junitxml=junit.xml", "tests"]
     report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
     assert "4 failed, 1 passed, 1 warning, 1 error" in report
     assert re.search(r"UserWarning: at .* moot-2 .*(signal|SIGKILL)", report)
@@ -192,6 +192,7 @@ def test_the_report_of_a_failed_test_has_the_operations_the_views_and_the_path_o
     for run, reason in zip(runs, reasons, strict=True):
         (page,) = run.glob("*.html")
         assert f"Report: {page}\n" in report
+        assert f"Report: {page}" in (tmp_path / "junit.xml").read_text()
         assert "    pytest " in (run / "summary.md").read_text()
         headline = json.loads(page.with_suffix(".jsonl").read_text().splitlines()[0])["headline"]
         assert headline["summary"] == "Failed"
