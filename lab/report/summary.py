@@ -213,12 +213,15 @@ class _BugReport:
         programs = ", ".join(_programs(self._history)) or self._run.result.scenario.name
         if self._headline.outcome is RunOutcome.INCONCLUSIVE:
             return f"{programs}: the run was inconclusive"
-        if self._wrong_view is not None:
-            return f"{programs}: {self._wrong_view.title}"
+        check, evidence = self._headline.check, self._headline.evidence
+        symptom = evidence.symptom if evidence else None
         problem = self._problem()
-        first, space, rest = problem.partition(" ")
-        if first in self._world.latest:
-            problem = f"a {role_of(self._world, first)}{space}{rest}"
+        if check is not None and check.is_own:
+            problem = self._headline.reason.removeprefix(f"{check.name}: ")
+        elif self._wrong_view is not None:
+            problem = self._wrong_view.title
+        elif symptom is not None and symptom.claim is Claim.EXITED:
+            problem = problem.replace(symptom.subject, f"a {role_of(self._world, symptom.subject)}", 1)
         return f"{programs}: {shortened(problem, TITLE_MAX)}"
 
     def _problem(self) -> str:

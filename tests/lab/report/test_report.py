@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from moot.cli.main import cli
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Crash, Result
+from moot.lab.checks.verdicts import Evidence, failed
 from moot.lab.history.history import History
 from moot.lab.history.records import Ended, EventSent, Life, Record
 from moot.lab.language.scenario import Expect, Scenario
@@ -87,6 +88,12 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     (tmp_path / "summary.md").unlink()
     CliRunner().invoke(cli, ["lab", "judge", str(tmp_path / "by-hand-real-1.jsonl"), "--report", str(tmp_path)])
     assert (tmp_path / "summary.md").read_text() == text
+
+
+def test_the_title_keeps_the_message_of_the_user_s_check(tmp_path: Path) -> None:
+    verdict = failed("a and b both lead", [Evidence(12, "a and b both lead")])
+    write_report([replace(failed_run(), verdicts=((Expect(check="checks.py:one_leader"), verdict),))], tmp_path)
+    assert (tmp_path / "summary.md").read_text().startswith("# moot: a and b both lead\n")
 
 
 def test_a_list_that_is_wrong_about_another_member_is_not_shown_as_right(tmp_path: Path) -> None:
