@@ -187,7 +187,7 @@ def explore(
     half of the runs were inconclusive or invalid. If you simulate scenarios that you have named, one such run is
     enough.
     """
-    scenarios = _adapted(scenarios_of(names, everything), program, binary) if names or everything else []
+    scenarios = _adapted(scenarios_of(names, everything, program), program, binary) if names or everything else []
     setting = _Setting(_real_programs(scenarios, program), speed, jobs, dask)
     known_findings = dict(_read_known(known or out / KNOWN_FILE))
     if seconds is None and seeds is None:
@@ -392,7 +392,7 @@ def shrink(
     """
     if out and (taken := earlier_result(out)):
         raise click.UsageError(f"{taken} already exists; remove it, or choose another --out")
-    (scenario,) = _adapted({name: runnable_scenario(name)}, program, binary)
+    (scenario,) = _adapted({name: runnable_scenario(name, program)}, program, binary)
     setting = _Setting(_real_programs([scenario], program), speed, jobs, dask)
     subject = setting.check([scenario])
     file = out or Path(f"{library.file_name(scenario.name)}-small{library.SUFFIX}")

@@ -86,7 +86,7 @@ def follow(
             for finding in search.findings:
                 file = file_of(finding)
                 if file is not None and saved.get(finding.name) is not finding.example:
-                    _write(file, dump(_renamed(finding).scenario))
+                    _write(file, dump(_renamed(finding).scenario, file.parent))
                     if finding.name not in saved:
                         progress.announce(
                             f"found {finding.name}: {describe_size(Size.of(finding.reported.scenario))}"
@@ -171,7 +171,7 @@ def _write(file: Path, content: str) -> None:
 def save(finding: Finding, file: Path) -> Path:
     """Write a finding into a reserved file, and a report beside it. Returns the report's page. Raises ConfigError."""
     result = _renamed(finding)
-    _write(file, dump(result.scenario))
+    _write(file, dump(result.scenario, file.parent))
     folder = _report_folder(file)
     (name,) = library.run_names([(finding.name, result.history.backend, result.history.seed)])
     logs = folder / "logs" / name

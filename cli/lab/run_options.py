@@ -38,26 +38,29 @@ jobs_option = click.option(
 dask_option = click.option("--dask", metavar="ADDRESS", help="Run on this Dask scheduler's workers, not locally.")
 
 
-def scenarios_of(names: tuple[str, ...], everything: bool) -> dict[str, Scenario]:
+def scenarios_of(names: tuple[str, ...], everything: bool, program: str | None = None) -> dict[str, Scenario]:
     """Load the named scenarios, or the whole library. Raises UsageError."""
     if everything == bool(names):
         raise click.UsageError("give a scenario's name or file, or --all; `moot lab list` shows the names")
     if everything:
         with usage_errors():
             return {name: library.scenario(name) for name in library.names()}
-    return {name: runnable_scenario(name) for name in names}
+    return {name: runnable_scenario(name, program) for name in names}
 
 
-def runnable_scenario(name: str) -> Scenario:
+def runnable_scenario(name: str, program: str | None = None) -> Scenario:
     """Like `valid_scenario`, but raises UsageError."""
     with usage_errors():
-        return valid_scenario(name)
+        return valid_scenario(name, program)
 
 
-def valid_scenario(name: str) -> Scenario:
-    """Load a scenario with its own checks and its recipes, so that mistakes show early. Raises ConfigError."""
+def valid_scenario(name: str, program: str | None) -> Scenario:
+    """Load a scenario with its own checks and its recipes, so that mistakes show early. Raises ConfigError.
+
+    `program` is that of --program. Here it only replaces a recipe that is missing.
+    """
     note_hidden_file(name)
-    scenario = library.scenario(name, import_checkers=True)
+    scenario = library.scenario(name, import_checkers=True, program=program)
     checks_of_recipes(scenario, import_checkers=True)
     library.check_value_names(scenario)
     for warning in scenario.cluster.warnings():

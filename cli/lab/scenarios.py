@@ -171,7 +171,7 @@ def run(
     Each run has its own members and addresses. They exit when the run ends, even after Ctrl-C (exit code 130).
     The report then shows what happened so far.
     """
-    scenarios = scenarios_of(names, everything)
+    scenarios = scenarios_of(names, everything, program)
     if simulated and (serf or program or binary or network or capture or keep):
         raise click.UsageError(
             "--serf, --program, --binary, --network, --capture and --keep need real members; leave out --sim"
@@ -507,7 +507,7 @@ def validate(files: tuple[str, ...], simulated: bool, program: str | None, netwo
     for name in files:
         place = ""  # the errors of a file name it themselves
         try:
-            scenario = valid_scenario(name)
+            scenario = valid_scenario(name, program)
             place = f"{library.source(name)}: "
             check_trial(Trial(_adapt(scenario, library.is_built_in(name), program, 0, network), FIRST_SEED))
         except MootError as error:

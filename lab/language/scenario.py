@@ -180,6 +180,11 @@ class Expect(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
         return ":" in self.check
 
     @property
+    def file(self) -> str:
+        """The path of the file with a user's function. It is empty for a built-in check."""
+        return self.check.rpartition(":")[0]
+
+    @property
     def name(self) -> str:
         """The check's name without its file."""
         return self.check.rpartition(":")[2]

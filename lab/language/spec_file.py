@@ -17,10 +17,11 @@ program = "ring.toml"    # relative to this file
 ```
 """
 
+import os
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, TypeVar
 
 from msgspec.structs import fields, replace
 
@@ -48,6 +49,7 @@ CLUSTER_TABLES: Final[Tables] = {
     "[cluster]": {*SHORT_FORM, *keys_of(ClusterSpec)},
     "[cluster.settings]": SETTING_TYPES,
 }
+_Owner = TypeVar("_Owner", Group, Operation)
 
 
 def load_cluster(text: str, path: str, build: Build) -> ClusterSpec:
@@ -69,8 +71,8 @@ def read_cluster(table: TomlValue, folder: Path, build: Build = build_spec) -> C
     """Read a `[cluster]` table, whose paths are relative to `folder`. Raises TomlError."""
     paths = {
         "program": parsed(lambda program: locate_program(program, folder)),
-        "binary": parsed(partial(_located, folder=folder)),
-        "config": parsed(partial(_located, folder=folder)),
+        "binary": parsed(partial(locate, folder=folder)),
+        "config": parsed(partial(locate, folder=folder)),
     }
     readers: dict[str, Reader] = {
         **paths,
@@ -92,22 +94,37 @@ def read_cluster(table: TomlValue, folder: Path, build: Build = build_spec) -> C
 
 def locate_program(program: str, folder: Path = Path()) -> str:
     """Make the path of a recipe absolute. The name of a program stays as it is."""
-    return str((folder / program).absolute()) if is_recipe_file(program) else program
+    return locate(program, folder) if is_recipe_file(program) else program
 
 
 def locate_paths(operation: Operation, folder: Path = Path()) -> Operation:
     """Make the paths in `add 1 ring.toml config ring.conf` absolute; the supervisor has another working directory."""
-    if isinstance(operation, Add) and operation.program is not None:
-        operation = replace(operation, program=locate_program(operation.program, folder))
-    if isinstance(operation, Restart) and operation.binary is not None:
-        operation = replace(operation, binary=_located(operation.binary, folder))
-    if isinstance(operation, Add | Restart) and operation.config is not None:
-        operation = replace(operation, config=_located(operation.config, folder))
-    return operation
+    return map_paths(operation, partial(locate, folder=folder))
 
 
-def _located(path: str, folder: Path) -> str:
-    return str((folder / path).absolute())
+def map_paths(owner: _Owner, convert: Callable[[str], str]) -> _Owner:
+    """A copy of a group or an operation, in which `convert` has replaced the paths of its files."""
+    if isinstance(owner, Group | Add) and owner.program is not None and is_recipe_file(owner.program):
+        owner = replace(owner, program=convert(owner.program))
+    if isinstance(owner, Group | Restart) and owner.binary is not None:
+        owner = replace(owner, binary=convert(owner.binary))
+    if isinstance(owner, Group | Add | Restart) and owner.config is not None:
+        owner = replace(owner, config=convert(owner.config))
+    return owner
+
+
+def locate(path: str, folder: Path) -> str:
+    """The absolute form of a path that is relative to `folder`."""
+    located = (folder / path).absolute()
+    # Recipes and checks are identified by their paths, so `report/../ring.toml` must become `ring.toml`.
+    return os.path.join(os.path.realpath(located.parent), located.name) if ".." in located.parts else str(located)
+
+
+def relative(path: str, folder: Path) -> str:
+    """The inverse of `locate`. A path that shares only the root with `folder`, as in /usr/bin, stays absolute."""
+    parent, name = os.path.split(path)
+    target, start = os.path.join(os.path.realpath(parent), name), os.path.realpath(folder)
+    return path if os.path.commonpath([target, start]) == os.sep else os.path.relpath(target, start)
 
 
 def cluster_table(spec: ClusterSpec) -> dict[str, object]:

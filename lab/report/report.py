@@ -84,7 +84,7 @@ def write_report(runs: Sequence[Result], directory: Path, test_command: str = ""
         for run, name, replay in zip(reported, names, replays, strict=True):
             result = run.result
             if not test_command:
-                _write(directory / f"{name}.toml", dump(result.scenario))
+                _write(directory / f"{name}.toml", dump(result.scenario, directory))
             if _has_page(result):
                 lines = _lines(run)
                 _write(directory / f"{name}.jsonl", "".join(f"{line}\n" for line in lines))
@@ -128,7 +128,9 @@ def _write(path: Path, text: str) -> None:
 
 
 def _replay(result: Result, scenario: Path) -> str:
-    """The command that repeats a run."""
+    """The command that repeats a run, also in another checkout if the report is within the working directory."""
+    if scenario.is_relative_to(Path.cwd()):
+        scenario = scenario.relative_to(Path.cwd())
     command = ["moot", "lab", "run", str(scenario), "--seed", str(result.history.seed)]
     if result.history.backend == "simulator":
         command.append("--sim")

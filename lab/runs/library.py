@@ -78,9 +78,9 @@ def text(name: str) -> str:
         raise ConfigError(f"{name}: {getattr(error, 'strerror', None) or error}") from None
 
 
-def scenario(name: str, *, import_checkers: bool = False) -> Scenario:
-    """Load a scenario file or a built-in scenario. `import_checkers` runs the user's code. Raises ConfigError."""
-    return load(text(name), source(name), import_checkers=import_checkers)
+def scenario(name: str, *, import_checkers: bool = False, program: str | None = None) -> Scenario:
+    """Load a scenario file or a built-in scenario, with the options of `load`. Raises ConfigError."""
+    return load(text(name), source(name), import_checkers=import_checkers, program=program)
 
 
 def template(file: Path) -> str:

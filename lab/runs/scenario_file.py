@@ -16,7 +16,7 @@ from moot.lab.language.goals import Goal, format_goal, parse_goal
 from moot.lab.language.scenario import EXPECT_KEYS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.language.selectors import format_selector, parse_selector, select
 from moot.lab.language.spec import SIZE_MAX, ClusterSpec
-from moot.lab.language.spec_file import CLUSTER_TABLES, cluster_table, locate_paths, read_cluster
+from moot.lab.language.spec_file import CLUSTER_TABLES, cluster_table, locate, locate_paths, read_cluster, relative
 from moot.lab.language.syntax import format_operation, parse_operation
 from moot.lab.language.toml import (
     Tables,
@@ -34,6 +34,7 @@ from moot.lab.language.toml import (
 from moot.lab.language.walk import Part, Visit, map_members, rewrite
 from moot.lab.programs.recipe.model import Recipe
 from moot.lab.runs.nemesis import check_kinds
+from moot.lab.runs.scenario_paths import check_files_exist, with_moved_recipe, with_paths
 
 STEPS_MAX: Final = 1000
 _TABLES: Final[Tables] = {
@@ -45,15 +46,25 @@ _TABLES: Final[Tables] = {
 _Scalar: TypeAlias = bool | int | float | str
 
 
-def load(text: str, path: str = "scenario", *, import_checkers: bool = False) -> Scenario:
+def load(text: str, path: str = "scenario", *, import_checkers: bool = False, program: str | None = None) -> Scenario:
     """Parse a scenario file. Raises ConfigError naming the file, the line and the key.
 
-    Paths in the file are relative to the folder of `path`. With `import_checkers`, the scenario's own checkers and
-    their parameters are checked, too. That runs their code.
+    Paths in the file are relative to the folder of `path`. With `import_checkers`, the files that it names must
+    exist, and its own checkers and their parameters are checked, too. That runs their code. `program` replaces a
+    recipe that is missing, as in `with_moved_recipe`.
     """
-    return read_file(
-        text, path, lambda file: _read_scenario(file, Path(path).parent, import_checkers=import_checkers), _TABLES
-    )
+
+    def read(file: TomlValue) -> Scenario:
+        scenario = _read_scenario(file, Path(path).parent)
+        if program is not None:
+            scenario = with_moved_recipe(scenario, program)
+        if import_checkers:
+            with errors_at(()):
+                check_files_exist(scenario)
+            _import_checkers(scenario.expects)
+        return scenario
+
+    return read_file(text, path, read, _TABLES)
 
 
 def expects_of(recipe: Recipe, *, import_checkers: bool = False) -> list[Expect]:
@@ -76,7 +87,7 @@ def check(scenario: Scenario) -> None:
 # reading
 
 
-def _read_scenario(file: TomlValue, folder: Path, *, import_checkers: bool) -> Scenario:
+def _read_scenario(file: TomlValue, folder: Path) -> Scenario:
     if "command" in file.table() and "step" not in file.table():
         raise TomlError(
             ("command",), "this file is a recipe, not a scenario; try it with `moot cluster up --program FILE`"
@@ -90,10 +101,7 @@ def _read_scenario(file: TomlValue, folder: Path, *, import_checkers: bool) -> S
     )
     if len(scenario.steps) > STEPS_MAX:
         raise TomlError(("step",), f"a scenario can have at most {STEPS_MAX} steps")
-    scenario = rewrite(scenario, lambda visit: _checked(visit, scenario.cluster))
-    if import_checkers:
-        _import_checkers(scenario.expects)
-    return scenario
+    return rewrite(scenario, lambda visit: _checked(visit, scenario.cluster))
 
 
 def _import_checkers(expects: Sequence[Expect]) -> None:
@@ -145,7 +153,7 @@ def _locate_checker(text: str, folder: Path) -> str:
         return text
     file, _, function = text.rpartition(":")
     if file.endswith(".py") and function.isidentifier():
-        return f"{(folder / file).absolute()}:{function}"
+        return f"{locate(file, folder)}:{function}"
     if ":" in text or ".py" in text:
         raise ConfigError("name your own checker as FILE.py:FUNCTION, such as checks.py:one_leader")
     unknown = f"there is no check {text!r}{suggestion(text, list(CHECKERS))}"
@@ -180,8 +188,14 @@ def _checked(visit: Visit, cluster: ClusterSpec) -> Part:
 # writing
 
 
-def dump(scenario: Scenario) -> str:
-    """Format a scenario as TOML. Keys with default values are omitted."""
+def dump(scenario: Scenario, folder: Path | None = None) -> str:
+    """Format a scenario as TOML. Keys with default values are omitted.
+
+    Paths are relative to the `folder` in which the file will be saved, so that it works in another checkout.
+    Without a folder, they stay absolute.
+    """
+    if folder is not None:
+        scenario = with_paths(scenario, lambda path: relative(path, folder))
     heading = table_of(scenario)
     for key in ("cluster", "step", "expect"):
         heading.pop(key, None)

@@ -142,7 +142,7 @@ def test_an_exception_is_that_checkers_error(tmp_path: Path) -> None:
     ("expect", "message"),
     [
         ('check = "checks.py"', "11: expect.1.check: name your own checker as FILE.py:FUNCTION"),
-        ('check = "none.py:all_run"', "none.py: No such file"),
+        ('check = "none.py:all_run"', "none.py\n  Paths are relative to the scenario"),
         ('check = "checks.py:al_run"', "its checkers are: all_run, broken, silent"),
         ('check = "checks.py:plain"', "put @checker above `plain`"),
         ('check = "checks.py:all_run"', "needs the key `at_least`"),
