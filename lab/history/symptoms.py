@@ -82,6 +82,8 @@ class Claim(enum.StrEnum):
 
     def sentence(self, observers: str, subject: str, *, plural: bool = False, past: bool = False) -> str:
         """A sentence about a member, such as `moot-1 lists moot-3 as failed`."""
+        if subject == observers:
+            subject = "itself"
         ending = "ed" if past else "" if plural else "s"
         if self is Claim.UNLISTED:
             return f"{observers} {'did' if past else 'do' if plural else 'does'} not list {subject}"

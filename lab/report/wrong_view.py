@@ -51,7 +51,10 @@ class WrongView:
     def title(self) -> str:
         """A sentence such as `a server lists a running client as leaving`."""
         observer, subject = role_of(self.world, self.symptom.observer), role_of(self.world, self.symptom.subject)
-        return self.symptom.claim.sentence(f"a {observer}", _SUBJECTS[self.symptom.truth][0].format(subject))
+        described = _SUBJECTS[self.symptom.truth][0].format(subject)
+        if self.symptom.observer == self.symptom.subject:
+            return self.symptom.claim.sentence(described, "itself")
+        return self.symptom.claim.sentence(f"a {observer}", described)
 
     @property
     def sentence(self) -> str:

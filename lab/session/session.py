@@ -300,8 +300,9 @@ class Session(ABC):
                 return result
             if end >= began + within:
                 return judge(replace(history, records=[*history.records[:-1], Ended(end, is_cut_short=True)]))
-            for name in needed.keys() - announced:
-                self.report(f"observing until {name} is decided, {format_duration(ceil(needed[name] - end))} at most")
+            if needed.keys() - announced:
+                longest = format_duration(ceil(max(needed.values()) - end))
+                self.report(f"observing for up to {longest} more, because it is too early for a verdict")
             announced.update(needed)
             if on_long_wait and end - began >= LONG_WAIT and (problem := result.next_violation):
                 on_long_wait(LongWait(end - began, problem, problem.at - end))

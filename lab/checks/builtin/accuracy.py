@@ -94,7 +94,7 @@ class Accuracy(Checker):
         }
         if not any(Observable.SUSPICIONS in world.capabilities[agent].observables for agent in context.observers):
             del metrics["false_suspicions"]
-        parts = [f"{count(len(failures.false), 'false failure')} in {count(watched, 'pair')} of observer and member"]
+        parts = [_describe_failures(failures)]
         if suspicions.false:
             parts.append(count(len(suspicions.false), "false suspicion"))
         if phantoms:
@@ -167,6 +167,12 @@ class Accuracy(Checker):
         if forged := _forged(context.world):
             yield f"{count(len(forged), 'member')} forged by a flood"
         yield describe_outsiders(context)
+
+
+def _describe_failures(failures: _Accusations) -> str:
+    if failures.false:
+        return count(len(failures.false), "false failure") + (" without an excuse" if failures.excused else "")
+    return "every false failure has an excuse" if failures.excused else "no false failures"
 
 
 def _count_views(context: CheckContext) -> int:

@@ -53,7 +53,8 @@ class NoResurrection(Checker):
             summary = f"{count(len(evidence), 'view')} listed a lost member as running again"
             verdict = failed(summary, evidence, views=len(evidence))
         elif returns.judged:
-            summary = f"no lost member was listed as running again ({count(returns.judged, 'case')} checked)"
+            unless = " without an excuse" if returns.excused else ""
+            summary = f"no lost member was listed as running again{unless} ({count(returns.judged, 'case')} checked)"
             verdict = passed(summary, views=returns.judged)
         else:
             verdict = nothing_to_judge(
