@@ -1,4 +1,5 @@
 // Formatting of times and names.
+import { NONE, STATUSES, SUSPECT } from "moot/model/state.js";
 
 const INVISIBLE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu; // control characters, and those that reorder or hide text
 const NAMES_MAX = 8; // in the text of an operation
@@ -51,11 +52,16 @@ export function nameWithRole(model, member) {
   return role ? `${model.label(member)} (${role})` : model.label(member);
 }
 
-// "dash-3 failed", "dash-1 and dash-2 are suspected"
-export function describeChange(code, members, joined) {
-  const is = members === 1 ? "is" : "are";
-  if (joined) return "joined";
-  return [`${is} no longer listed`, `${is} alive again`, `${is} suspected`, `${is} leaving`, "left", "failed"][code];
+// A change of views, such as "dash-1 and dash-2 now list dash-3 as failed".
+export function describeListing(model, observers, subjects, code) {
+  return `${someNames(model, observers)} ${listing(code, someNames(model, subjects), observers.length)}`;
+}
+
+// The rest of a sentence about some observers, such as "now list dash-3 as failed".
+export function listing(code, subjects, observers) {
+  const s = observers === 1 ? "s" : "";
+  if (code === NONE) return `no longer list${s} ${subjects}`;
+  return code === SUSPECT ? `now suspect${s} ${subjects}` : `now list${s} ${subjects} as ${STATUSES[code]}`;
 }
 
 function join(names) {

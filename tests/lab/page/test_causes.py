@@ -117,7 +117,7 @@ async def test_a_replay_has_an_arrow_for_each_message_and_none_for_a_timeout(
     run = simulated("kill 3", size=8)
     failures = [seen for seen in run.of(Seen) if seen.status == "failed"]
     async with recorded(browser, tmp_path, run=run):
-        await shows(browser, "#news", "moot-3 failed")
+        await shows(browser, "#news", "moot-3 as failed")
         arrows = await browser.run("""
             const { messagesOf } = await import("moot/draw/arrows.js");
             document.querySelector(".row .badge.failed + p .link").click();
@@ -128,7 +128,7 @@ async def test_a_replay_has_an_arrow_for_each_message_and_none_for_a_timeout(
         """)
         assert arrows == [[seen.sender, seen.observer] for seen in failures if seen.sender]
         assert 0 < len(arrows) < len(failures)
-        await shows(browser, "#actions", "{} to {}, by UDP: moot-3 failed".format(*arrows[-1]))
+        await shows(browser, "#actions", "{0} to {1}, by UDP: {1} now lists moot-3 as failed".format(*arrows[-1]))
 
 
 async def test_records_that_arrive_late_get_their_true_times(browser: Chromium, tmp_path: Path) -> None:
@@ -146,7 +146,7 @@ async def test_a_direct_request_is_marked_and_a_refutation_is_its_outcome(browse
     async with recorded(browser, tmp_path, run=run):
         await until(browser, "document.querySelector('.direct')")
         news = await text(browser, "#news")
-        assert "force-leave c by a a request that came directly to a < c is leaving 2 of 2 know" in news
+        assert "force-leave c by a a request that came directly to a < a and b now list c as leaving 2 of 2 know" in news
         assert "c refuted this, and is alive again 2 of 2 know" in news
 
 

@@ -126,9 +126,9 @@ async def test_a_folder_of_runs_is_served_and_news_replays_slowly(browser: Chrom
         assert await browser.run("return [location.hash, page.header.run]") == ["", "crash"]
         assert await text(browser, ".verdict") == "✓ Both members agree 2 alive, c failed"
         news = await text(browser, "#news")
-        assert news.index("delay 1ms a") < news.index("c was killed") < news.index("c failed")
+        assert news.index("delay 1ms a") < news.index("c was killed") < news.index("a and b now list c as failed")
         await browser.run("document.querySelector('.row .badge.failed + p .link').click()")
-        await shows(browser, ".verdict", "c failed: 1 of 2 know")
+        await shows(browser, ".verdict", "1 of 2 other members now lists c as failed")
         assert await browser.run("return page.player.speed") < 0.005
         await browser.run(
             "const list = document.querySelector('select'); list.value = 'calm';"
@@ -152,7 +152,7 @@ async def test_commands_are_shown_with_their_effects(browser: Chromium, tmp_path
         news = await text(browser, "#news")
         assert "kill 7,8,9 there is no member 7" in news
         assert "0 responses: no member handles this query" in news
-        assert "kill d This has changed no view. 0:10.0 kill c x c failed" in news
+        assert "kill d This has changed no view. 0:10.0 kill c x a now lists c as failed" in news
         assert "was killed" not in news
         assert news.count("loss 7%") == 1
         actions = await browser.run("return (await import('moot/input/actions.js')).actionsFor(page.model, [1])")
@@ -197,6 +197,7 @@ async def test_a_split_has_the_statuses_of_the_views_and_news_its_delay(browser:
     back = [saw(47.5, "a", "c", "alive"), saw(49, "b", "c", "alive")]
     async with recorded(browser, tmp_path, run=history(fault(10, 30, "partition c"), split, back)):
         await shows(browser, "#news", "2 of 2 know, after 18s to 19s")
+        await shows(browser, "#news", "c now lists a and b as failed")
         await browser.run("page.seek(20)")
         await shows(browser, ".verdict", "each side lists the other as failed or left")
 
@@ -226,6 +227,21 @@ async def test_without_member_lists_the_page_has_values_and_failovers(browser: C
         assert await text(browser, "#values") == "Member id leader term a not running b leader bb b c cc b bb"
         failover = "a was killed ! no majority names a running leader after 1ms ! b is the leader after 3.0s"
         assert failover in await text(browser, "#news")
+
+
+@pytest.mark.slow
+async def test_members_that_differ_on_a_value_have_their_own_rows(browser: Chromium, tmp_path: Path) -> None:
+    names, jobs = tuple("abcdefghij"), [f"job-{number}" for number in range(50)]
+    values = [Value(2, name, "version", "1.4") for name in names] + [Value(2, name, "jobs", []) for name in names]
+    script = """
+        const { valueLanes } = await import("moot/draw/values.js");
+        return valueLanes(page.model, [7]).map(({ rows }) => rows.map(({ label }) => label));
+    """
+    async with recorded(browser, tmp_path, run=history(values, Value(10, "j", "jobs", jobs), names=names)):
+        assert await browser.run(script) == [["jobs", "a", "b", "c", "d", "h", "j", "4 others"], ["version"]]
+        await browser.run("page.showTab('value-list'); page.seek(11)")
+        await shows(browser, "#value-list", '"job-49"]')
+        assert 'jobs members 1-9 [] j ["job-0",' in await text(browser, "#value-list")
 
 
 @pytest.mark.slow

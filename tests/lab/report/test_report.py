@@ -96,6 +96,13 @@ def test_the_title_keeps_the_message_of_the_user_s_check(tmp_path: Path) -> None
     assert (tmp_path / "summary.md").read_text().startswith("# moot: a and b both lead\n")
 
 
+def test_a_member_that_is_wrong_about_itself_is_named_once(tmp_path: Path) -> None:
+    write_report([ran(history(saw(10, "a", "a", "failed")), Expect(check="convergence"))], tmp_path)
+    text = (tmp_path / "summary.md").read_text()
+    assert text.startswith("# moot: a running member lists itself as failed\n")
+    assert "a lists itself as failed" in text
+
+
 def test_a_list_that_is_wrong_about_another_member_is_not_shown_as_right(tmp_path: Path) -> None:
     estranged = history(saw(10, "a", "b", "failed"), saw(10, "b", "a", "failed"), names="ab")
     write_report([ran(estranged, Expect(check="accuracy"))], tmp_path)

@@ -52,7 +52,7 @@ export class TimelineView {
   }
 
   // `end` is the latest known time, `now` the displayed time.
-  draw({ model, from, to, end, now, selected, showsMetrics, violation, key }) {
+  draw({ model, from, to, end, now, selected, showsMetrics, violation, lanes, key }) {
     this.left = model.roles.size > 1 || violation ? WIDE_LEFT : LEFT;
     const pixel = (to - from) / Math.max(1, this.width - this.left);
     const picture = [
@@ -73,7 +73,7 @@ export class TimelineView {
       this.image.height = this.canvas.height;
       const image = this.image.getContext("2d");
       image.setTransform(c.getTransform());
-      this.drawAll(image, model, Math.min(end, to), height, { selected, showsMetrics, violation });
+      this.drawAll(image, model, Math.min(end, to), height, { selected, showsMetrics, violation, lanes });
     }
     c.save();
     c.resetTransform();
@@ -87,7 +87,7 @@ export class TimelineView {
     c.fill();
   }
 
-  drawAll(c, model, end, height, { selected, showsMetrics, violation }) {
+  drawAll(c, model, end, height, { selected, showsMetrics, violation, lanes }) {
     this.drawAxis(c, height);
     let top = violation ? drawViolation(c, this, model, violation, end, AXIS) : AXIS;
     top = this.drawFaults(c, model, end, top);
@@ -99,7 +99,7 @@ export class TimelineView {
       this.drawViews(c, model, end, top + 16);
       top += 26;
     }
-    top = drawValues(c, this, model, end, top);
+    top = drawValues(c, this, model, lanes, end, top);
     if (showsMetrics) top = drawMetrics(c, this, model, top);
     const agents = model.agents;
     const row = Math.min(44, Math.max(20, height - top - 6) / Math.max(1, agents.length));

@@ -52,10 +52,10 @@ export class News {
 
   // Start a new item if the previous item is too old, or already has a receipt from this observer.
   addReceipt(key, change) {
-    const { at, observer, subject, code, before, accuser, of } = change;
+    const { at, observer, subject, code, accuser, of } = change;
     let item = this.open.get(key);
     if (!item || at - item.last > OLD_NEWS || item.observers.has(observer)) {
-      item = { at, subject, code, accuser, joined: before === NONE, receipts: [], observers: new Set() };
+      item = { at, subject, code, accuser, receipts: [], observers: new Set() };
       this.open.set(key, item);
       this.items.push(item);
     }

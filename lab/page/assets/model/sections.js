@@ -40,7 +40,18 @@ export function sectionsOf(model) {
   const rows = [...unexplained.values()].flatMap((section) => section.rows);
   const overloads = overloadSections(model).filter((overload) => !model.isDecided || mayExplain(overload, rows));
   const sections = [...byCause.values(), ...unexplained.values(), ...overloads];
+  for (const row of sections.flatMap((section) => section.rows)) row.listings = listingsOf(row.changes);
   return sections.filter(isWorthShowing).sort((a, b) => a.began - b.began);
+}
+
+// Who has changed its view of whom. Observers with the same subjects are one item, like the sides of a partition.
+function listingsOf(changes) {
+  const views = [...Map.groupBy(changes, ({ observer }) => observer)].map(([observer, own]) => ({
+    observer,
+    subjects: [...new Set(own.map(({ subject }) => subject))].sort((a, b) => a - b),
+  }));
+  const alike = Map.groupBy(views, ({ subjects }) => subjects.join()).values();
+  return [...alike].map((each) => ({ observers: each.map(({ observer }) => observer), subjects: each[0].subjects }));
 }
 
 // The failures of the lab itself. A series of the same kind is one section, so that it does not bury the others.

@@ -2,10 +2,11 @@
 import { badge } from "moot/panels/controls.js";
 import { html, nothing } from "moot/lit.js";
 import { currentSections } from "moot/model/sections.js";
-import { ALIVE, lastBefore } from "moot/model/state.js";
-import { clock, count, describeChange, duration, printable, shortText, someNames } from "moot/format.js";
+import { ALIVE, NONE, STATUSES, lastBefore } from "moot/model/state.js";
+import { clock, count, describeListing, duration, printable, shortText, someNames } from "moot/format.js";
 
 const SECTIONS_MAX = 60;
+const LISTINGS_MAX = 3; // in one row
 const SLOW_MOTION_MAX = 2; // seconds; news that took longer to spread needs no slow motion
 const CHANGES = {
   killed: "was killed",
@@ -129,7 +130,7 @@ function describeReach({ wording, changes, subjects, observers, of }, now) {
   return `${known} of ${total} ${observers.size < total ? "views changed" : "know"}`;
 }
 
-function describeNews(model, { wording, code, subjects, observers, name, value, payload }) {
+function describeNews(model, { wording, code, subjects, observers, listings, name, value, payload }) {
   if (wording === "event") {
     return html`event ${printable(name)} ${payload && html`<code>${printable(payload)}</code>`}`;
   }
@@ -142,5 +143,10 @@ function describeNews(model, { wording, code, subjects, observers, name, value, 
   if (wording === "learned") return `${someNames(model, observers)} learned of ${names}`;
   if (wording === "refuted") return `${names} refuted a suspicion`;
   if (wording === "stayed") return `${names} refuted this, and is alive again`;
-  return `${names} ${describeChange(code, subjects.size, wording === "joined")}`;
+  if (wording === "joined") return `${names} joined`;
+  if (listings.length <= LISTINGS_MAX) {
+    return listings.map((each) => describeListing(model, each.observers, each.subjects, code)).join("; ");
+  }
+  const status = code === NONE ? "no longer listed" : `now listed as ${STATUSES[code]}`;
+  return `${names} are each ${status} by one or more of ${count(observers.size, "member")}`;
 }

@@ -84,7 +84,7 @@ function facts({ model, state, now, details, header }, member) {
 function describeValue({ values }, member, name, now) {
   const value = values.at(member, name, now);
   const label = values.label(name, value);
-  return value && label !== printable(value) ? `${value} (${label})` : label;
+  return value && label !== printable(value) ? `${value} (${label})` : values.inFull(name, value);
 }
 
 function durations(seconds) {

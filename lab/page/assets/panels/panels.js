@@ -1,5 +1,5 @@
 // Panels: the text and buttons around the canvases. `page` is the Page from app.js.
-import { clock, describeChange, printable, programWithVersion, shortText } from "moot/format.js";
+import { clock, describeListing, printable, programWithVersion, shortText } from "moot/format.js";
 import { KEYS, actionsFor } from "moot/input/actions.js";
 import { html, nothing, render } from "moot/lit.js";
 import { DOWN, NONE, STATUSES } from "moot/model/state.js";
@@ -10,7 +10,7 @@ import { memberPanel } from "moot/panels/member.js";
 import { explainPool } from "moot/panels/status.js";
 import { activity } from "moot/panels/activity.js";
 import { tabBar, viewsTitle } from "moot/panels/tabs.js";
-import { valueTable } from "moot/panels/values.js";
+import { valueList, valueTable } from "moot/panels/values.js";
 import { VERBS } from "moot/tables.js";
 
 const MARKS = { good: "✓", bad: "✗", open: "…" };
@@ -27,6 +27,7 @@ export function renderPanels(page) {
     legend,
     player: playerBar,
     member: memberPanel,
+    "value-list": valueList,
     news: activity,
     logs: logPanel,
   };
@@ -102,11 +103,8 @@ function lastMessage({ model, player, now, hovered, selected }) {
   const changes = model.news.between(player.traced.from, now);
   const change = changes.findLast(({ observer }) => focus === undefined || observer === focus);
   if (!change) return "Each arrow is a message that changed a view. Point at a member to see how it got the news.";
-  const { kind, observer, subject, code, before, name, sender, transport } = change;
-  const news =
-    kind === "event"
-      ? `event ${printable(name)}`
-      : `${model.label(subject)} ${before === NONE ? `is ${STATUSES[code]}` : describeChange(code, 1, false)}`;
+  const { kind, observer, subject, code, name, sender, transport } = change;
+  const news = kind === "event" ? `event ${printable(name)}` : describeListing(model, [observer], [subject], code);
   if (sender === null) return `${model.label(observer)}, without a message from a known sender: ${news}`;
   return `${model.label(sender)} to ${model.label(observer)}, by ${transport === "stream" ? "TCP" : "UDP"}: ${news}`;
 }

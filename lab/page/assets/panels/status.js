@@ -15,7 +15,7 @@ import {
   sum,
 } from "moot/model/state.js";
 import { LEADER } from "moot/model/values.js";
-import { ago, allNames, count, describeChange, ranges, shortText } from "moot/format.js";
+import { ago, allNames, count, listing, ranges, shortText } from "moot/format.js";
 
 const VIEWS_MAX = 3; // different views to describe
 const CHANGES = { paused: "was paused", killed: "was killed", left: "left" };
@@ -131,15 +131,15 @@ function explainSpreading(model, state, now, running) {
   const newcomer = running.find((agent) => !state.views[agent] && now - model.lifeAt(agent, now).at < FRESH);
   if (newcomer !== undefined) {
     const summary = `${model.label(newcomer)} has just started`;
-    return { mark: "open", summary, details: "and lists no members yet" };
+    return { mark: "open", summary, details: "it lists no members yet" };
   }
   const knowing = ({ subject, code }) => state.countsOf(subject)[code];
   const others = ({ subject }) => sum(state.countsOf(subject));
   const isSpreading = (item) => now - item.at < FRESH && knowing(item) > 0 && knowing(item) < others(item);
   const news = model.news.last(now, isSpreading);
   if (!news) return null;
-  const change = describeChange(news.code, 1, news.joined);
-  const details = `${model.label(news.subject)} ${change}: ${knowing(news)} of ${others(news)} know`;
+  const change = listing(news.code, model.label(news.subject), knowing(news));
+  const details = `${knowing(news)} of ${others(news)} other members ${change}`;
   return { mark: "open", summary: "News is spreading", details };
 }
 

@@ -27,6 +27,7 @@ export function tabBar(page) {
     { id: "views", title: viewsTitle(page.model) },
     { id: "pool", title: "Pool" },
   ];
+  if (page.model.values.byName.size && !page.model.hasOnlyValues) tabs.push({ id: "value-list", title: "Values" });
   if (page.source.logs.length) tabs.push({ id: "logs", title: "Logs" });
   if (document.getElementById("verdicts")) tabs.push({ id: "verdicts", title: "Checks" });
   const tab = ({ id, title }) =>
