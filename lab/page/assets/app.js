@@ -2,7 +2,6 @@
 import { MatrixView } from "moot/draw/matrix.js";
 import { PoolView } from "moot/draw/pool.js";
 import { TimelineView } from "moot/draw/timeline.js";
-import { heightOf, valueLanes } from "moot/draw/values.js";
 import { download, setting } from "moot/input/storage.js";
 import { listen } from "moot/input/input.js";
 import { render } from "moot/lit.js";
@@ -115,9 +114,7 @@ class Page {
     if (this.isShown("pool")) pool.draw({ ...this, speed, traced: player.traced, key });
     if (this.isShown("views")) this.matrix.draw({ ...this, key });
     const timelineKey = `${model.records.length} ${this.layout} ${this.selected}`;
-    const lanes = valueLanes(model, this.selected);
-    document.body.style.setProperty("--value-lanes", `${this.enlarged ? 0 : heightOf(lanes)}px`);
-    if (!this.enlarged) this.timeline.draw({ ...this, from, to, end: player.end, lanes, key: timelineKey });
+    if (!this.enlarged) this.timeline.draw({ ...this, from, to, end: player.end, key: timelineKey });
     const age = time - this.textAt;
     if (age > TEXT_MAX_AGE || ((this.isChanged || player.isPlaying) && age > TEXT_INTERVAL)) this.renderText(time);
     const isPoolMoving = pool.isMoving && this.isShown("pool");

@@ -146,7 +146,9 @@ async def test_a_direct_request_is_marked_and_a_refutation_is_its_outcome(browse
     async with recorded(browser, tmp_path, run=run):
         await until(browser, "document.querySelector('.direct')")
         news = await text(browser, "#news")
-        assert "force-leave c by a a request that came directly to a < a and b now list c as leaving 2 of 2 know" in news
+        assert (
+            "force-leave c by a a request that came directly to a < a and b now list c as leaving 2 of 2 know" in news
+        )
         assert "c refuted this, and is alive again 2 of 2 know" in news
 
 

@@ -18,7 +18,7 @@ from tests.conftest import python_examples
 
 pytestmark = [pytest.mark.slow, pytest.mark.live]
 PAGE = Path(__file__).parents[3] / "docs" / "guides" / "testing.md"
-(JOB,) = re.findall(r"^```yaml\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+JOB, _ = re.findall(r"^```yaml\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
 
 
 @pytest.fixture(scope="module")

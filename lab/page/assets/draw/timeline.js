@@ -13,7 +13,7 @@ import {
   strokePath,
 } from "moot/draw/paint.js";
 import { ALIVE, DOWN, DRAW_ORDER, NONE, PAUSED, lastBefore, sum } from "moot/model/state.js";
-import { drawValues } from "moot/draw/values.js";
+import { drawValues, heightOf, valueLanes } from "moot/draw/values.js";
 import { MUTED, drawViolation, drawViolationLine } from "moot/draw/violation.js";
 import { clock, nameWithRole, shortText } from "moot/format.js";
 
@@ -52,7 +52,7 @@ export class TimelineView {
   }
 
   // `end` is the latest known time, `now` the displayed time.
-  draw({ model, from, to, end, now, selected, showsMetrics, violation, lanes, key }) {
+  draw({ model, from, to, end, now, selected, showsMetrics, violation, key }) {
     this.left = model.roles.size > 1 || violation ? WIDE_LEFT : LEFT;
     const pixel = (to - from) / Math.max(1, this.width - this.left);
     const picture = [
@@ -64,6 +64,8 @@ export class TimelineView {
     const drawn = `${picture} ${Math.round((2 * (now - from)) / pixel)}`;
     if (drawn === this.drawn) return;
     this.drawn = drawn;
+    const lanes = valueLanes(model, selected);
+    document.documentElement.style.setProperty("--value-lanes", `${heightOf(lanes)}px`);
     const { c, width, height } = clear(this.canvas);
     const { accent } = colours();
     if (picture !== this.picture) {
