@@ -17,7 +17,6 @@ program = "ring.toml"    # relative to this file
 ```
 """
 
-import os
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -71,8 +70,8 @@ def read_cluster(table: TomlValue, folder: Path, build: Build = build_spec) -> C
     """Read a `[cluster]` table, whose paths are relative to `folder`. Raises TomlError."""
     paths = {
         "program": parsed(lambda program: locate_program(program, folder)),
-        "binary": parsed(partial(locate, folder=folder)),
-        "config": parsed(partial(locate, folder=folder)),
+        "binary": parsed(partial(_located, folder=folder)),
+        "config": parsed(partial(_located, folder=folder)),
     }
     readers: dict[str, Reader] = {
         **paths,
@@ -94,12 +93,12 @@ def read_cluster(table: TomlValue, folder: Path, build: Build = build_spec) -> C
 
 def locate_program(program: str, folder: Path = Path()) -> str:
     """Make the path of a recipe absolute. The name of a program stays as it is."""
-    return locate(program, folder) if is_recipe_file(program) else program
+    return _located(program, folder) if is_recipe_file(program) else program
 
 
 def locate_paths(operation: Operation, folder: Path = Path()) -> Operation:
     """Make the paths in `add 1 ring.toml config ring.conf` absolute; the supervisor has another working directory."""
-    return map_paths(operation, partial(locate, folder=folder))
+    return map_paths(operation, partial(_located, folder=folder))
 
 
 def map_paths(owner: _Owner, convert: Callable[[str], str]) -> _Owner:
@@ -113,18 +112,8 @@ def map_paths(owner: _Owner, convert: Callable[[str], str]) -> _Owner:
     return owner
 
 
-def locate(path: str, folder: Path) -> str:
-    """The absolute form of a path that is relative to `folder`."""
-    located = (folder / path).absolute()
-    # Recipes and checks are identified by their paths, so `report/../ring.toml` must become `ring.toml`.
-    return os.path.join(os.path.realpath(located.parent), located.name) if ".." in located.parts else str(located)
-
-
-def relative(path: str, folder: Path) -> str:
-    """The inverse of `locate`. A path that shares only the root with `folder`, as in /usr/bin, stays absolute."""
-    parent, name = os.path.split(path)
-    target, start = os.path.join(os.path.realpath(parent), name), os.path.realpath(folder)
-    return path if os.path.commonpath([target, start]) == os.sep else os.path.relpath(target, start)
+def _located(path: str, folder: Path) -> str:
+    return str((folder / path).absolute())
 
 
 def cluster_table(spec: ClusterSpec) -> dict[str, object]:

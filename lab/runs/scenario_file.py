@@ -16,7 +16,7 @@ from moot.lab.language.goals import Goal, format_goal, parse_goal
 from moot.lab.language.scenario import EXPECT_KEYS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
 from moot.lab.language.selectors import format_selector, parse_selector, select
 from moot.lab.language.spec import SIZE_MAX, ClusterSpec
-from moot.lab.language.spec_file import CLUSTER_TABLES, cluster_table, locate, locate_paths, read_cluster, relative
+from moot.lab.language.spec_file import CLUSTER_TABLES, cluster_table, locate_paths, read_cluster
 from moot.lab.language.syntax import format_operation, parse_operation
 from moot.lab.language.toml import (
     Tables,
@@ -34,7 +34,7 @@ from moot.lab.language.toml import (
 from moot.lab.language.walk import Part, Visit, map_members, rewrite
 from moot.lab.programs.recipe.model import Recipe
 from moot.lab.runs.nemesis import check_kinds
-from moot.lab.runs.scenario_paths import check_files_exist, with_moved_recipe, with_paths
+from moot.lab.runs.scenario_paths import check_files_exist, normalized, relative, with_moved_recipe, with_paths
 
 STEPS_MAX: Final = 1000
 _TABLES: Final[Tables] = {
@@ -55,7 +55,7 @@ def load(text: str, path: str = "scenario", *, import_checkers: bool = False, pr
     """
 
     def read(file: TomlValue) -> Scenario:
-        scenario = _read_scenario(file, Path(path).parent)
+        scenario = with_paths(_read_scenario(file, Path(path).parent), normalized)
         if program is not None:
             scenario = with_moved_recipe(scenario, program)
         if import_checkers:
@@ -153,7 +153,7 @@ def _locate_checker(text: str, folder: Path) -> str:
         return text
     file, _, function = text.rpartition(":")
     if file.endswith(".py") and function.isidentifier():
-        return f"{locate(file, folder)}:{function}"
+        return f"{normalized(folder / file)}:{function}"
     if ":" in text or ".py" in text:
         raise ConfigError("name your own checker as FILE.py:FUNCTION, such as checks.py:one_leader")
     unknown = f"there is no check {text!r}{suggestion(text, list(CHECKERS))}"

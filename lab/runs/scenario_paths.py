@@ -10,8 +10,25 @@ from moot.common.errors import ConfigError
 from moot.lab.language.operations import Operation
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.spec import is_recipe_file
-from moot.lab.language.spec_file import locate, map_paths
+from moot.lab.language.spec_file import map_paths
 from moot.lab.language.walk import final_roster, rewrite
+
+
+def normalized(path: str | Path) -> str:
+    """An absolute path without `..`. Recipes and checks are identified by their paths, so these must be equal."""
+    file = Path(path).absolute()
+    return str(_in_real_folder(file) if ".." in file.parts else file)
+
+
+def relative(path: str, folder: Path) -> str:
+    """The path from `folder` to a file. One that shares only the root with it, as in /usr/bin, stays absolute."""
+    file, start = _in_real_folder(Path(path)), os.path.realpath(folder)
+    return path if os.path.commonpath([file, start]) == os.sep else os.path.relpath(file, start)
+
+
+def _in_real_folder(file: Path) -> Path:
+    """`..` leads out of a link's target. The file may stay a link, like the Python of a virtual environment."""
+    return Path(os.path.realpath(file.parent), file.name)
 
 
 def with_paths(scenario: Scenario, convert: Callable[[str], str]) -> Scenario:
@@ -42,7 +59,7 @@ def with_moved_recipe(scenario: Scenario, program: str) -> Scenario:
             return program
         if os.path.exists(path) or not is_recipe_file(program):
             return path
-        moved = locate(os.path.relpath(path, Path(recipe).parent), Path(program).parent)
+        moved = normalized(Path(program).parent / os.path.relpath(path, Path(recipe).parent))
         return moved if os.path.exists(moved) else path
 
     return with_paths(scenario, find)
