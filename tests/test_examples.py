@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from moot.lab.runs import scenario_file
 from tests.conftest import require_tool
 from tests.support.processes import TIMEOUT, Net
 
@@ -104,6 +105,23 @@ def test_the_example_service_has_a_split_brain_and_the_corrected_one_has_none(
         assert file == "test_leader.py" or (EXAMPLE_SERVICE / file).read_text() == content
     follow_page("guides/your-service", tmp_path, monkeypatch)
     subprocess.run([sys.executable, "-m", "pytest", "-q", "test_leader.py"], check=True)
+
+
+@pytest.mark.usefixtures("user_namespaces")
+def test_the_workers_with_a_lease_pass_their_test_unless_they_have_the_bug(tmp_path: Path) -> None:
+    require_tool("valkey-server", "conda-forge's package valkey-server")
+    shutil.copytree(DOCS.parent / "examples" / "leases", tmp_path, dirs_exist_ok=True)
+    page = (DOCS / "guides" / "your-service.md").read_text()
+    for file in ("valkey.toml", "worker.toml", "faults.toml", "test_workers.py"):
+        assert f"# leases/{file}\n{(tmp_path / file).read_text()}```" in page
+    assert scenario_file.load((tmp_path / "faults.toml").read_text(), str(tmp_path / "faults.toml")).steps
+
+    command = [sys.executable, "-m", "pytest", "-q"]
+    subprocess.run(command, cwd=tmp_path, check=True)
+    recipe = tmp_path / "worker.toml"
+    recipe.write_text(recipe.read_text().replace("worker.py", "worker.py --keep-lease"))
+    broken = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert re.search(r"AssertionError: assert 'worker-\d' not in", broken.stdout), broken.stdout
 
 
 @pytest.mark.usefixtures("user_namespaces")

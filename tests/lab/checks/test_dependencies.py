@@ -24,7 +24,7 @@ from tests.support.runs import (
 )
 
 DATABASE = Capabilities("database", (), is_exact=False)
-LOSSES = {
+LOSSES: dict[str, list[Record]] = {
     "crash": [crash(10, "d"), started(20, "d")],
     "leave": [life(10, "d", "leaving"), life(10.5, "d", "left"), started(20, "d")],
     "quick restart": [crash(10, "d"), started(10.2, "d")],
