@@ -86,7 +86,8 @@ class Session(ABC):
         self._injecting = threading.RLock()
         """Async tests call from several threads, whose changes must not be confused."""
         self._undo_times: dict[Injection, float] = {}
-        self._suspended_until = -inf
+        self._accounted_until = -inf
+        """Up to this time, the session has either been running, or has recorded that it was not."""
 
     def report(self, line: str) -> None:
         """Pass a line to `progress`, along with the time."""
@@ -243,15 +244,16 @@ class Session(ABC):
             due = min(until, self._next_undo())
             self._pass_time(due, pending)
             self._note_lateness(due)
+            self._accounted_until = self.now  # a slow undo can outlast a goal's deadline, but is no suspension
 
     def _is_late_for(self, due: float) -> bool:
         return self.now - due > LATE_POLLS * self._poll_interval
 
     def _note_lateness(self, due: float) -> None:
         """Record an overload if a time has been missed. The supervisor notices only its own stalls."""
-        since = max(due, self._suspended_until)
+        since = max(due, self._accounted_until)
         if self._is_late_for(since):
-            now = self._suspended_until = self.now
+            now = self._accounted_until = self.now
             self._record(Overload(now, now - since, "command"))
 
     def _undo_when_due(self, injection: Injection) -> None:

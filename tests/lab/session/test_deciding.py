@@ -12,7 +12,9 @@ from moot.lab.checks.results import FailFast, Result, RunOutcome
 from moot.lab.checks.verdicts import failed
 from moot.lab.history.history import History
 from moot.lab.history.records import Overload
+from moot.lab.interpreter.result import OperationResult
 from moot.lab.language.errors import Aborted
+from moot.lab.language.operations import Operation, Start
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.syntax import parse_operation
 from moot.lab.runs.headlines import headline_of, other_checks
@@ -148,6 +150,21 @@ def test_blocked_output_is_a_suspension_that_a_passed_run_names(monkeypatch: pyt
     headline = headline_of(play(scenario, session))
     assert headline.outcome is RunOutcome.PASSED
     assert "the command was suspended or blocked for 12.0s" in headline.reason
+
+
+class SlowStarts(SimulatedSession):
+    """A session in which `start` takes 5 s, as it does if a real program is slow to become ready."""
+
+    def _submit(self, operation: Operation, *, allow_failure: bool, background: bool) -> Future[OperationResult]:
+        if isinstance(operation, Start):
+            self.sleep_until(self.now + 5)
+        return super()._submit(operation, allow_failure=allow_failure, background=background)
+
+
+def test_a_slow_undo_is_no_suspension_and_excuses_no_missed_goal() -> None:
+    scenario = scenario_of(do("cut 3"), do("kill 3", lasts=1), wait("3 left", within=2))
+    result = play(scenario, SlowStarts(scenario.cluster, 1))
+    assert (result.outcome, result.history.of(Overload)) == (RunOutcome.FAILED, [])
 
 
 def test_a_suspension_that_delays_no_step_excuses_nothing(unnoticed_pause: Scenario) -> None:
