@@ -71,6 +71,11 @@ class Capabilities(Struct, frozen=True, forbid_unknown_fields=True):
         return Observable.MEMBERS in self.observables
 
     @property
+    def has_list_or_values(self) -> bool:
+        """Whether the lab can read its member list, or any values."""
+        return self.has_list or Observable.VALUES in self.observables
+
+    @property
     def unlisted(self) -> frozenset[Status]:
         """The statuses that can mean that the list does not have a member."""
         return frozenset({Status.NONE, self.missing})

@@ -284,14 +284,14 @@ class Epoch:
         return dict([*self.flapping.items(), *faults.items(), *self._lost_dependencies(), *self.outages.items()])
 
     def _lost_dependencies(self) -> Iterator[tuple[Trouble, Span]]:
-        """Yield the pauses and cuts that keep members with a list from a dependency that is up."""
+        """Yield the pauses and cuts that keep members with a list or values from a dependency that is up."""
         for member in self._epochs.dependencies:
             for process in self.processes_of(member):
                 if pause := self.pause_of(process):
                     yield op.Pause((process.agent,)), pause
                 cut_off = self.intact_links.cuts(process.agent).either_way & self.agents_up
-                with_list = frozenset(agent for agent in cut_off if self._world.capabilities[agent].has_list)
-                for fault in self.intact_links.causes(process.agent, with_list):
+                observed = frozenset(agent for agent in cut_off if self._world.capabilities[agent].has_list_or_values)
+                for fault in self.intact_links.causes(process.agent, observed):
                     yield fault, self.faults[fault]
 
     @cached_property
@@ -455,7 +455,7 @@ class Epochs:
         self.flapping = list(_flapping(world, self.shortest))
         """Each series of blips that counts as noise, and its first blip."""
         self.dependencies = _dependencies(world)
-        """The members through which the others may meet, such as a database: they have no list, and are in none."""
+        """The members through which others may meet, such as a database: they report nothing, and are in no list."""
         self.resets = list(_resets(world))
         """The agent and the time of each `call` that has set a new list of voters, as after a lost quorum."""
         disturbances = [*_disturbances(world, self), Disturbance(inf, "")]
@@ -497,10 +497,8 @@ def is_disturbing(world: World, command: Command) -> bool:
 
 def _dependencies(world: World) -> list[str]:
     agents = world.capabilities
-    if not any(each.has_list for each in agents.values()):
-        return []
-    without_list = (agent for agent, each in agents.items() if not (each.has_list or each.sends_heartbeats))
-    return sorted({*map(original_of, without_list)} - world.claims.listed)
+    unobserved = (agent for agent, each in agents.items() if not (each.has_list_or_values or each.sends_heartbeats))
+    return sorted({*map(original_of, unobserved)} - world.claims.listed)
 
 
 def _starts_slowly(process: Process, shortest: float) -> bool:

@@ -20,7 +20,6 @@ from moot.lab.checks.verdicts import (
     passed,
     took,
 )
-from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import PollFailure
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.amounts import Seconds
@@ -45,7 +44,7 @@ class Responsiveness(Checker):
         if not context.processes:
             return nothing_to_judge(NO_MEMBERS)
         programs = (context.world.capabilities[agent] for agent in context.observers)
-        if not any(each.interval and (each.has_list or Observable.VALUES in each.observables) for each in programs):
+        if not any(each.interval and each.has_list_or_values for each in programs):
             raise NotApplicable("no member list or value is polled; use `http-responds` for moot's own agents")
         # A poll is no quicker on a faster clock, so the default allows for two slow ones.
         limit = self.within if "within" in self.given else max(self.within, 2 * BRIEF_GAP * context.history.speed)

@@ -1,12 +1,12 @@
-"""The default checks for members that meet through a database: a, b and c have lists, and d has none."""
+"""The default checks for members that meet through a database: a, b and c are polled, and d reports nothing."""
 
 import pytest
 from msgspec.structs import replace
 
 from moot.lab.checks.judge import judge
-from moot.lab.history.capabilities import Capabilities
+from moot.lab.history.capabilities import Capabilities, Observable
 from moot.lab.history.history import History
-from moot.lab.history.records import Life, LifeEvent, Record
+from moot.lab.history.records import Life, LifeEvent, Listing, Record, Seen, Value
 from moot.lab.language.scenario import Scenario
 from moot.lab.runs.headlines import headline_of
 from tests.support.runs import (
@@ -74,3 +74,37 @@ def test_a_process_that_stays_down_does_not_excuse_the_rest_of_the_run_in_silenc
 
     assert headline().startswith("passed: ")  # no check needs the excuse
     assert headline(*DROPPED).startswith("inconclusive: accuracy: the run ended during noise (the exit of d)")
+
+
+def workers(*records: Record, d: Capabilities = DATABASE) -> History:
+    """A run in which a, b and c report only their leader."""
+    leaders = [Value(1, name, "leader", "a") for name in "abc"]
+    run = history(started(0, "d"), leaders, records, end=300)
+    joined = [
+        started(0, record.agent, peers=("a",)) if record.at == 0 and isinstance(record, Life) else record
+        for record in run.records
+        if not isinstance(record, Seen)
+    ]
+    run = with_capabilities(
+        replace(run, names=list("abcd"), records=joined), replace(POLLED, observables=(Observable.VALUES,))
+    )
+    return with_capabilities(run, d, "d")
+
+
+@pytest.mark.parametrize(
+    "loss",
+    [[crash(10, "d"), started(60, "d")], pause(10, 60, "d"), fault(10, 60, "cut b<>d")],
+    ids=["crash", "pause", "cut"],
+)
+@pytest.mark.parametrize(("until", "expected"), [(65, "passed"), (95, "failed")])
+def test_a_lost_database_excuses_the_silence_of_members_without_a_list(
+    loss: list[Record], until: float, expected: str
+) -> None:
+    run = workers(*loss, Listing(11, "b", is_readable=False), Listing(until, "b", is_readable=True))
+    assert outcome(run, "responsiveness") == expected
+
+
+@pytest.mark.parametrize("d", [DATABASE, replace(POLLED, program="database")], ids=["bare", "with a list"])
+def test_a_member_that_reports_values_is_no_dependency(d: Capabilities) -> None:
+    no_failover = workers(crash(10, "a"), started(200, "a", peers=("b",)), Value(201, "a", "leader", "a"), d=d)
+    assert outcome(no_failover, "same-value", lenient=True) == "failed"
