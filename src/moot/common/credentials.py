@@ -39,8 +39,14 @@ def split_login(url: str) -> tuple[str, str]:
 
 
 def redact_urls(text: str) -> str:
-    """Hide the user and the password of each URL in a text."""
-    return re.sub(r"://\S*@", f"://{HIDDEN}@", text)
+    """Hide the user and the password of each URL in a text. The scheme is optional, as in `user:password@host`."""
+
+    def redact(word: re.Match[str]) -> str:
+        login, _, host = word[0].rpartition("@")
+        start = re.match(r"[^:]*://|\W*", login)  # a scheme, or an opening quote
+        return f"{start[0]}{HIDDEN}@{host}" if start and host and ":" in login else word[0]
+
+    return re.sub(r"\S+", redact, text)
 
 
 def split_addresses(text: str) -> list[str]:
