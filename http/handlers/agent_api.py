@@ -6,6 +6,7 @@ a majority of the region's servers are running. The leader has no special duties
 report different leaders.
 """
 
+import contextlib
 import importlib
 import re
 from collections.abc import Sequence
@@ -287,7 +288,8 @@ class AgentApi:
     async def metrics(self, request: Request) -> Response:
         """Show the metrics, as JSON or for Prometheus."""
         # prometheus_client takes 40 ms to load, and few agents need it
-        await self._disk.run(importlib.import_module, "moot.http.handlers.metrics")
+        with contextlib.suppress(OSError):  # no thread can be started now, so the next line loads it if necessary
+            await self._disk.run(importlib.import_module, "moot.http.handlers.metrics")
         from moot.http.handlers.metrics import respond
 
         return respond(self._agent, request)

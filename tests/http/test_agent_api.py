@@ -17,6 +17,7 @@ from moot.http.handlers.metrics import COUNTERS
 from moot.http.nomad_schema import MembersResponse
 from tests.http.fakes import FakeApiAgent, dev_agent, fake_member, identity, server_tags, three_servers
 from tests.http.servers import RunningServer, serving_api
+from tests.support.pool import no_threads
 
 
 async def test_the_member_list_is_encoded_once_per_change(agent: FakeApiAgent, live: RunningServer) -> None:
@@ -161,6 +162,11 @@ def test_every_counter_is_exposed(source: str) -> None:
     values = {field.name: getattr(counters, field.name) for field in dataclasses.fields(counters)}  # type: ignore[arg-type]  # a dataclass
     assert {name for name, value in values.items() if not isinstance(value, Durations)} == set(COUNTERS[source])
     assert all(isinstance(values[name], Counter) is (len(row) == 3) for name, row in COUNTERS[source].items())
+
+
+async def test_metrics_are_served_while_no_thread_can_be_started(live: RunningServer) -> None:
+    with no_threads():
+        assert (await live.request("GET", "/v1/metrics")).status == 200
 
 
 async def test_prometheus_reads_the_metrics() -> None:

@@ -21,7 +21,7 @@ from moot.http.server import COMPRESS_INLINE_MAX, HttpServer, Limits
 from tests.http.fakes import dev_agent
 from tests.http.servers import GET, HOST, ResponseReader, exchange, read_to_end, serving
 from tests.support.counting import memory_below
-from tests.support.pool import until
+from tests.support.pool import no_threads, until
 
 
 async def echo(request: Request) -> Response:
@@ -99,14 +99,17 @@ async def test_tcp_keepalive_is_on_so_that_the_stream_of_a_vanished_client_ends(
         assert connection._transport.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
 
 
-async def test_a_large_body_is_compressed_too() -> None:
+async def test_a_large_body_is_compressed_too_unless_no_thread_can_be_started() -> None:
     body = bytes(COMPRESS_INLINE_MAX + 1)
 
     async def respond(request: Request) -> Response:
         return Response(body)
 
     async with serving(respond) as live:
+        with no_threads():
+            plain = await live.request("GET", "/", [("Accept-Encoding", "gzip")])
         response = await live.request("GET", "/", [("Accept-Encoding", "gzip")])
+    assert (plain.body, plain.headers.get("content-encoding")) == (body, None)
     assert gzip.decompress(response.body) == body
 
 
