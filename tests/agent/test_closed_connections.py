@@ -33,7 +33,7 @@ from moot.gossip.wire.codec import ENCRYPT
 from moot.gossip.wire.pack import pack
 from moot.gossip.wire.packet import label_header
 from moot.http.client.api import ApiClient, ApiError
-from moot.http.tls import TlsStream
+from moot.http.tls import HANDSHAKE, TlsStream
 from tests.support.agents import KEY
 from tests.support.certificates import Authority
 from tests.support.pool import PATIENCE
@@ -184,6 +184,22 @@ async def test_an_agent_frees_requests(name: str, tls: bool, tmp_path: Path, moc
                     stream = TlsStream(connection, context, SERVER_NAME)
                     await stream.connect()
                 await send_and_end(connection, stream, make_request(), ending, mock_clock)
+
+        for ending in get_args(Ending):
+            await assert_nothing_remains(partial(connect, ending))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("port", ["http", "rpc"])
+async def test_an_agent_frees_failed_tls_handshakes(port: str, tmp_path: Path, mock_clock: MockClock) -> None:
+    async with running_agent(tmp_path, tls=True, options=SERVER) as agent:
+        address, mode = (agent.rpc_address, bytes([Mode.TLS])) if port == "rpc" else (agent.http[0], b"")
+        assert address is not None
+
+        async def connect(ending: Ending) -> None:
+            record = bytes([HANDSHAKE, 3, 1]) + SIZE.to_bytes(2) + text()
+            async with await trio.open_tcp_stream(HOST, address.port) as connection:
+                await send_and_end(connection, None, mode + record, ending, mock_clock)
 
         for ending in get_args(Ending):
             await assert_nothing_remains(partial(connect, ending))
