@@ -140,10 +140,10 @@ class Property(ABC, Generic[Subject]):
         """The time that one observer gets, if the checker allows `limit`."""
         return limit
 
-    def noise_in(self, epoch: Epoch) -> Exemption | None:
+    def noise_in(self, epoch: Epoch, observer: Process) -> Exemption | None:
         """The fault that makes the network unreliable, if the check is lenient and so accepts that as an excuse."""
-        is_excused = self.context.is_lenient_about_noise and epoch.noise
-        return Exemption(name_of_noise(self.world, next(iter(epoch.noise)))) if is_excused else None
+        noise = epoch.noise_for(observer.agent) if self.context.is_lenient_about_noise else {}
+        return Exemption(name_of_noise(self.world, next(iter(noise)))) if noise else None
 
 
 class ViewProperty(Property[str]):
@@ -164,7 +164,7 @@ class ViewProperty(Property[str]):
         precondition = self.condition(epoch, observer, subject)
         if not isinstance(precondition, Disturbance):
             return precondition
-        if noise := self.noise_in(epoch):
+        if noise := self.noise_in(epoch, observer):
             return noise
         if self.world.needs_majority(observer.agent, subject) and not epoch.has_quorum(observer.agent):
             return Exemption("a missing majority")

@@ -78,7 +78,7 @@ def _excuses(context: CheckContext, process: Process, silence: Span) -> Iterator
     needs_majority = process.start.capabilities.needs_majority or not process.start.capabilities.has_list
     for epoch in context.epochs.during(silence):
         lacks_majority = needs_majority and not epoch.has_quorum(process.agent)
-        if lacks_majority or (epoch.noise and context.excuses_noise):
+        if lacks_majority or (context.excuses_noise and epoch.noise_for(process.agent)):
             yield epoch.span
 
 

@@ -96,6 +96,7 @@ class Epoch:
         self._electorates: dict[LeaderScope, Electorate] = {}
         self._sides: dict[tuple[frozenset[str], frozenset[str]], frozenset[str]] = {}
         self._links_without: dict[MessageKind, Connectivity] = {}
+        self._noise_by_program: dict[str, dict[Noise, Span]] = {}
         self._unheard: dict[frozenset[str], frozenset[str]] = {}
         self._unheard_since: dict[tuple[str, str], Disturbance] = {}
 
@@ -272,6 +273,21 @@ class Epoch:
         Examples are `loss 10%`, `delay 500ms` and `cut 3 udp`. A plain `cut 3` is not noise, because its effect is
         certain, unless it cuts a member off from a dependency.
         """
+        return self._noise_with(self._epochs.dependencies)
+
+    def noise_for(self, agent: str) -> dict[Noise, Span]:
+        """The noise that can excuse an agent. The loss of a member is no excuse for others of the same program."""
+        own = self._world.capabilities[agent].program
+        if own not in self._noise_by_program:
+            others = (member for member, program in self._epochs.dependencies.items() if program != own)
+            self._noise_by_program[own] = self._noise_with(others)
+        return self._noise_by_program[own]
+
+    def _noise_with(self, dependencies: Iterable[str]) -> dict[Noise, Span]:
+        return self._network_noise | dict(loss for member in dependencies for loss in self._losses_of(member))
+
+    @cached_property
+    def _network_noise(self) -> dict[Noise, Span]:
         found = []
         for fault in self.faults:
             is_idle = isinstance(fault, op.MemberOperation) and self.up.keys().isdisjoint(fault.members)
@@ -281,18 +297,19 @@ class Epoch:
             partly_blocked = self.intact_links.cuts(agent).either_way - self.links.cuts(agent).either_way
             found += self.intact_links.causes(agent, partly_blocked)
         faults = {fault: self.faults[fault] for fault in found}
-        return dict([*self.flapping.items(), *faults.items(), *self._lost_dependencies(), *self.outages.items()])
+        return dict([*self.flapping.items(), *faults.items()])
 
-    def _lost_dependencies(self) -> Iterator[tuple[Trouble, Span]]:
-        """Yield the pauses and cuts that keep members with a list or values from a dependency that is up."""
-        for member in self._epochs.dependencies:
-            for process in self.processes_of(member):
-                if pause := self.pause_of(process):
-                    yield op.Pause((process.agent,)), pause
-                cut_off = self.intact_links.cuts(process.agent).either_way & self.agents_up
-                observed = frozenset(agent for agent in cut_off if self._world.capabilities[agent].has_list_or_values)
-                for fault in self.intact_links.causes(process.agent, observed):
-                    yield fault, self.faults[fault]
+    def _losses_of(self, dependency: str) -> Iterator[tuple[Noise, Span]]:
+        """Yield the outage, the pauses and the cuts that keep a dependency from the members that may need it."""
+        if span := self.outages.get(Outage(dependency)):
+            yield Outage(dependency), span
+        for process in self.processes_of(dependency):
+            if pause := self.pause_of(process):
+                yield op.Pause((process.agent,)), pause
+            cut_off = self.intact_links.cuts(process.agent).either_way & self.agents_up
+            dependents = frozenset(agent for agent in cut_off if _may_depend_on(self._world, agent, process.agent))
+            for fault in self.intact_links.causes(process.agent, dependents):
+                yield fault, self.faults[fault]
 
     @cached_property
     def outages(self) -> dict[Outage, Span]:
@@ -455,7 +472,7 @@ class Epochs:
         self.flapping = list(_flapping(world, self.shortest))
         """Each series of blips that counts as noise, and its first blip."""
         self.dependencies = _dependencies(world)
-        """The members through which others may meet, such as a database: they report nothing, and are in no list."""
+        """The members through which other programs may meet, such as a database, and the program of each."""
         self.resets = list(_resets(world))
         """The agent and the time of each `call` that has set a new list of voters, as after a lost quorum."""
         disturbances = [*_disturbances(world, self), Disturbance(inf, "")]
@@ -495,10 +512,20 @@ def is_disturbing(world: World, command: Command) -> bool:
             return isinstance(operation, op.Join | op.ForceLeave | op.Prune)
 
 
-def _dependencies(world: World) -> list[str]:
-    agents = world.capabilities
-    unobserved = (agent for agent, each in agents.items() if not (each.has_list_or_values or each.sends_heartbeats))
-    return sorted({*map(original_of, unobserved)} - world.claims.listed)
+def _dependencies(world: World) -> dict[str, str]:
+    """A dependency has no member list, is in none, and sends no heartbeats."""
+    return {
+        original_of(agent): each.program
+        for agent, each in sorted(world.capabilities.items())
+        if not (each.has_list or each.sends_heartbeats or original_of(agent) in world.claims.listed)
+        and any(_may_depend_on(world, other, agent) for other in world.capabilities)
+    }
+
+
+def _may_depend_on(world: World, agent: str, dependency: str) -> bool:
+    """Whether an agent runs another program, and reports something that the loss of a dependency could affect."""
+    capabilities = world.capabilities[agent]
+    return capabilities.has_list_or_values and capabilities.program != world.capabilities[dependency].program
 
 
 def _starts_slowly(process: Process, shortest: float) -> bool:

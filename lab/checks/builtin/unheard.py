@@ -29,7 +29,7 @@ class UnheardIsGone(ListedAsGone):
     def condition(self, epoch: Epoch, observer: Process, member: str) -> Precondition:
         return epoch.unheard_since(observer.agent, member)
 
-    def noise_in(self, epoch: Epoch) -> None:
+    def noise_in(self, epoch: Epoch, observer: Process) -> None:
         """No lost packet makes a silent member look alive, so noise only extends the deadline."""
 
     def wrong_spans(self, window: CheckWindow, subject: str) -> Iterator[WrongSpan]:

@@ -92,7 +92,7 @@ class MajorityAgrees(Property[str]):
         if self._calm_only and not (epoch.is_calm and self._servers <= epoch.agents_up):
             return Exemption("a fault or a missing server")
         if observer.agent in electorate.majority:
-            return self.noise_in(epoch) or epoch.disturbance
+            return self.noise_in(epoch, observer) or epoch.disturbance
         return Exemption("a missing majority") if observer.votes else None
 
     def wrong_spans(self, window: CheckWindow, subject: str) -> Iterator[WrongSpan]:

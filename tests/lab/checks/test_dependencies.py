@@ -1,4 +1,4 @@
-"""The default checks for members that meet through a database: a, b and c are polled, and d reports nothing."""
+"""The default checks for members that meet through a database: a, b and c are polled, and d has no list."""
 
 import pytest
 from msgspec.structs import replace
@@ -24,6 +24,8 @@ from tests.support.runs import (
 )
 
 DATABASE = Capabilities("database", (), is_exact=False)
+DATABASE_WITH_VALUES = replace(POLLED, program="database", observables=(Observable.VALUES,))
+DATABASES = {"bare": DATABASE, "with values": DATABASE_WITH_VALUES}
 LOSSES: dict[str, list[Record]] = {
     "crash": [crash(10, "d"), started(20, "d")],
     "leave": [life(10, "d", "leaving"), life(10.5, "d", "left"), started(20, "d")],
@@ -41,13 +43,14 @@ def run_of(*records: Record, d: Capabilities = DATABASE) -> History:
 
 
 @pytest.mark.parametrize("loss", LOSSES.values(), ids=LOSSES)
-def test_a_lost_database_excuses_the_views_until_it_is_back(loss: list[Record]) -> None:
-    correct = run_of(*loss, *DROPPED)
+@pytest.mark.parametrize("d", DATABASES.values(), ids=DATABASES)
+def test_a_lost_database_excuses_the_views_until_it_is_back(loss: list[Record], d: Capabilities) -> None:
+    correct = run_of(*loss, *DROPPED, d=d)
     assert outcome(correct, "accuracy", lenient=True) == outcome(correct, "convergence", lenient=True) == "passed"
 
-    never_returns = run_of(*loss, DROPPED[0])
+    never_returns = run_of(*loss, DROPPED[0], d=d)
     assert symptoms(never_returns, "convergence", lenient=True) == ["a b running-as-failed"]
-    assert outcome(run_of(*loss, saw(60, "a", "b", "failed")), "accuracy", lenient=True) == "failed"
+    assert outcome(run_of(*loss, saw(60, "a", "b", "failed"), d=d), "accuracy", lenient=True) == "failed"
 
 
 def test_a_check_that_the_scenario_names_accepts_no_such_excuse() -> None:
@@ -97,14 +100,20 @@ def workers(*records: Record, d: Capabilities = DATABASE) -> History:
     ids=["crash", "pause", "cut"],
 )
 @pytest.mark.parametrize(("until", "expected"), [(65, "passed"), (95, "failed")])
+@pytest.mark.parametrize("d", DATABASES.values(), ids=DATABASES)
 def test_a_lost_database_excuses_the_silence_of_members_without_a_list(
-    loss: list[Record], until: float, expected: str
+    loss: list[Record], until: float, expected: str, d: Capabilities
 ) -> None:
-    run = workers(*loss, Listing(11, "b", is_readable=False), Listing(until, "b", is_readable=True))
+    run = workers(*loss, Listing(11, "b", is_readable=False), Listing(until, "b", is_readable=True), d=d)
     assert outcome(run, "responsiveness") == expected
 
 
-@pytest.mark.parametrize("d", [DATABASE, replace(POLLED, program="database")], ids=["bare", "with a list"])
-def test_a_member_that_reports_values_is_no_dependency(d: Capabilities) -> None:
+@pytest.mark.parametrize(
+    "d", [*DATABASES.values(), replace(POLLED, program="database")], ids=[*DATABASES, "with a list"]
+)
+def test_the_loss_of_a_member_does_not_excuse_its_own_program(d: Capabilities) -> None:
     no_failover = workers(crash(10, "a"), started(200, "a", peers=("b",)), Value(201, "a", "leader", "a"), d=d)
     assert outcome(no_failover, "same-value", lenient=True) == "failed"
+
+    stuck = workers(crash(10, "a"), Listing(11, "b", is_readable=False), Listing(95, "b", is_readable=True), d=d)
+    assert outcome(stuck, "responsiveness") == "failed"
