@@ -197,21 +197,23 @@ def explore(
         raise click.UsageError("--faults limits generated cases; leave out the scenario or the option")
     if binary and not setting.programs:
         raise click.UsageError("--binary needs a real program; add --program")
-    warnings = []
     if scenarios:
-        subject = setting.check(scenarios)
+        samples = scenarios
+        subject = setting.check(samples)
         source = _variations(scenarios, numbers)
     else:
         target = _examine(program, binary, dask) if program else cases.Target()
         if faults is not None:
             target = target.limited_to([kind.strip() for kind in faults.split(",")])
         known_findings |= look_up(target.program).known_findings
-        subject = setting.check([cases.generate(target, first)])
+        samples = [cases.generate(target, first)]
+        subject = setting.check(samples)
         source = _generated(target, numbers)
         echo(f"drawing from {', '.join(target.kinds)}", err=True)
-        if target.unchecked_values:
-            warnings.append(_unchecked_values_warning(target))
-            echo(f"warning: {warnings[-1]}", err=True)
+    warnings = []
+    if unchecked := sorted({name for scenario in samples for name in library.unchecked_values(scenario)}):
+        warnings.append(_unchecked_values_warning(unchecked))
+        echo(f"warning: {warnings[-1]}", err=True)
     try:
         out.mkdir(parents=True, exist_ok=True)
     except OSError as error:
@@ -269,8 +271,8 @@ def _generated(target: cases.Target, seeds: Iterable[int]) -> Source:
     return lambda findings: next(trials, None)
 
 
-def _unchecked_values_warning(target: cases.Target) -> str:
-    names = ", ".join(f"`{name}`" for name in target.unchecked_values)
+def _unchecked_values_warning(values: Sequence[str]) -> str:
+    names = ", ".join(f"`{name}`" for name in values)
     return (
         f"no check reads the recipe's [values] ({names}), so a search cannot find a bug that shows only there; "
         'add an [[expect]] table with check = "at-most" or "FILE.py:FUNCTION" to the recipe'

@@ -28,7 +28,8 @@ from moot.lab.history.history import History
 from moot.lab.language.operations import StartOperation
 from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.scenario import TIME_DIGITS, AnyStep, Expect, RandomFaults, Scenario, Step, Wait
-from moot.lab.language.spec import program_name
+from moot.lab.language.selectors import LEADER
+from moot.lab.language.spec import is_recipe_file, program_name
 from moot.lab.programs.recipe.file import joins_peers, load_recipe
 from moot.lab.runs.recipes import checks_of_recipes, recipes_of
 from moot.lab.runs.scenario_file import load
@@ -166,6 +167,17 @@ def check_value_names(scenario: Scenario) -> None:
                 f"{scenario.name}: {place}: no recipe defines the value `{name}`; "
                 f"the values are: {', '.join(defined) or 'none'}"
             )
+
+
+def unchecked_values(scenario: Scenario) -> list[str]:
+    """The `[values]` of the user's recipes, if no step or check reads any of them. Raises ConfigError.
+
+    A check of the user's own may read any value. `leader` is left out, because a search checks that by itself.
+    """
+    recipes = map(load_recipe, filter(is_recipe_file, recipes_of(scenario)))
+    names = {name for recipe in recipes for name in recipe.values} - {LEADER}
+    has_own_check = any(each.is_own and not each.off for each in [*scenario.expects, *checks_of_recipes(scenario)])
+    return [] if has_own_check or any(name in names for _, name in _values_in(scenario)) else sorted(names)
 
 
 def _values_in(scenario: Scenario) -> Iterator[tuple[str, str]]:

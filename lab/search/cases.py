@@ -30,7 +30,7 @@ from moot.lab.language.operations import Operation
 from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.scenario import Expect, Scenario, Step
 from moot.lab.language.selectors import LEADER
-from moot.lab.language.spec import ClusterSpec, build_spec, is_recipe_file, program_name
+from moot.lab.language.spec import ClusterSpec, build_spec, program_name
 from moot.lab.programs.recipe.file import has_fixed_peers, load_recipe
 from moot.lab.runs.applicability import possible_sizes
 from moot.lab.runs.nemesis import ATTEMPTS, KINDS, Nemesis, Operands
@@ -149,8 +149,6 @@ class Target(Struct, frozen=True):
     has_short_cases: bool = False
     optional_kinds: tuple[str, ...] = ()
     """The program supports these too, but they are drawn only if `limited_to` names them."""
-    unchecked_values: tuple[str, ...] = ()
-    """The `[values]` of a user's recipe that has no check of values. Cases add their own check for `leader`."""
 
     def cluster(self, size: int, *, snapshots: bool = False) -> ClusterSpec:
         if not kind_of_program(self.program).has_recipe:
@@ -196,14 +194,11 @@ def _with_recipe(target: Target) -> Target:
     """Add what the program's recipe says. Raises MootError, for example if no check could judge a case."""
     recipe = load_recipe(target.program)
     checks = tuple(expects_of(recipe, import_checkers=True))
-    checks_values = any(map(_reads_values, checks))
-    if not (recipe.members is not None or LEADER in recipe.values or checks_values):
+    if not (recipe.members is not None or LEADER in recipe.values or any(map(_reads_values, checks))):
         raise Unsupported(
             f"a search has nothing to check in {program_name(target.program)}; "
             "add [members], the value `leader`, or an [[expect]] table with your own check to its recipe"
         )
-    if is_recipe_file(target.program) and not checks_values:
-        target = replace(target, unchecked_values=tuple(name for name in recipe.values if name != LEADER))
     if has_fixed_peers(recipe):  # the others may keep sending to the old address
         target = target.without("move")
     return replace(

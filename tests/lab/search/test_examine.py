@@ -6,7 +6,8 @@ import pytest
 
 from moot.common.errors import ConfigError
 from moot.lab.language.errors import Unsupported
-from moot.lab.search.cases import Target, examine
+from moot.lab.runs import library
+from moot.lab.search.cases import Target, examine, generate
 from tests.cli.commands import moot
 
 pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("user_namespaces", "own_state_folder")]
@@ -44,10 +45,8 @@ def test_with_an_own_check_a_clone_is_drawn_only_on_request(tmp_path: Path) -> N
     target = examined(tmp_path, MEMBERS, ROLE, OWN_CHECK)
     assert "clone" not in target.kinds
     assert target.limited_to(["clone", "kill"]).kinds == ("kill", "clone")
-    assert not target.unchecked_values
     target = examined(tmp_path, MEMBERS, ROLE, 'expect = [{ check = "at-most" }]')
     assert "clone" in target.kinds
-    assert not target.unchecked_values
 
 
 def test_a_low_time_factor_replaces_the_short_cases(tmp_path: Path) -> None:
@@ -61,3 +60,29 @@ def test_a_search_mentions_unchecked_values_at_its_start_and_its_end(tmp_path: P
     for output in (done.stderr, done.stdout):
         assert "no check reads the recipe's [values] (`role`)" in output
     assert "try a lower `time_factor` in the recipe or --speed 5" in done.stdout
+
+
+@pytest.mark.parametrize(
+    ("expect", "unchecked"),
+    [
+        (OWN_CHECK, []),
+        ('expect = [{ check = "at-most" }]', []),
+        ('expect = [{ check = "at-most", off = true }]', ["role"]),
+        ('expect = [{ check = "same-value" }]', ["role"]),
+    ],
+    ids=["own check", "built-in check", "switched off", "only the leader"],
+)
+def test_values_count_as_checked_if_a_check_may_read_them(tmp_path: Path, expect: str, unchecked: list[str]) -> None:
+    program = recipe(tmp_path, MEMBERS, ROLE, ROLE.replace("role", "leader"), expect)
+    assert library.unchecked_values(generate(Target(program), 1)) == unchecked
+
+
+def test_a_search_of_a_scenario_mentions_unchecked_values_too(tmp_path: Path) -> None:
+    file = tmp_path / "faults.toml"
+    file.write_text(f"""name = "faults"
+cluster = {{ size = 3, program = "{recipe(tmp_path, MEMBERS, ROLE)}" }}
+step = [{{ random = ["kill"], for = "20s" }}]
+""")
+    done = moot("lab", "explore", str(file), "--for=1ms", f"--out={tmp_path}")
+    for output in (done.stderr, done.stdout):
+        assert "no check reads the recipe's [values] (`role`)" in output
