@@ -233,6 +233,7 @@ def explore(
         try:
             follow(search, inf if seconds is None else seconds, file_of, has_own_recipe=setting.has_own_recipe)
         finally:
+            warnings += search.recipe_warnings
             if warning := _few_cases_warning(search, setting, wanted=(seeds or inf) * max(1, len(scenarios))):
                 warnings.append(warning)
             _conclude(search, subject, file_of, known_findings, warnings, as_json=as_json)

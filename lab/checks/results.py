@@ -63,6 +63,8 @@ class Result(Struct, frozen=True):
     """The checks that more time would decide, each with the time until which the run would have to continue."""
     next_violation: Evidence | None = None
     """The earliest `Verdict.next_violation` that would fail the run."""
+    recipe_warnings: tuple[str, ...] = ()
+    """Probable mistakes in recipes, which the members' responses have shown."""
 
     def __str__(self) -> str:
         """A text such as `crash (simulator, seed 1)` or `crash (real, seed 1, speed 10)`."""

@@ -230,6 +230,7 @@ def run_trial_on_agents(
                 result = replace(result, logs=_copy_logs(cluster, logs))
             with suppress(ClusterError):  # the cluster has died
                 status = cluster.status()
+                result = replace(result, recipe_warnings=tuple(status.recipe_warnings))
                 for note in status.notes:
                     progress(f"note: {note}")
                 for warning in status.warnings:

@@ -230,6 +230,19 @@ def test_a_test_gets_values_as_data_and_one_warning_about_an_ignored_status(tmp_
     assert sum('Add status = "up"' in str(each.message) for each in warned) == 1
 
 
+@pytest.mark.slow
+def test_a_search_warns_once_about_an_ignored_status(tmp_path: Path) -> None:
+    write_service(tmp_path, SERVICE.replace('status = "up"', ""))
+    file = tmp_path / "idle.toml"
+    file.write_text("""name = "idle"
+settle = "0s"
+cluster = { size = 2, program = "my.toml", network = "loopback" }
+step = [{ until = "agreed" }]
+""")
+    done = moot("lab", "explore", str(file), "--seeds=2", f"--out={tmp_path}")
+    assert (done.stdout + done.stderr).count('Add status = "up"') == 1, done
+
+
 @pytest.mark.usefixtures("user_namespaces")
 def test_a_fault_in_namespaces_applies_to_an_unchanged_service(tmp_path: Path) -> None:
     with (
