@@ -298,7 +298,7 @@ def _few_cases_warning(search: Search, setting: _Setting, *, wanted: float) -> s
         if setting.speed == 1 and not any(kind_of_program(program).is_native for program in setting.programs):
             remedies.insert(0, "--speed 5")
         if setting.has_own_recipe:
-            remedies.insert(0, "a lower `time_factor` in the recipe")
+            remedies.insert(0, "a `time_factor` of 0.2 or less in the recipe")
     return f"too few cases to rely on: {reason}; try {' or '.join(remedies)}"
 
 

@@ -104,7 +104,7 @@ def follow(
 
 
 def _describe_wait(wait: LongWait, *, has_own_recipe: bool) -> str:
-    advice = " If your program should recover much sooner, a lower `time_factor` in its recipe shortens this wait."
+    advice = " If your program recovers much sooner, a `time_factor` such as 0.2 in its recipe shortens this wait."
     return (
         f"a run has waited for {go_duration(round(wait.waited))}, because {wait.problem.text}. "
         f"That becomes a failure in {go_duration(ceil(wait.remaining))}.{advice if has_own_recipe else ''}"

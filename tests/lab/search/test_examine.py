@@ -59,7 +59,7 @@ def test_a_search_mentions_unchecked_values_at_its_start_and_its_end(tmp_path: P
     done = moot("lab", "explore", f"--program={program}", "--for=1ms", f"--out={tmp_path}")
     for output in (done.stderr, done.stdout):
         assert "no check reads the recipe's [values] (`role`)" in output
-    assert "try a lower `time_factor` in the recipe or --speed 5" in done.stdout
+    assert "try a `time_factor` of 0.2 or less in the recipe or --speed 5" in done.stdout
 
 
 @pytest.mark.parametrize(
