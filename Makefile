@@ -5,6 +5,7 @@
 #   make test-all   also run those with the marker `slow`, in about fifteen minutes (PYTEST_ARGS)
 #   make test-flood run the one test that needs an idle machine, and that test-all leaves out
 #   make test-like-macos  on Linux, test the code for macOS in an imitation of it (PYTEST_ARGS)
+#   make test-lowest  run the fast tests with the lowest versions that pyproject.toml allows; needs uv (PYTEST_ARGS)
 #   make coverage   run test-all with branch coverage, and write build/coverage/html (PYTEST_ARGS)
 #   make dist       build the sdist, and from it the wheel, in dist/, and check their metadata
 #   make lint       check style, layers and types
@@ -21,6 +22,7 @@ PYTHON ?= python3
 VENV   ?= .venv
 UV     ?= $(shell command -v uv)
 BIN    := $(VENV)/bin
+LOWEST := $(VENV)-lowest
 BY_FILE := --dist loadfile --no-loadscope-reorder
 # bytecode is cached even if the environment forbids that, because every worker and agent would compile it again
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest $(BY_FILE)
@@ -31,7 +33,7 @@ EXPLORE_EXAMPLES ?= 10000
 FUZZ_SECONDS ?= 60
 PROGRAMS ?= nomad consul alertmanager serf moot
 
-.PHONY: demo test test-all test-flood test-like-macos coverage lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs site dist
+.PHONY: demo test test-all test-flood test-like-macos test-lowest coverage lab lab-quick lab-programs findings bench explore fuzz lint validate runtime env lock clean docs site dist
 
 ifeq ($(UV),)
 CREATE  = $(PYTHON) -m venv
@@ -90,6 +92,15 @@ test-flood: env
 test-like-macos: env
 	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m tests.support.like_macos $(BIN)/python -m pytest -n 3 --dist loadfile \
 	    -m macos $(PYTEST_ARGS)
+
+# only moot's libraries and extras are downgraded; the tools keep their locked versions
+test-lowest:
+	@test -n "$(UV)" || { echo "make test-lowest needs uv; see https://docs.astral.sh/uv/" >&2; exit 1; }
+	$(MAKE) env VENV=$(LOWEST)
+	$(UV) pip compile --python $(LOWEST) --resolution lowest-direct --no-deps --all-extras --no-annotate pyproject.toml \
+	    >$(LOWEST)/lowest.txt
+	$(UV) pip install --python $(LOWEST) --requirement $(LOWEST)/lowest.txt
+	$(MAKE) test VENV=$(LOWEST)
 
 # measuring slows every process down, so a test may fail here that passes otherwise; the report is written anyway
 coverage: env
@@ -174,4 +185,4 @@ lock:
 	$(COMPILE) --group site --constraint requirements.lock -o docs/site/requirements.lock
 
 clean:
-	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .import_linter_cache .pytest_cache .hypothesis
+	rm -rf $(VENV) $(LOWEST) build dist .mypy_cache .ruff_cache .import_linter_cache .pytest_cache .hypothesis
