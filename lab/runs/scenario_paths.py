@@ -16,19 +16,23 @@ from moot.lab.language.walk import final_roster, rewrite
 
 def normalized(path: str | Path) -> str:
     """An absolute path without `..`. Recipes and checks are identified by their paths, so these must be equal."""
-    file = Path(path).absolute()
-    return str(_in_real_folder(file) if ".." in file.parts else file)
+    result = Path()
+    for part in Path(path).absolute().parts:
+        # `..` leads out of a link's target
+        result = Path(os.path.realpath(result)).parent if part == os.pardir else result / part
+    return str(result)
 
 
 def relative(path: str, folder: Path) -> str:
-    """The path from `folder` to a file. One that shares only the root with it, as in /usr/bin, stays absolute."""
-    file, start = _in_real_folder(Path(path)), os.path.realpath(folder)
-    return path if os.path.commonpath([file, start]) == os.sep else os.path.relpath(file, start)
+    """The path from `folder` to a file. One that shares only the root with it, as in /usr/bin, stays absolute.
 
-
-def _in_real_folder(file: Path) -> Path:
-    """`..` leads out of a link's target. The file may stay a link, like the Python of a virtual environment."""
-    return Path(os.path.realpath(file.parent), file.name)
+    Symbolic links below the shared folder stay in the path, because they can lead elsewhere in another checkout.
+    """
+    file, start = Path(normalized(path)), Path(os.path.realpath(folder))
+    for parent in file.parents[:-1]:
+        if start.is_relative_to(shared := os.path.realpath(parent)):
+            return os.path.relpath(shared / file.relative_to(parent), start)
+    return path
 
 
 def with_paths(scenario: Scenario, convert: Callable[[str], str]) -> Scenario:

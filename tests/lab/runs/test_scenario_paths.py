@@ -63,6 +63,21 @@ def test_a_scenario_can_be_saved_behind_a_symbolic_link(project: Path, tmp_path:
     assert load(file) == scenario
 
 
+def test_a_link_within_the_project_can_lead_elsewhere_in_another_checkout(project: Path, tmp_path: Path) -> None:
+    cache = (project / "tests").rename(tmp_path / "cache")
+    (project / "tests").symlink_to(cache)
+    saved = save_report(project)
+    assert load(saved) == load(project / "case.toml")
+    (project / "tests").unlink()
+    cache.rename(project / "tests")
+    assert load(saved) == load(project / "case.toml")
+
+
+def test_a_project_can_be_named_through_a_link(project: Path, tmp_path: Path) -> None:
+    (tmp_path / "link").symlink_to(project)
+    assert 'program = "../ring.toml"' in save_report(tmp_path / "link").read_text()
+
+
 def test_a_report_without_its_project_needs_only_the_recipe(project: Path, tmp_path: Path) -> None:
     saved = save_report(project)
     moved = saved.parent.rename(tmp_path / "download") / saved.name
