@@ -200,6 +200,8 @@ async def test_a_split_has_the_statuses_of_the_views_and_news_its_delay(browser:
         await shows(browser, "#news", "c now lists a and b as failed")
         await browser.run("page.seek(20)")
         await shows(browser, ".verdict", "each side lists the other as failed or left")
+        await browser.run("page.seek(48)")
+        await shows(browser, "#news", "a now lists c as alive")  # but b does not yet
 
 
 @pytest.mark.slow

@@ -44,6 +44,12 @@ export function sectionsOf(model) {
   return sections.filter(isWorthShowing).sort((a, b) => a.began - b.began);
 }
 
+// The listings of a row at a time. A row that has not begun has all of them, because the page shows it faded.
+export function listingsAt({ changes, listings }, time) {
+  const known = lastBefore(changes, time) + 1;
+  return known > 0 && known < changes.length ? listingsOf(changes.slice(0, known)) : listings;
+}
+
 // Who has changed its view of whom. Observers with the same subjects are one item, like the sides of a partition.
 function listingsOf(changes) {
   const views = [...Map.groupBy(changes, ({ observer }) => observer)].map(([observer, own]) => ({

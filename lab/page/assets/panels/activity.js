@@ -1,7 +1,7 @@
 // The "What happened" panel. Each section shows an operation and the changes that it caused, the newest first.
 import { badge } from "moot/panels/controls.js";
 import { html, nothing } from "moot/lit.js";
-import { currentSections } from "moot/model/sections.js";
+import { currentSections, listingsAt } from "moot/model/sections.js";
 import { ALIVE, NONE, STATUSES, lastBefore } from "moot/model/state.js";
 import { clock, count, describeListing, duration, printable, shortText, someNames } from "moot/format.js";
 
@@ -106,7 +106,7 @@ function newsRow(page, row, cause) {
   const details = [describeReach(row, now), describeDelay(row, cause, now)].filter(Boolean).join(", ");
   return html`<div class="row ${row.began > now ? "later" : ""}">
     <span></span>${badge(row.wording === "refuted" ? ALIVE : row.code)}
-    <p>${describeNews(model, row)} <small>${details} ${canReplay ? replay : nothing}</small></p>
+    <p>${describeNews(model, row, now)} <small>${details} ${canReplay ? replay : nothing}</small></p>
   </div>`;
 }
 
@@ -130,7 +130,8 @@ function describeReach({ wording, changes, subjects, observers, of }, now) {
   return `${known} of ${total} ${observers.size < total ? "views changed" : "know"}`;
 }
 
-function describeNews(model, { wording, code, subjects, observers, listings, name, value, payload }) {
+function describeNews(model, row, now) {
+  const { wording, code, subjects, observers, name, value, payload } = row;
   if (wording === "event") {
     return html`event ${printable(name)} ${payload && html`<code>${printable(payload)}</code>`}`;
   }
@@ -144,9 +145,15 @@ function describeNews(model, { wording, code, subjects, observers, listings, nam
   if (wording === "refuted") return `${names} refuted a suspicion`;
   if (wording === "stayed") return `${names} refuted this, and is alive again`;
   if (wording === "joined") return `${names} joined`;
+  return describeListings(model, listingsAt(row, now), code);
+}
+
+function describeListings(model, listings, code) {
   if (listings.length <= LISTINGS_MAX) {
     return listings.map((each) => describeListing(model, each.observers, each.subjects, code)).join("; ");
   }
   const status = code === NONE ? "no longer listed" : `now listed as ${STATUSES[code]}`;
-  return `${names} are each ${status} by one or more of ${count(observers.size, "member")}`;
+  const names = someNames(model, new Set(listings.flatMap((each) => each.subjects)));
+  const observers = listings.flatMap((each) => each.observers);
+  return `${names} are each ${status} by one or more of ${count(observers.length, "member")}`;
 }
