@@ -1,4 +1,4 @@
-"""The lab polls real serf agents for their member lists."""
+"""The lab polls real serf agents for their member lists, and sends requests to them."""
 
 import os
 import signal
@@ -10,6 +10,7 @@ import pytest
 from moot.lab.history.records import Listing, Record
 from moot.lab.interpreter.backend import ProcessState
 from moot.lab.programs.serf.rpc import observe_members
+from moot.testing import BlockingCluster, ClusterError
 from tests.support.agents import run_cluster
 from tests.support.processes import until
 
@@ -35,3 +36,22 @@ def test_a_list_that_hangs_is_a_gap(tmp_path: Path) -> None:
             until(lambda: readable()[-1:] == [True], "the end of the gap")
         finally:
             agent.state = ProcessState.ENDED
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("serf_binary", "own_state_folder")
+def test_requests_reach_a_real_agent() -> None:
+    with BlockingCluster(2, program="serf", encrypt=True) as cluster:
+        for action in ("install", "use"):
+            cluster.do(f"key {action} second by 1")
+        cluster.do("key list by 2")
+        with pytest.raises(ClusterError):
+            cluster.do("key remove second by 1")  # it is the primary key now
+        cluster.do("query uptime by 1")
+        cluster.do("kill 2")
+        with pytest.raises(ClusterError):
+            cluster.do("join 1 2")
+        cluster.until("2 failed")
+        cluster.do("prune 2 by 1")
+        cluster.until("2 unlisted")

@@ -72,6 +72,25 @@ def test_a_faster_clock_needs_a_compiler_only_once(monkeypatch: pytest.MonkeyPat
     assert FastClock().library == path
 
 
+@needs_compiler
+def test_a_compiler_that_fails_is_quoted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "cc").write_text("#!/bin/sh\necho 'elf.h: No such file' >&2; exit 1")
+    (tmp_path / "cc").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(ConfigError, match=r"cannot build the faster clock:\nelf\.h: No such file"):
+        FastClock()
+
+
+@pytest.mark.slow
+@needs_compiler
+def test_a_state_folder_that_ld_preload_cannot_name_is_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "my files"))
+    with pytest.raises(ConfigError, match="set XDG_STATE_HOME to a plainer path"):
+        FastClock().check(sys.executable)
+
+
 @pytest.mark.slow
 @needs_compiler
 @pytest.mark.usefixtures("serf_binary")

@@ -1,0 +1,35 @@
+"""What commands say about a user's program, which has no agent API."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from moot.testing import BlockingCluster
+from tests.cli.commands import moot
+
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("user_namespaces", "own_state_folder")]
+
+
+def recipe(folder: Path, rest: str = "") -> str:
+    """A program that only waits, and so listens on no port."""
+    file = folder / "idle.toml"
+    file.write_text(f'command = "sleep 600"\n{rest}')
+    return str(file)
+
+
+def test_the_list_of_scenarios_says_why_one_does_not_apply(tmp_path: Path) -> None:
+    program = recipe(tmp_path, 'members = { run = ["printf", "moot-1\\\\nmoot-2"], lines = true }')
+    done = moot("lab", "list", "--program", program, "--json")
+    listed = {entry["name"]: entry for entry in json.loads(done.stdout)}
+    assert listed["dark-host"]["applies"]
+    assert not listed["udp-cut"]["applies"]
+    assert "which idle does not use" in listed["udp-cut"]["reason"]
+
+
+def test_members_explains_why_it_has_no_list_to_show(tmp_path: Path) -> None:
+    with BlockingCluster(1, program=recipe(tmp_path)) as cluster:
+        name = cluster.cluster.name
+        assert "runs idle, and reports no member list" in moot("members", MOOT_CLUSTER=name).stderr
+        cluster.do("kill 1")
+        assert f"no agent of cluster {name} is running" in moot("members", MOOT_CLUSTER=name).stderr
