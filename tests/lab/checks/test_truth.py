@@ -454,7 +454,7 @@ def test_a_stall_excuses_the_same_for_a_users_checker_as_for_at_most(
 
     roles = [Value(1, "a", "role", "leader"), *(Value(1, name, "role", "follower") for name in "bc")]
     roles += [Value(began, "b", "role", "leader"), Value(ended, "b", "role", "follower")]
-    records = [Overload(10, 1.5, "machine"), *(role for role in roles if role.at < end)]
+    records: list[Record] = [Overload(10, 1.5, "machine"), *(role for role in roles if role.at < end)]
     run = with_capabilities(history(records, end=end), POLLED)
     for found in (one_leader(run), verdict(run, "at-most")):
         assert (found.outcome, found.decided_at is not None) == (expected, needs_time)
