@@ -115,23 +115,20 @@ async def test_a_large_mixed_pool_agrees_after_all_have_joined_at_once(pool: Ser
 
 @pytest.mark.slow
 def test_keys_of_a_mixed_pool_are_rotated_when_no_member_lacks_the_new_one(pool: SerfPool) -> None:
-    # with the lan profile, serf retransmits twice as often and waits longer for responses
-    moot_agent, _, serf_agent, forgetful = start_joined(pool, "m0 m1 s0 s1", "-profile=lan", f"-encrypt={OLD}")
-    ask(moot_agent, "keys", "install", "-", stdin=NEW)
-    until(
-        lambda: all(agent.call("stats")[b"serf"][b"query_queue"] == b"0" for agent in pool.running),
-        "the query is no longer passed on",
-    )
-
-    def has_forgotten_after_a_restart() -> bool:
-        """Without a keyring file, it loses the new key, unless a late copy of the query installs that again."""
-        forgetful.kill()
-        forgetful.start()
-        forgetful.join(moot_agent)
-        pool.wait_for_view(pool.all_alive)
-        return f"s1 lacks {NEW_ID}" in ask(moot_agent, "keys", "list")
-
-    until(has_forgotten_after_a_restart, "a member without the new key")
+    # The new key comes from files, because a late copy of an install query could reach the member that must lack it.
+    # With the lan profile, serf retransmits twice as often and waits longer for responses.
+    for kind, name, installed in (
+        ("moot", "m0", [OLD, NEW]),
+        ("moot", "m1", [OLD, NEW]),
+        ("serf", "s0", [OLD, NEW]),
+        ("serf", "s1", [OLD]),
+    ):
+        keyring = pool.folder / f"{name}.keyring"
+        keyring.write_text(json.dumps(installed))
+        pool.start(kind, name, "-profile=lan", f"-keyring-file={keyring}")
+    pool.join_all()
+    moot_agent, serf_agent = pool.agents["m0"], pool.agents["s0"]
+    assert f"s1 lacks {NEW_ID}" in ask(moot_agent, "keys", "list")
     refused = ask(moot_agent, "keys", "use", NEW_ID, code=1)
     assert f"cannot use key {NEW_ID}, as it could cut off 1 of 4 members: s1 lacks {NEW_ID}\n" in refused
     assert f"install it first: moot keys install {NEW_ID}" in refused
