@@ -102,7 +102,8 @@ test-lowest:
 	$(UV) pip install --python $(LOWEST) --requirement $(LOWEST)/lowest.txt
 	$(MAKE) test VENV=$(LOWEST)
 
-# measuring slows every process down, so a test may fail here that passes otherwise; the report is written anyway
+# About 40 minutes on two cores. Measuring slows every process down, so a test may time out here that passes otherwise;
+# the report is written anyway.
 coverage: env
 	rm -rf build/coverage
 	@status=0; \
@@ -126,7 +127,8 @@ lab-quick: runtime
 lab-programs: runtime
 	printf '%s\n' $(PROGRAMS) | xargs -t -P 0 -n 1 $(BIN)/moot lab run dark-host --network namespaces --program
 
-# about 30 minutes on two idle cores; after an interruption, it resumes with the runs that are missing
+# 30 to 45 minutes on two idle cores; after an interruption, it resumes with the runs that are missing
+# If it keeps all cores busy, lower the load, as in FINDINGS_ARGS="--cores 0.9".
 findings: env
 	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/python -m bench.findings $(FINDINGS_ARGS)
 

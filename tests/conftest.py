@@ -134,6 +134,12 @@ def own_state_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterato
 
 
 @pytest.fixture
+def without_coverage(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep `make coverage` out of the test's subprocesses, where it would import modules and open files."""
+    monkeypatch.delenv("COVERAGE_PROCESS_CONFIG", raising=False)
+
+
+@pytest.fixture
 async def browser() -> AsyncIterator[Chromium]:
     """A new browser that reports errors, warnings and requests."""
     async with chromium(require_tool("chromium", "Debian's package chromium"), {EVIL: EVIL_IP}) as browser:

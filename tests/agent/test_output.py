@@ -174,6 +174,7 @@ sys.addaudithook(watch)
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("without_coverage")
 def test_a_running_agent_opens_no_file_on_its_event_loop(
     pipe: Pipe, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
