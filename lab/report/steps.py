@@ -47,7 +47,8 @@ def instruction(operation: op.Operation, world: World, groups: Mapping[str, Grou
         case op.SetClock(members, clock):
             if clock == Clock():
                 return f"Correct the clock of {listed(members)}"
-            return f"Shift the clock of {listed(members)} by {clock.offset:+g} s, with a drift of {clock.drift:+.1%}"
+            drift = f", with a drift of {clock.drift:+.1%}" if clock.drift else ""
+            return f"Shift the clock of {listed(members)} by {clock.offset:+g} s{drift}"
         case op.Flood(members, on):
             return f"{'Start' if on else 'Stop'} flooding {listed(members)} with gossip packets"
         case op.Kill(members):

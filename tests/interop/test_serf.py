@@ -61,6 +61,14 @@ def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: S
         assert "failed" in [finding["situation"] for finding in json.loads(done.stdout)["problems"]]
 
 
+def test_why_says_how_to_pass_the_rpc_key_of_a_real_agent(pool: SerfPool) -> None:
+    config = pool.folder / "serf.json"
+    config.write_text(json.dumps({"rpc_auth": "secret"}))
+    agent = pool.start("serf", "s", f"-config-file={config}")
+    assert "set SERF_RPC_AUTH" in moot("why", "--address", agent.rpc, SERF_RPC_AUTH="wrong").stderr
+    assert moot("why", "--address", agent.rpc, SERF_RPC_AUTH="secret").stdout.startswith("s sees 1 member")
+
+
 @pytest.mark.slow
 def test_serf_learns_from_moot_of_a_crash_that_the_host_confirms(pool: SerfPool) -> None:
     start_joined(pool, "m0 m1 m2")

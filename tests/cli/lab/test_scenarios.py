@@ -555,6 +555,9 @@ def test_dask_workers_repeat_simulated_and_real_runs(scheduler: str) -> None:
     runs = run_sound("--dask", scheduler, "--report", "out")
     assert [(run["seed"], run["backend"]) for run in runs] == [(seed, "real") for seed in (1, 2, 3)]
     assert "member joined" in Path("out/logs/sound-real-3/moot-2.log").read_text()
+    with Piped(*MOOT, "lab", "explore", "sound.toml", "--program=moot", "--seeds=1", "--dask", scheduler) as child:
+        output, errors = child.communicate(timeout=TIMEOUT)
+    assert "1 run (1 passed), 0 findings" in output, errors
 
 
 @pytest.mark.live

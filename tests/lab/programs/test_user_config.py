@@ -116,6 +116,22 @@ def test_serf_does_not_start_unencrypted_if_its_keyring_is_missing(tmp_path: Pat
         config_warnings(spec, spec.groups[0])
 
 
+def test_serf_warns_only_about_the_settings_that_have_no_effect(tmp_path: Path) -> None:
+    settings = {"encrypt_key": KEY, "tags_file": f"{tmp_path}/not-written-yet", "node_name": "mine"}
+    (tmp_path / "serf.json").write_text(json.dumps(settings))
+    spec = local_spec(program="serf", config=str(tmp_path))
+    assert spec.keys == (KEY,)
+    assert config_warnings(spec, spec.groups[0]) == [f"{tmp_path}: the cluster overrides these settings: node_name"]
+
+
+def test_serf_does_not_start_without_its_tags_if_their_file_is_malformed(tmp_path: Path) -> None:
+    (tmp_path / "tags").write_text('{"rack": 7}')
+    (tmp_path / "serf.json").write_text(json.dumps({"tags_file": f"{tmp_path}/tags"}))
+    spec = build_spec(program="serf", config=str(tmp_path))
+    with pytest.raises(ConfigError, match=r"tags file .*: not a JSON object of strings"):
+        config_warnings(spec, spec.groups[0])
+
+
 @pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("serf_binary", "own_state_folder")

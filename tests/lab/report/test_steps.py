@@ -30,9 +30,43 @@ def test_a_step_is_a_sentence_with_the_program_s_own_command(program: str, opera
     assert instruction(parse_operation(operation), World.of(history()), groups) == words
 
 
+@pytest.mark.parametrize(
+    ("operation", "detail"),
+    [
+        ("clear", "resume any paused process"),
+        ("slow a 2s", "handle each message 2 s late"),
+        ("slow a 0s", "Stop slowing down a"),
+        ("clock a +5s drift 1%", "by +5 s, with a drift of +1.0%"),
+        ("clock a 0s", "Correct the clock of a"),
+        ("flood a off", "Stop flooding a"),
+        ("add 2 clients region eu", "2 new clients, in the region eu"),
+        ("add config /home/me/new.hcl alone", "with the configuration new.hcl, without joining the others"),
+        ("delay 100ms", "between all members by 0.1 s"),
+        ("duplicate 5%", "Duplicate 5% of the packets"),
+        ("reorder 5% 50ms", "Delay 5% of the packets between all members by 0.05 s"),
+        ("reject a>b tcp", "Reject all TCP packets from a to b"),
+        ("mtu 500", "larger than 500 bytes"),
+        ("drop alive a>b", "`alive` gossip messages from the packets from a to b"),
+        ("restart a binary /home/me/new", "with the executable new, keeping the data"),
+        ("start a via b fresh", "without the old data, joining b"),
+        ("move a", "at a new IP address"),
+        ("clone a", "a second process with the name of a"),
+        ("join a b", "Ask a to join b: `serf join b"),
+        ("event deploy v2 by a", "`serf event deploy v2`"),
+        ("query load by a", "Ask a to send the query `load`"),
+        ("key use new by a", "Ask a to use a gossip key"),
+        ("kill a,b,c,d,e,f,g,h,i,j,k,l", "i, j and 2 more"),
+    ],
+)
+def test_a_step_has_the_details_that_are_needed_to_repeat_it(operation: str, detail: str) -> None:
+    groups = dict.fromkeys("abc", Group(name="ring", program="serf"))
+    assert detail in instruction(parse_operation(operation), World.of(history()), groups)
+
+
 def test_status_codes_are_explained() -> None:
     assert "`1` means alive, `2` means leaving" in status_legend(Group(name="ring", program="consul"))
     assert status_legend(Group(name="ring", program="serf")) == ""
+    assert status_legend(Group(name="ring", program="gone.toml")) == ""
 
 
 def test_a_file_is_shown_once_for_the_members_with_the_same_settings() -> None:
