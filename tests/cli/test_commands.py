@@ -78,8 +78,7 @@ def test_long_options_may_have_one_dash(given: str, expected: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.live
-@pytest.mark.usefixtures("own_state_folder")
-@pytest.mark.usefixtures("without_coverage")
+@pytest.mark.usefixtures("own_state_folder", "without_coverage")
 def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries() -> None:
     code = (
         "import sys\nfrom moot.cli.main import run\n"

@@ -22,6 +22,7 @@ from tests.support.runs import history
         ("gone.toml", "leave a,b", "Ask a and b to leave gracefully and exit"),
         ("serf", "partition a", "Split the network: drop all packets between (a) and the others"),
         ("serf", "loss 10% a>b udp", "Drop 10% of the UDP packets from a to b"),
+        ("serf", "clock a +5s", "Shift the clock of a by +5 s"),
         ("serf", "heal cut all>b", "End the cut of the packets from any member to b"),
     ],
 )
