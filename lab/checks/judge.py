@@ -1,4 +1,17 @@
-"""The one function that judges a run, whether it is a scenario's, a search's, a test's or a recorded one."""
+"""The one function that judges a run, whether it is a scenario's, a search's, a test's or a recorded one.
+
+Each check gives its own verdict. `judge` adds the rules that concern the whole run, in this order:
+
+1. `_was_interrupted`: a run that was interrupted gets no verdicts.
+2. `_setup_problems`: a fault without effect, or a member that never became ready, makes the run inconclusive.
+3. `_report_timeout`: so does a check that the scenario's timeout has cut short.
+4. `_counts`: a default check that had nothing to judge is left out.
+5. `_judge_lasting_noise`: a run that ends during noise passes only if no default check needs that excuse.
+6. `_require_effective_steps`: a step that tested nothing makes the run inconclusive.
+7. `_note_what_was_not_judged`: a run that passes says what it has not shown.
+
+`Result.outcome` then takes the worst verdict.
+"""
 
 import traceback
 from collections.abc import Callable, Iterator, Sequence
@@ -44,8 +57,8 @@ def judge(
     """
     end = next(iter(history.of(Ended)), Ended(0.0))
     result = Result(scenario, history, error=end.abort_reason)
-    if end.abort_reason and not end.unobservable:
-        return result  # a checker could blame the program for the state in which a timeout or Ctrl-C has left it
+    if _was_interrupted(end):
+        return result
     setup_problems = list(_setup_problems(scenario, history))
     try:
         recipe_checks = read_recipe_checks(scenario)
@@ -57,27 +70,127 @@ def judge(
     except Exception as error:  # this says nothing about the program
         return replace(result, verdicts=((Expect(check="history"), _bug(error)),))
     checks = _Checks(list(select_checks(scenario, recipe_checks, context)), end, loaded or {}, trusted)
+
     judged = checks.run(context)
     result = _with_verdicts(result, judged, setup_problems)
     if _is_undecided_because_of_noise(result, context):
         context = context.without_excusing_noise()
-        noise = name_of_noise(context.world, next(iter(context.epochs.last.noise)))
-        result = _with_verdicts(result, _in_spite_of_noise(judged, checks.run(context), noise), setup_problems)
+        judged = _judge_lasting_noise(judged, checks.run(context), context)
+        result = _with_verdicts(result, judged, setup_problems)
+    result = _require_effective_steps(result, context)
+    return _note_what_was_not_judged(result, judged, context)
+
+
+# the rules
+
+
+def _was_interrupted(end: Ended) -> bool:
+    """Whether a timeout, an error or Ctrl-C has ended the run, so that it must not be judged.
+
+    After Ctrl-C in the middle of a partition, a check could blame the program for the state in which that has left
+    it. A run that has ended because a member cannot be observed is still judged.
+    """
+    return bool(end.abort_reason) and not end.unobservable
+
+
+def _setup_problems(scenario: Scenario, history: History) -> Iterator[_Judged]:
+    """Yield an inconclusive verdict if a fault had no effect, or a member never became ready.
+
+    For example, `cut 3 udp` tests nothing if the program only uses TCP.
+    """
+    if faults := ineffective_faults(scenario, history):
+        yield (
+            Expect(check="faults"),
+            inconclusive(f"{'; '.join(faults)}. Choose a protocol and a port that are in use."),
+        )
+    unready = [command for command in history.of(Command) if command.is_unready]
+    if unready and not is_switched_off(Expect(check="operations-succeed"), scenario.expects):
+        error = unready[0].error.partition("\n")[0].removesuffix(".")
+        yield Expect(check="ready"), inconclusive(f"{error}. Look at that member's log, and at the recipe's `ready`.")
+
+
+def _report_timeout(verdict: Verdict, end: Ended) -> Verdict:
+    """Make a check count if it was still waiting for its deadline when the scenario's time ran out.
+
+    If `convergence` has until 160 s, and the `timeout` is 60 s, the other checks cannot pass the run without it.
+    """
+    if end.is_cut_short and verdict.is_vacuous and verdict.decided_at is not None:
+        return _counted(replace(verdict, summary=f"{verdict.unchecked_end}. Increase the scenario's `timeout`."))
+    return verdict
+
+
+def _counts(expect: Expect, verdict: Verdict) -> bool:
+    """Whether to report a verdict. That of a lenient check is left out if it was skipped, or had nothing to judge.
+
+    If no member crashes, the default `detection` is left out, but one that the scenario names is inconclusive.
+    """
+    return not expect.lenient or not (verdict.is_vacuous or verdict.outcome is Outcome.SKIPPED)
+
+
+def _is_undecided_because_of_noise(result: Result, context: CheckContext) -> bool:
+    """Whether no check could judge a run, because the default checks excuse noise, and that lasts until the end."""
+    has_no_verdict = result.worst_check_outcome is Outcome.SKIPPED
+    return has_no_verdict and bool(result.unchecked_end) and bool(context.epochs.last.noise)
+
+
+def _judge_lasting_noise(
+    excused: Sequence[_Judged], unexcused: Sequence[_Judged], context: CheckContext
+) -> list[_Judged]:
+    """The verdicts of a run that ends during noise, given those with and without noise as an excuse.
+
+    The run passes if the views converge and no check needs the excuse, as after `loss 1%` and `kill 3`. It does not
+    fail, because a program need not be right during noise. The checks pass only together: `accuracy` alone would
+    pass a crash that no member has noticed.
+    """
+    noise = name_of_noise(context.world, next(iter(context.epochs.last.noise)))
+    cause = f"the run ended during noise ({noise})"
+    advice = "End the noise earlier, or name this check in an [[expect]] to require it in spite of the noise."
+    judged = []
+    for (expect, before), (_, verdict) in zip(excused, unexcused, strict=True):
+        if expect.must_fail:
+            verdict = before
+        elif verdict.outcome is Outcome.FAILED:
+            verdict = explained(verdict, cause, advice, decided_at=before.decided_at)
+        elif verdict.decided_at is not None:
+            verdict = _counted(verdict)
+        judged.append((expect, verdict))
+    if any(expect.check == "convergence" and _counts(expect, verdict) for expect, verdict in judged):
+        return judged
+    # The result then names the checks that could not judge the end, which say what to change.
+    return [(expect, _counted(verdict) if verdict.unchecked_end else verdict) for expect, verdict in excused]
+
+
+def _require_effective_steps(result: Result, context: CheckContext) -> Result:
+    """Make a run inconclusive if it has found nothing, and one of its steps had no time to take effect.
+
+    For example, `until = "agreed"` right after `cut 3` is met before any member has missed moot-3.
+    """
     has_found_nothing = result.outcome is RunOutcome.PASSED or result.worst_check_outcome is Outcome.SKIPPED
-    if has_found_nothing and (advice := ineffective_step(scenario, history, context.world)):
+    if has_found_nothing and (advice := ineffective_step(result.scenario, result.history, context.world)):
         verdict = inconclusive(advice)
         if suspensions := _suspensions(context):
             verdict = explained_by_overloads(inconclusive("a step had no time to take effect"), suspensions)
         return replace(result, verdicts=(*result.verdicts, (Expect(check="steps"), verdict)))
-    if result.outcome is RunOutcome.PASSED:
-        clauses = [
-            unchecked_end(context.leniently(), {expect.check for expect, _ in judged}) or result.unchecked_end,
-            excused_silence(context),
-            unnoticed_partition(context),
-            describe_overloads(_suspensions(context)),
-        ]
-        return replace(result, unchecked_end="; ".join(filter(None, clauses)))
     return result
+
+
+def _note_what_was_not_judged(result: Result, judged: Sequence[_Judged], context: CheckContext) -> Result:
+    """Add to a run that has passed what it has not shown.
+
+    For example, it ends during `cut 2>3`, which excuses moot-1 for listing the running moot-3 as failed.
+    """
+    if result.outcome is not RunOutcome.PASSED:
+        return result
+    clauses = [
+        unchecked_end(context.leniently(), {expect.check for expect, _ in judged}) or result.unchecked_end,
+        excused_silence(context),
+        unnoticed_partition(context),
+        describe_overloads(_suspensions(context)),
+    ]
+    return replace(result, unchecked_end="; ".join(filter(None, clauses)))
+
+
+# running the checks
 
 
 class _Checks(NamedTuple):
@@ -89,7 +202,7 @@ class _Checks(NamedTuple):
     trusted: bool
 
     def run(self, context: CheckContext) -> list[_Judged]:
-        return [(each.expect, self._verdict(each, context)) for each in self.selected]
+        return [(each.expect, _report_timeout(self._verdict(each, context), self.end)) for each in self.selected]
 
     def _verdict(self, selected: SelectedCheck, context: CheckContext) -> Verdict:
         expect = replace(selected.expect, parameters=selected.parameters)
@@ -105,9 +218,6 @@ class _Checks(NamedTuple):
             )
         except Exception as error:  # this says nothing about the program
             verdict = _bug(error)
-        if self.end.is_cut_short and verdict.is_vacuous and verdict.decided_at is not None:
-            summary = f"{verdict.unchecked_end}. Increase the scenario's `timeout`."
-            verdict = replace(verdict, summary=summary, is_vacuous=False)
         return verdict.described_by(checker)
 
 
@@ -122,57 +232,14 @@ def _with_verdicts(result: Result, judged: Sequence[_Judged], setup_problems: Se
     )
 
 
+def _counted(verdict: Verdict) -> Verdict:
+    """A copy that is reported even if its check had nothing to judge; see `_counts`."""
+    return replace(verdict, is_vacuous=False)
+
+
 def _suspensions(context: CheckContext) -> list[Overload]:
     """The times at which the command was late for a step, so that the run differs from its scenario."""
     return [overload for overload in context.overloads if overload.part == "command"]
-
-
-def _is_undecided_because_of_noise(result: Result, context: CheckContext) -> bool:
-    """Whether no check could judge a run, because the default checks excuse noise, and that lasts until the end."""
-    has_no_verdict = result.worst_check_outcome is Outcome.SKIPPED
-    return has_no_verdict and bool(result.unchecked_end) and bool(context.epochs.last.noise)
-
-
-def _in_spite_of_noise(excused: Sequence[_Judged], unexcused: Sequence[_Judged], noise: str) -> list[_Judged]:
-    """The verdicts of a run that ends during noise, given those with and without noise as an excuse.
-
-    The run passes if the views converge and no check needs the excuse, as after `loss 1%` and `kill 3`. It does not
-    fail, because a program need not be right during noise. The checks pass only together: `accuracy` alone would
-    pass a crash that no member has noticed.
-    """
-    cause = f"the run ended during noise ({noise})"
-    advice = "End the noise earlier, or name this check in an [[expect]] to require it in spite of the noise."
-    judged = []
-    for (expect, before), (_, verdict) in zip(excused, unexcused, strict=True):
-        if expect.must_fail:
-            verdict = before
-        elif verdict.outcome is Outcome.FAILED:
-            verdict = explained(verdict, cause, advice, decided_at=before.decided_at)
-        elif verdict.decided_at is not None:
-            verdict = replace(verdict, is_vacuous=False)
-        judged.append((expect, verdict))
-    if any(expect.check == "convergence" and _counts(expect, verdict) for expect, verdict in judged):
-        return judged
-    # The result then names the checks that could not judge the end, which say what to change.
-    return [(expect, replace(each, is_vacuous=False) if each.unchecked_end else each) for expect, each in excused]
-
-
-def _setup_problems(scenario: Scenario, history: History) -> Iterator[_Judged]:
-    """Yield an inconclusive verdict if a fault had no effect, or a member never became ready."""
-    if faults := ineffective_faults(scenario, history):
-        yield (
-            Expect(check="faults"),
-            inconclusive(f"{'; '.join(faults)}. Choose a protocol and a port that are in use."),
-        )
-    unready = [command for command in history.of(Command) if command.is_unready]
-    if unready and not is_switched_off(Expect(check="operations-succeed"), scenario.expects):
-        error = unready[0].error.partition("\n")[0].removesuffix(".")
-        yield Expect(check="ready"), inconclusive(f"{error}. Look at that member's log, and at the recipe's `ready`.")
-
-
-def _counts(expect: Expect, verdict: Verdict) -> bool:
-    """Whether to report a verdict. That of a lenient check is left out if it was skipped, or had nothing to judge."""
-    return not expect.lenient or not (verdict.is_vacuous or verdict.outcome is Outcome.SKIPPED)
 
 
 def _bug(error: Exception) -> Verdict:
