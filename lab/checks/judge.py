@@ -28,7 +28,7 @@ from moot.lab.checks.ineffective_faults import ineffective_faults
 from moot.lab.checks.ineffective_steps import ineffective_step
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.results import Result, RunOutcome
-from moot.lab.checks.selection import SelectedCheck, is_switched_off, select_checks
+from moot.lab.checks.selection import ABOUT_STEPS, SelectedCheck, is_switched_off, select_checks
 from moot.lab.checks.unchecked_ends import excused_silence, unchecked_end, unnoticed_partition
 from moot.lab.checks.verdicts import Outcome, Verdict, inconclusive
 from moot.lab.history.history import History
@@ -128,8 +128,12 @@ def _counts(expect: Expect, verdict: Verdict) -> bool:
 
 
 def _is_undecided_because_of_noise(result: Result, context: CheckContext) -> bool:
-    """Whether no check could judge a run, because the default checks excuse noise, and that lasts until the end."""
-    has_no_verdict = result.worst_check_outcome is Outcome.SKIPPED
+    """Whether no check could judge a run, because the default checks excuse noise, and that lasts until the end.
+
+    Steps that have succeeded say nothing about the end, so an earlier `until = "agreed"` makes no difference.
+    """
+    others = tuple((expect, each) for expect, each in result.verdicts if not (expect.check in ABOUT_STEPS and each))
+    has_no_verdict = replace(result, verdicts=others).worst_check_outcome is Outcome.SKIPPED
     return has_no_verdict and bool(result.unchecked_end) and bool(context.epochs.last.noise)
 
 

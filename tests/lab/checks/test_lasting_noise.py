@@ -10,7 +10,7 @@ from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.simulated import run
 from tests.support.runs import POLLED, crash, fault, history, saw, with_capabilities
-from tests.support.simulated import do, scenario_of
+from tests.support.simulated import do, scenario_of, wait
 
 LOSS = fault(5, 5, "loss 1%")[0]
 NOTICED = [crash(10, "c"), saw(12, "a", "c", "failed"), saw(12, "b", "c", "failed")]
@@ -59,3 +59,8 @@ def test_the_other_checks_cannot_pass_without_convergence() -> None:
     headline = headline_of(judged(*NOTICED, expects=(Expect(check="convergence", off=True),)))
     assert headline.outcome is RunOutcome.INCONCLUSIVE
     assert "End all faults" in headline.reason
+
+
+@pytest.mark.parametrize(("loss", "outcome"), [("loss 1%", "passed"), ("loss 80%", "inconclusive")])
+def test_a_goal_that_was_reached_says_nothing_about_the_end(loss: str, outcome: str) -> None:
+    assert run(scenario_of(wait("agreed"), do(loss), settle=20, size=5), 1).outcome == outcome

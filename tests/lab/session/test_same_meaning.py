@@ -12,7 +12,8 @@ from msgspec.structs import replace
 from moot.lab.checks.results import Result, RunOutcome
 from moot.lab.history.history import History
 from moot.lab.history.records import Carried, Command, FaultBegan, FaultEnded, Life, PacketKind, Waited
-from moot.lab.language.scenario import AnyStep, Expect, Step
+from moot.lab.language.goals import Agreed
+from moot.lab.language.scenario import AnyStep, Expect, Step, Wait
 from moot.lab.language.syntax import format_operation, parse_operation
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.library import judge_file
@@ -180,30 +181,41 @@ TOO_STRICT = Expect(check="detection", parameters={"within": 0.01}, lenient=True
 
 
 class Generated(NamedTuple):
-    """Each fault lasts for its seconds, and then `lasting` until the end. `recipe` are the checks of the program."""
+    """Each fault lasts for its seconds, and then `lasting` until the end. `recipe` are the checks of the program.
+
+    With `waits`, the members must agree at the start, and after each of the `faults`.
+    """
 
     faults: list[tuple[str, float]]
     lasting: list[str]
     recipe: list[Expect]
+    waits: bool = False
 
     @classmethod
     def of(cls, seed: int) -> "Generated":
         rng = Random(seed)
         faults = [(fault, float(rng.randint(2, 8))) for fault in rng.sample(FAULTS, rng.randint(1, 2))]
         recipe = rng.choice([[], [], [], [MUST_FAIL], [TOO_STRICT], [MUST_FAIL, TOO_STRICT]])
-        return cls(faults, rng.sample(FAULTS, rng.randint(0, 1)), recipe)
+        return cls(faults, rng.sample(FAULTS, rng.randint(0, 1)), recipe, waits=rng.random() < 0.5)
 
     def as_scenario(self) -> Result:
-        steps = [Step(do=(parse_operation(fault),), lasts=seconds) for fault, seconds in self.faults]
+        agreement = [Wait(until=Agreed(), within=120)] if self.waits else []
+        steps: list[AnyStep] = [*agreement]
+        for fault, seconds in self.faults:
+            steps += [Step(do=(parse_operation(fault),), lasts=seconds), *agreement]
         steps += [Step(do=(parse_operation(fault),)) for fault in self.lasting]
         return run(scenario_of(*steps, settle=5, size=3), seed=1)
 
     def as_test(self) -> str:
         """The outcome and the reason, as the test's author sees them."""
         with SimulatedCluster(3, pool="serf") as cluster:
+            if self.waits:
+                cluster.until("agreed", within=120)
             for fault, seconds in self.faults:
                 with cluster.fault(fault):
                     cluster.sleep(seconds)
+                if self.waits:
+                    cluster.until("agreed", within=120)
             for fault in self.lasting:
                 cluster.do(fault)
             cluster.sleep(5)
