@@ -7,6 +7,7 @@ from functools import cache
 from typing import Annotated, Any, Final, Self, TypeAlias, dataclass_transform, get_args, get_type_hints
 
 from msgspec import Meta
+from msgspec.structs import replace
 
 from moot.common.text import count
 from moot.lab.checks.context import CheckContext
@@ -93,7 +94,7 @@ class Checker:
             verdict = verdict.noting(f"not judged: {count(ignored, 'member')} whose {needs} the lab cannot observe")
         if verdict.outcome is Outcome.PASSED:
             verdict = verdict.noting(describe_overloads(context.serious_overloads))
-        return verdict
+        return replace(verdict, is_final=verdict.outcome is Outcome.FAILED)
 
     def _confirm(self, context: CheckContext, violation: Verdict) -> Verdict:
         """Judge a failed run again with the lab's delays excused. Unless it fails again, it is inconclusive."""

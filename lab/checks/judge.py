@@ -8,7 +8,8 @@ Each check gives its own verdict. `judge` adds the rules that concern the whole 
 4. `_counts`: a default check that had nothing to judge is left out.
 5. `_judge_lasting_noise`: a run that ends during noise passes only if no default check needs that excuse.
 6. `_require_effective_steps`: a step that tested nothing makes the run inconclusive.
-7. `_note_what_was_not_judged`: a run that passes says what it has not shown.
+7. `_await_recovery`: a run with an invariant, such as `at-most`, goes on for 10 s after its last disturbance.
+8. `_note_what_was_not_judged`: a run that passes says what it has not shown.
 
 `Result.outcome` then takes the worst verdict.
 """
@@ -16,7 +17,7 @@ Each check gives its own verdict. `judge` adds the rules that concern the whole 
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
@@ -27,15 +28,19 @@ from moot.lab.checks.gaps import describe_overloads, explained, explained_by_ove
 from moot.lab.checks.ineffective_faults import ineffective_faults
 from moot.lab.checks.ineffective_steps import ineffective_step
 from moot.lab.checks.registry import checker_for
-from moot.lab.checks.results import Result, RunOutcome
+from moot.lab.checks.results import Result, RunOutcome, is_invariant
 from moot.lab.checks.selection import ABOUT_STEPS, SelectedCheck, is_switched_off, select_checks
 from moot.lab.checks.unchecked_ends import excused_silence, unchecked_end, unnoticed_partition
 from moot.lab.checks.verdicts import Outcome, Verdict, inconclusive
 from moot.lab.history.history import History
-from moot.lab.history.records import Command, Ended, Overload
+from moot.lab.history.records import RESOLUTION, Command, Ended, Overload
 from moot.lab.language.scenario import Expect, Scenario
-from moot.lab.world.epochs import name_of_noise
+from moot.lab.world.epochs import STARTED, name_of_noise
 
+RECOVERY_TIME: Final = 10.0
+"""For how many seconds invariants are watched after the last disturbance, before `time_factor` is applied."""
+_RECOVERY: Final = "recovery"
+"""The name of that wait in `Result.undecided`."""
 _Judged: TypeAlias = tuple[Expect, Verdict]
 
 
@@ -78,6 +83,7 @@ def judge(
         judged = _judge_lasting_noise(judged, checks.run(context), context)
         result = _with_verdicts(result, judged, setup_problems)
     result = _require_effective_steps(result, context)
+    result = _await_recovery(result, judged, context)
     return _note_what_was_not_judged(result, judged, context)
 
 
@@ -178,6 +184,21 @@ def _require_effective_steps(result: Result, context: CheckContext) -> Result:
     return result
 
 
+def _await_recovery(result: Result, judged: Sequence[_Judged], context: CheckContext) -> Result:
+    """Ask for more time if an invariant judges a run that has only just been disturbed. This changes no outcome.
+
+    A cut heals at 20 s, and at 22 s the member that has reconnected takes a lock that another one holds. `at-most`
+    has no deadline to wait for, so it sees that only because the run goes on until 30 s.
+    """
+    if not any(is_invariant(expect) and verdict.outcome is not Outcome.SKIPPED for expect, verdict in judged):
+        return result
+    last = context.with_shortest(0.0).epochs.last.disturbance  # even the briefest fault can break a connection
+    until = last.at + RECOVERY_TIME * context.world.time_factor
+    if last.text == STARTED or context.world.end + RESOLUTION >= until:
+        return result
+    return replace(result, undecided=(*result.undecided, (_RECOVERY, until)))
+
+
 def _note_what_was_not_judged(result: Result, judged: Sequence[_Judged], context: CheckContext) -> Result:
     """Add to a run that has passed what it has not shown.
 
@@ -187,11 +208,20 @@ def _note_what_was_not_judged(result: Result, judged: Sequence[_Judged], context
         return result
     clauses = [
         unchecked_end(context.leniently(), {expect.check for expect, _ in judged}) or result.unchecked_end,
+        *(verdict.unchecked_end for expect, verdict in judged if is_invariant(expect)),
+        _describe_missed_recovery(result, context),
         excused_silence(context),
         unnoticed_partition(context),
         describe_overloads(_suspensions(context)),
     ]
-    return replace(result, unchecked_end="; ".join(filter(None, clauses)))
+    return replace(result, unchecked_end="; ".join(filter(None, dict.fromkeys(clauses))))
+
+
+def _describe_missed_recovery(result: Result, context: CheckContext) -> str:
+    until = dict(result.undecided).get(_RECOVERY)
+    if until is None:
+        return ""
+    return f"the recovery was not judged, because the run ended at {context.world.end:.1f}s instead of {until:.1f}s"
 
 
 # running the checks

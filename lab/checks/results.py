@@ -60,7 +60,8 @@ class Result(Struct, frozen=True):
     unchecked_end: str = ""
     """A clause about what was not judged, such as a wrong entry at the end that has an excuse."""
     undecided: tuple[tuple[str, float], ...] = ()
-    """The checks that more time would decide, each with the time until which the run would have to continue."""
+    """The checks that more time would decide, each with the time until which the run would have to continue.
+    The time after the last disturbance is listed as `recovery`."""
     next_violation: Evidence | None = None
     """The earliest `Verdict.next_violation` that would fail the run."""
     recipe_warnings: tuple[str, ...] = ()
@@ -114,10 +115,8 @@ class Result(Struct, frozen=True):
 
     @property
     def violated(self) -> list[Expect]:
-        """The checks that have failed, apart from those with `must_fail`."""
-        return [
-            expect for expect, verdict in self.verdicts if verdict.outcome is Outcome.FAILED and not expect.must_fail
-        ]
+        """The checks whose failure more time cannot withdraw, apart from those with `must_fail`."""
+        return [expect for expect, verdict in self.verdicts if verdict.is_final and not expect.must_fail]
 
     @property
     def exit_code(self) -> int:
@@ -131,22 +130,29 @@ class Result(Struct, frozen=True):
         return verdict.outcome is Outcome.FAILED
 
 
+def is_invariant(expect: Expect) -> bool:
+    """Whether a check states a rule of the user's program, such as "one leader", which can break at any time."""
+    return expect.is_own or expect.check == "at-most"
+
+
 class FailFast(enum.Enum):
     """The failures after which a run no longer waits for its undecided checks. More time never withdraws one."""
 
     NEVER = enum.auto()
     """Wait for all checks, to get all symptoms."""
     INVARIANTS = enum.auto()
-    """Only `at-most` and the user's own checks. A search names the other failures by how long they have lasted."""
+    """Only those of invariants. A search names the other failures by how long they have lasted."""
     ALWAYS = enum.auto()
 
     def applies_to(self, result: Result) -> bool:
-        """Whether such a check has failed in this run."""
+        """Whether such a check has failed in this run, and no failure would be reported too early."""
+        if any(verdict.outcome is Outcome.FAILED and not verdict.is_final for _, verdict in result.verdicts):
+            return False
         match self:
             case FailFast.NEVER:
                 return False
             case FailFast.INVARIANTS:
-                return any(expect.is_own or expect.check == "at-most" for expect in result.violated)
+                return any(map(is_invariant, result.violated))
             case FailFast.ALWAYS:
                 return bool(result.violated)
 

@@ -7,6 +7,7 @@ from operator import attrgetter
 from typing import Any
 
 from msgspec import UNSET, to_builtins
+from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
 from moot.common.text import count
@@ -212,7 +213,7 @@ class Run:
         longest = max((span.seconds for span in spans), default=0.0)
         if too_long := [span for span in spans if span.seconds - self.polling > longer_than]:
             evidence = [_evidence(span, problem(span.state), longer_than) for span in too_long]
-            verdict = failed(evidence[0].text, evidence, longest=longest)
+            verdict = replace(failed(evidence[0].text, evidence, longest=longest), is_final=True)
             if all(span.seconds - self.polling - self._stalled_for(span) <= longer_than for span in too_long):
                 return self._explained(verdict, self._context.overloads, longer_than)
             return self._confirm(verdict, longer_than)

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from concurrent.futures import Future
 from math import inf
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -114,7 +115,8 @@ def test_a_failure_ends_the_wait(
 
 @pytest.mark.parametrize(("check", "stops"), [("at-most", True), ("checks.py:mine", True), ("accuracy", False)])
 def test_a_search_stops_only_for_failures_that_time_cannot_rename(check: str, stops: bool) -> None:
-    result = Result(Scenario(name="run"), History(), ((Expect(check=check), failed("wrong")),))
+    verdict = replace(failed("wrong"), is_final=True)
+    result = Result(Scenario(name="run"), History(), ((Expect(check=check), verdict),))
     assert FailFast.INVARIANTS.applies_to(result) == stops
 
 
@@ -125,6 +127,36 @@ def test_an_interruption_keeps_a_failure_but_decides_nothing_else(unnoticed_paus
     undecided = replace(unnoticed_pause, expects=())
     with pytest.raises(Aborted):
         play(undecided, Disturbed(undecided, 20, interrupt))
+
+
+OWN_CHECKS = """
+from moot.lab import checker, failed, passed
+
+def problem(state):
+    return "still alive" if state.paused and state.views["moot-1"]["moot-3"] == "alive" else None
+
+@checker
+def in_the_end(run):
+    return failed("still alive") if problem(run.at(run.end)) else passed("gone")
+
+@checker
+def never(run):
+    return run.never(problem)
+"""
+
+
+@pytest.mark.parametrize(
+    ("checks", "failures", "waits"),
+    [(["in_the_end"], [], True), (["never"], ["never"], False), (["in_the_end", "never"], ["never"], True)],
+)
+def test_failing_fast_reports_no_failure_that_time_would_withdraw(
+    checks: list[str], failures: list[str], waits: bool, tmp_path: Path
+) -> None:
+    (tmp_path / "checks.py").write_text(OWN_CHECKS)
+    expects = tuple(Expect(check=f"{tmp_path}/checks.py:{name}") for name in checks)
+    result = play(scenario_of(do("pause 3"), settle=1.5, expects=expects), fail_fast=FailFast.ALWAYS)
+    assert [expect.name for expect, verdict in result.verdicts if not verdict] == failures
+    assert (result.history.records[-1].at > 4) == waits
 
 
 # a suspended command
