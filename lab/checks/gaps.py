@@ -58,6 +58,11 @@ def explained_by_overloads(
     return explained(violation, describe_overloads(overloads), advice, decided_at=decided_at)
 
 
+def explained_by_gap(violation: Verdict, subject: str, gap: Span) -> Verdict:
+    """Like `explained`, with a list or value that was unreadable as the cause."""
+    return explained(violation, _describe_gap(subject, gap), _CHECK_RECIPE)
+
+
 def describe_overloads(overloads: Sequence[Overload]) -> str:
     """A sentence about the worst of the lab's failures, or an empty string if there are none."""
     if not overloads:
@@ -170,13 +175,19 @@ def _start_time(context: CheckContext) -> float:
 def reporters(context: CheckContext, name: str) -> list[Process]:
     """The processes of the observers whose programs have a value with this name."""
     names = context.world.value_names
-    return [process for process in context.processes if name in names.get(process.start.capabilities.program, ())]
+    return [process for process in context.processes if name in names.get(process.program, ())]
 
 
 def value_gaps(context: CheckContext, process: Process, name: str, longer_than: float = BRIEF_GAP) -> list[Span]:
     """The intervals in which a value that a running process had reported before was unreadable for too long."""
     gaps = _gaps(context, process, _value_readings(process, name))
     return [gap for gap in gaps if gap.seconds > longer_than + context.polling]
+
+
+def unknown_value_spans(context: CheckContext, process: Process, name: str) -> list[Span]:
+    """Like `value_gaps`, but also the brief ones, and the time before the value was first read."""
+    readings = [_Reading(process.began, is_readable=False), *_value_readings(process, name)]
+    return list(_gaps(context, process, readings))
 
 
 def _value_readings(process: Process, name: str) -> list[_Reading]:
@@ -221,10 +232,14 @@ def only_default(context: CheckContext, name: str) -> Verdict | None:
 
 
 def _unreadable(subject: str, gap: Span, error: str = "") -> Verdict:
-    summary = f"{subject} could not be read for {took(gap.seconds)}, from {gap.began:.1f}s"
+    summary = _describe_gap(subject, gap)
     if error:
         summary += f": {error.splitlines()[0]}"
     return inconclusive(f"{summary}. {_CHECK_RECIPE}")
+
+
+def _describe_gap(subject: str, gap: Span) -> str:
+    return f"{subject} could not be read for {took(gap.seconds)}, from {gap.began:.1f}s"
 
 
 def _gaps(context: CheckContext, process: Process, readings: Sequence[_Reading]) -> Iterator[Span]:

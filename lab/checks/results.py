@@ -132,7 +132,7 @@ class Result(Struct, frozen=True):
 
 def is_invariant(expect: Expect) -> bool:
     """Whether a check states a rule of the user's program, such as "one leader", which can break at any time."""
-    return expect.is_own or expect.check == "at-most"
+    return expect.is_own or expect.check in ("at-most", "at-least")
 
 
 class FailFast(enum.Enum):

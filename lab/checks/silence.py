@@ -13,7 +13,7 @@ For example, moot-1 stops answering at 12 s, because a partition from 10 s to 70
 its list needs. With a deadline of 30 s, it must answer again by 100 s.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from itertools import groupby
 from math import inf
 from typing import Final, NamedTuple
@@ -46,7 +46,7 @@ def silences(context: CheckContext, process: Process) -> Iterator[Silence]:
         # the failure of a poll is recorded only once it has timed out
         onset = span.began if last_answer_at is None else last_answer_at
         excuses = list(_excuses(context, process, Span(onset - RESOLUTION, span.ended)))
-        for part in _without(Span(span.began, min(span.ended, process.ended, context.world.end)), excuses):
+        for part in Span(span.began, min(span.ended, process.ended, context.world.end)).without(excuses):
             latest = [poll for poll in polls if poll.at <= part.ended][-1]
             follows_excuse = any(excuse.overlaps(onset, part.began) for excuse in excuses)
             yield Silence(part, latest, last_answer_at, follows_excuse)
@@ -90,15 +90,3 @@ def _back_at(context: CheckContext, removal: Removal) -> float:
     returns = sorted(seen.at for seen in changes if seen.status is Status.ALIVE and seen.at > shown_by)
     pool = context.epochs.at(removal.at).pool_of(member)
     return next((at for at in (shown_by, *returns) if world.is_back(member, pool, at)), inf)
-
-
-def _without(span: Span, holes: Iterable[Span]) -> Iterator[Span]:
-    began = span.began
-    for hole in sorted(holes):
-        if hole.began >= span.ended:
-            break
-        if hole.began > began:
-            yield Span(began, hole.began)
-        began = max(began, hole.ended)
-    if began < span.ended:
-        yield Span(began, span.ended)

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
 from moot.common.text import printable
+from moot.lab.checks.builtin.failover import AtLeast
 from moot.lab.checks.builtin.values import AtMost, SameValue
 from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import checker_for
@@ -186,7 +187,7 @@ def _values_in(scenario: Scenario) -> Iterator[tuple[str, str]]:
         yield from ((f"step {number}", name) for name in step.needed_values)
     for expect in [*scenario.expects, *checks_of_recipes(scenario)]:
         checker = None if expect.is_own or expect.off else checker_for(expect)
-        if isinstance(checker, SameValue | AtMost):
+        if isinstance(checker, SameValue | AtMost | AtLeast):
             yield expect.check, checker.name
 
 

@@ -122,6 +122,11 @@ class Epoch:
         return frozenset(agent for agent, process in self.up.items() if self.pause_of(process) is None)
 
     @cached_property
+    def staying(self) -> frozenset[str]:
+        """The agents that are running, and neither paused nor leaving."""
+        return frozenset(agent for agent in self.awake if not self.up[agent].is_leaving(self.began))
+
+    @cached_property
     def starting(self) -> frozenset[str]:
         """The agents that are not ready yet."""
         slow = (process for process in self._latest if _starts_slowly(process, self._shortest))
@@ -388,18 +393,18 @@ class Epoch:
         scope = self.leader_scope_of(agent)
         if scope not in self._electorates:
             latest = (process for process in self._latest if process.agent in scope.pool)
-            servers = [each for each in latest if each.votes and each.start.capabilities.program == scope.program]
+            servers = [each for each in latest if each.votes and each.program == scope.program]
             nearby = [each for each in servers if each.start.location == scope.location]
             self._electorates[scope] = self._count(nearby or servers)
         return self._electorates[scope]
 
     def _count(self, servers: Sequence[Process]) -> Electorate:
         # in this order, each retirement finds the earlier ones already worked out
-        counted = [process for process in sorted(servers, key=attrgetter("ended")) if not self._is_retired(process)]
+        counted = [process for process in sorted(servers, key=attrgetter("ended")) if not self.is_retired(process)]
         size = len({process.member for process in counted})
-        staying = (each for each in counted if each.covers(self.began) and not each.is_leaving(self.began))
+        staying = (each for each in counted if each.agent in self.staying)
         admitted = (each for each in staying if not self._world.is_turned_away(each, self.ended))
-        voters = frozenset(process.agent for process in admitted) & (self.awake - self.starting)
+        voters = frozenset(process.agent for process in admitted) - self.starting
         clique = self.intact_links.clique(voters)
         deciding = {process.agent for process in counted if self._decides(process)}
         has_clone = len({*map(original_of, voters)}) < len(voters)  # elections assume that names are unique
@@ -417,7 +422,7 @@ class Epoch:
 
         return all(last_value(name) == value for name, value in server.start.capabilities.voters)
 
-    def _is_retired(self, process: Process) -> bool:
+    def is_retired(self, process: Process) -> bool:
         """Whether a server no longer counts towards the size of its electorate.
 
         That is so if it left or was removed while the servers had a majority to record that, or if a `call` has reset

@@ -1,6 +1,7 @@
 """Intervals of time, and the processes of a cluster."""
 
 from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import islice
 from math import inf
@@ -27,6 +28,18 @@ class Span(NamedTuple):
         """Whether it is at least that long, apart from the rounding of times in a history file."""
         return self.seconds + RESOLUTION >= seconds
 
+    def without(self, holes: Iterable["Span"]) -> Iterator["Span"]:
+        """Yield the parts that lie outside all of these intervals."""
+        began = self.began
+        for hole in sorted(holes):
+            if hole.began >= self.ended:
+                break
+            if hole.began > began:
+                yield Span(began, hole.began)
+            began = max(began, hole.ended)
+        if began < self.ended:
+            yield Span(began, self.ended)
+
     @property
     def seconds(self) -> float:
         return self.ended - self.began
@@ -52,6 +65,7 @@ class Process:
         self.agent = self.start.agent
         self.member = self.start.member or self.agent
         """Its member, which two agents share if one is a clone."""
+        self.program = self.start.capabilities.program
         self.address = self.start.address
         self.pool_name = self.start.pool_name
         self.began = self.start.at

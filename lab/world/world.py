@@ -55,6 +55,7 @@ from moot.lab.history.records import (
     Waited,
 )
 from moot.lab.history.symptoms import Claim
+from moot.lab.history.values import abbreviated
 from moot.lab.language import operations as op
 from moot.lab.language.pools import Pools
 from moot.lab.language.selectors import Selector, numbered
@@ -68,6 +69,8 @@ AFTERMATH: Final = 30.0
 """For how many seconds a fault or an operation can have effects after its end, before `time_factor` is applied."""
 SHORTEST: Final = 1.0
 """How many seconds a pause, a fault or a stall must last to have any effect, before `time_factor` is applied."""
+DISTINCT_VALUES_MAX: Final = 100
+"""How many different texts of each value a live cluster remembers. A role has few, but a counter never runs out."""
 _BEGAN: Final = attrgetter("began")
 _ENDED: Final = attrgetter("ended")
 
@@ -136,6 +139,8 @@ class World:
         self.claims = Claims(keeps_past=keeps_past)
         self.value_names: dict[str, set[str]] = {}
         """The names of the values that each program has reported."""
+        self._value_texts: dict[tuple[str, str], set[str]] = {}
+        """The abbreviated texts that each value has had, by program and name."""
         self._keeps_past = keeps_past
         self._agents_of: dict[str, set[str]] = {}
         self._active_faults: dict[op.Fault, list[int]] = {}
@@ -239,7 +244,10 @@ class World:
         if not self._keeps_past:
             changes.clear()
         changes.append(value)
-        self.value_names.setdefault(process.start.capabilities.program, set()).add(value.name)
+        self.value_names.setdefault(process.program, set()).add(value.name)
+        texts = self._value_texts.setdefault((process.program, value.name), set())
+        if value.text is not None and (self._keeps_past or len(texts) < DISTINCT_VALUES_MAX):
+            texts.add(abbreviated(value.text))
 
     def _apply_command(self, command: Command) -> None:
         self.commands.append(command)
@@ -432,11 +440,16 @@ class World:
     def reporter(self, agent: str) -> Reporter:
         """The latest values of an agent that has been started."""
         process = self.latest[agent]
-        unread = dict.fromkeys(sorted(self.value_names.get(process.start.capabilities.program, ())))
+        unread = dict.fromkeys(sorted(self.value_names.get(process.program, ())))
         latest = {name: changes[-1] for name, changes in process.values.items()}
         texts = {name: each.text for name, each in latest.items()}
         data = {name: each.value for name, each in latest.items() if each.value is not UNSET}
         return Reporter(agent, process.pool_name, process.address, unread | texts, data)
+
+    def programs_with_value(self, name: str, text: str) -> set[str]:
+        """The programs in which some member has ever had a value, such as the role `leader`."""
+        wanted = abbreviated(text)
+        return {program for program in self.value_names if wanted in self._value_texts.get((program, name), ())}
 
     def misplacement(self, seen: Seen, at: float) -> Claim | None:
         """OLD_ADDRESS or WRONG_ADDRESS if an entry has such an address for a running member, and otherwise None."""

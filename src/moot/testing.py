@@ -10,6 +10,7 @@ from moot.lab.checks.builtin.convergence import Convergence
 from moot.lab.checks.builtin.detection import Detection
 from moot.lab.checks.builtin.events import Delivery
 from moot.lab.checks.builtin.exits import NoUnexpectedExits
+from moot.lab.checks.builtin.failover import AtLeast
 from moot.lab.checks.builtin.http_api import HttpResponds
 from moot.lab.checks.builtin.keys import SameKeys
 from moot.lab.checks.builtin.membership import MonotonicIncarnations, NoResurrection
@@ -52,6 +53,7 @@ __all__ = [  # noqa: RUF022 - in the order of the reference
     "ApiClient",
     "ApiError",
     "Accuracy",
+    "AtLeast",
     "AtMost",
     "Convergence",
     "Delivery",

@@ -235,10 +235,10 @@ class AtMost(Checker):
         spans = [
             (process, span)
             for process in reporters(context, self.name)
-            for span in self._spans_with_value(context, process)
+            for span in spans_with_value(context, process, self.name, self.equals)
         ]
         if not spans and (self.max_members or self.name not in context.value_names):
-            return inconclusive(f"no member ever had the {self.name} {self.equals!r}. Check `name` and `equals`.")
+            return never_had(self.name, self.equals)
         excesses = self._excesses(context, spans)
         excesses = [(span, processes) for span, processes in excesses if _has_unique_names(context.world, span)]
         evidence = [
@@ -258,16 +258,6 @@ class AtMost(Checker):
 
     def _is_due_to_lab(self, context: CheckContext, span: Span) -> bool:
         return context.excuses_overloads and bool(context.overloads_behind_problem(span, self.grace))
-
-    def _spans_with_value(self, context: CheckContext, process: Process) -> Iterator[Span]:
-        """Yield the intervals in which a running process had the value. A value outlasts a brief gap."""
-        since = context.world.ready_at  # before that, each member may lead a pool of its own
-        values = process.values.get(self.name, ())
-        changes: list[tuple[float, str | None]] = [(each.at, each.text) for each in values if each.text is not None]
-        changes += [(gap.began, None) for gap in value_gaps(context, process, self.name)]
-        for (began, value), (ended, _) in pairwise([*sorted(changes, key=itemgetter(0)), (inf, None)]):
-            if value == self.equals:
-                yield from while_running(context, process, Span(max(began, since), ended))
 
     def _excesses(
         self, context: CheckContext, spans: Sequence[tuple[Process, Span]]
@@ -302,6 +292,22 @@ class AtMost(Checker):
         text += f" (limit: {count(self.max_members, 'member')}, or more for {took(self.grace)})"
         lasted = span.seconds if span.ended < context.world.end else None
         return Evidence(span.began, text, symptom=symptom, lasted=lasted)
+
+
+def spans_with_value(context: CheckContext, process: Process, name: str, equals: str) -> Iterator[Span]:
+    """Yield the intervals in which a running process had a value. A value outlasts a brief gap."""
+    since = context.world.ready_at  # before that, each member may lead a pool of its own
+    values = process.values.get(name, ())
+    changes: list[tuple[float, str | None]] = [(each.at, each.text) for each in values if each.text is not None]
+    changes += [(gap.began, None) for gap in value_gaps(context, process, name)]
+    for (began, value), (ended, _) in pairwise([*sorted(changes, key=itemgetter(0)), (inf, None)]):
+        if value == equals:
+            yield from while_running(context, process, Span(max(began, since), ended))
+
+
+def never_had(name: str, equals: str) -> Verdict:
+    """The verdict about a value that no member has ever had."""
+    return inconclusive(f"no member ever had the {name} {equals!r}. Check `name` and `equals`.")
 
 
 def _has_unique_names(world: World, span: Span) -> bool:

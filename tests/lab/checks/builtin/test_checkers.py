@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.verdicts import EVIDENCE_MAX, Outcome
+from moot.lab.history.capabilities import Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import (
     Command,
@@ -49,6 +50,8 @@ def all_saw(at: float, subject: str, status: str, *, by: str = "ab") -> list[Rec
     return [saw(at, observer, subject, status) for observer in by]
 
 
+NEED_NO_EVENT = ("accuracy", "convergence", "no-unexpected-exits", "responsiveness")
+"""The checks that can judge a run in which nothing happens."""
 DETECTED = [crash(10, "c"), *all_saw(15, "c", "failed")]
 LEFT = [life(10, "c", "leaving"), life(12, "c", "left"), *all_saw(11, "c", "leaving"), *all_saw(13, "c", "left")]
 
@@ -58,9 +61,8 @@ LEFT = [life(10, "c", "leaving"), life(12, "c", "left"), *all_saw(11, "c", "leav
     [
         *(
             (name, [])
-            for name in CHECKERS
-            if name
-            not in ("accuracy", "convergence", "same-value", "at-most", "no-unexpected-exits", "responsiveness")
+            for name, checker in CHECKERS.items()
+            if name not in NEED_NO_EVENT and Observable.VALUES not in checker().needs()
         ),
         ("detection", [crash(75, "c")]),  # the run is too short
         ("detection", [crash(10, "c"), life(12, "c", "started")]),

@@ -1,0 +1,188 @@
+"""The checker that requires a member to take over, as when the leader has crashed."""
+
+from collections.abc import Iterator, Sequence, Set
+from typing import Annotated
+
+from msgspec import Meta
+from msgspec.structs import replace
+
+from moot.common.text import count
+from moot.lab.checks.builtin.values import never_had, spans_with_value
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.context import CheckContext
+from moot.lab.checks.gaps import BRIEF_GAP, explained_by_gap, only_default, unknown_value_spans
+from moot.lab.checks.properties import Exemption
+from moot.lab.checks.verdicts import Evidence, Verdict, end_not_judged, failed, not_yet_due, passed, took
+from moot.lab.history.capabilities import Observable
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.amounts import Seconds
+from moot.lab.world.epochs import Epoch
+from moot.lab.world.processes import Process, Span
+
+
+class AtLeast(Checker):
+    """At least `min_members` members have the value `equals`, except for `within` seconds in a row.
+
+    With the defaults, this finds a failover that never happens: if the leader moot-1 is killed at 10 s, another member
+    must lead by 70 s. The time starts again at each disturbance. `name` is a key of the recipe's `[values]`. All
+    programs in which some member ever had the value are counted together.
+
+    The check applies only while the cluster could work: no fault, pause or clone is active, the servers and databases
+    of the other programs run, and so do `min_members` and a majority of its own members. Replicas that share a lock
+    need no majority, so set `needs_majority = false` for them.
+
+    It does not judge a takeover during a pause or a cut. To require one, wait for the goal `any role=leader` while the
+    fault lasts. A failure is inconclusive if a running member's value was unreadable meanwhile.
+    """
+
+    name: str = "role"
+    equals: str = "leader"
+    min_members: Annotated[int, Meta(ge=1)] = 1
+    within: Seconds = 60.0
+    needs_majority: bool = True
+
+    def needs(self) -> list[Observable]:
+        return [Observable.VALUES]
+
+    def judge(self, context: CheckContext) -> Verdict:
+        if (caveat := only_default(context, self.name)) is not None:
+            return self._awaiting_first_election(context, caveat)
+        programs = context.world.programs_with_value(self.name, self.equals)
+        if not programs:
+            return self._awaiting_first_election(context, never_had(self.name, self.equals))
+        processes = [process for process in context.processes if process.program in programs]
+        shortages = list(self._shortages(context, processes))
+        judged = [part for span in shortages for part in self._judged_parts(context, programs, span)]
+        longest = max((span.seconds for span in judged), default=0.0)
+        if too_long := [span for span in judged if span.seconds > self.within]:
+            return replace(self._failure(context, processes, too_long), metrics={"longest": longest})
+        if exemption := self._exemption(context, programs, context.epochs.last):
+            verdict = end_not_judged(exemption.cause)
+        elif shortages and shortages[-1].ended == context.world.end:
+            is_counting = bool(judged) and judged[-1].ended == context.world.end
+            return self._not_yet_due(context, judged[-1].began if is_counting else context.world.end)
+        else:
+            verdict = passed(f"{self._problem} for at most {took(longest)}", longest=longest)
+        return self._noting_longer_shortage(context, verdict, shortages, longest)
+
+    # when too few members had the value
+
+    def _shortages(self, context: CheckContext, processes: Sequence[Process]) -> Iterator[Span]:
+        """Yield the unbroken intervals in which too few members had the value, for whatever reason."""
+        spans = [span for each in processes for span in spans_with_value(context, each, self.name, self.equals)]
+        changes = sorted([*((span.began, 1) for span in spans), *((span.ended, -1) for span in spans)])
+        since = max(context.world.ready_at, context.epochs.all[0].began)
+        holders = 0
+        for at, change in changes:
+            holders += change
+            if change < 0 and holders == self.min_members - 1:
+                since = at
+            elif change > 0 and holders == self.min_members and since < at:
+                yield Span(since, at)
+        if since < context.world.end:
+            yield Span(since, context.world.end)
+
+    def _judged_parts(self, context: CheckContext, programs: Set[str], shortage: Span) -> Iterator[Span]:
+        """Divide a shortage wherever the time starts again, and yield the parts in which the cluster could work."""
+        for epoch in context.epochs.during(shortage):
+            if self._exemption(context, programs, epoch) is None:
+                part = Span(max(shortage.began, epoch.began), min(shortage.ended, epoch.ended))
+                yield from part.without(context.excusing_overloads)
+
+    def _exemption(self, context: CheckContext, programs: Set[str], epoch: Epoch) -> Exemption | None:
+        """Why the members of these programs may be unable to work during an epoch."""
+        if not epoch.is_calm:
+            return Exemption("a member that was starting" if epoch.starting else "a fault or a pause")
+        if len({process.member for process in epoch.up.values()}) < len(epoch.up):
+            return Exemption("a clone")
+        latest = context.world.latest_at(epoch.began)
+        for process in latest:
+            if process.program not in programs and _is_missing_server(context, epoch, process):
+                return Exemption(f"the exit of {process.member}")
+        own = [process for process in latest if process.program in programs]
+        if sum(process.agent in epoch.staying for process in own) < self.min_members:
+            return Exemption("a lack of running members")
+        if self.needs_majority and not _have_majority(epoch, own):
+            return Exemption("a missing majority")
+        return None
+
+    # verdicts
+
+    @property
+    def _problem(self) -> str:
+        subject = "no member" if self.min_members == 1 else f"fewer than {count(self.min_members, 'member')}"
+        return f"{subject} had the {self.name} {self.equals!r}"
+
+    def _awaiting_first_election(self, context: CheckContext, caveat: Verdict) -> Verdict:
+        """A value that no member has had may be misspelt, but the program may also just be slow to start."""
+        deadline = context.epochs.last.began + self.within + context.polling
+        return replace(caveat, decided_at=deadline) if context.world.end <= deadline else caveat
+
+    def _not_yet_due(self, context: CheckContext, since: float) -> Verdict:
+        deadline = since + self.within
+        verdict = not_yet_due(f"the run ended while {self._problem}", deadline + context.polling)
+        return replace(verdict, next_violation=Evidence(deadline, self._problem))
+
+    def _failure(self, context: CheckContext, processes: Sequence[Process], too_long: Sequence[Span]) -> Verdict:
+        """The check fails if all values could be read for more than `within` seconds of one of these shortages."""
+        gaps = {
+            gap: process.agent
+            for process in processes
+            for gap in unknown_value_spans(context, process, self.name)
+            if any(_may_hide_takeover(context, gap, span) for span in too_long)
+        }
+        if certain := [part for span in too_long for part in span.without(gaps) if part.seconds > self.within]:
+            return failed(self._problem, [self._evidence(context, span) for span in certain])
+        last = too_long[-1]
+        gap = min(gap for gap in gaps if _may_hide_takeover(context, gap, last))
+        violation = failed(self._problem, [self._evidence(context, last)])
+        verdict = explained_by_gap(violation, f"`{self.name}` of {gaps[gap]}", gap)
+        # the value may become readable again, so a shortage that still lasts gets a second period
+        deadline = last.began + 2 * (self.within + context.polling)
+        return replace(verdict, decided_at=deadline) if last.ended == context.world.end <= deadline else verdict
+
+    def _evidence(self, context: CheckContext, span: Span) -> Evidence:
+        cause = context.epochs.at(span.began).disturbance.text
+        text = f"{self._problem} for {took(span.seconds)} after {cause} (limit: {took(self.within)})"
+        return Evidence(span.began, text, symptom=Symptom("", self.name, Truth.CONNECTED, Claim.MISSING))
+
+    def _noting_longer_shortage(
+        self, context: CheckContext, verdict: Verdict, shortages: Sequence[Span], longest_judged: float
+    ) -> Verdict:
+        """Name a shortage that was longer than all judged ones. If it exceeds the limit, so does the run's result."""
+        span = max(shortages, key=lambda span: span.seconds, default=None)
+        if span is None or span.seconds <= longest_judged + context.polling:
+            return verdict
+        remark = (
+            f"{self._problem} for {took(span.seconds)} from {span.began:.1f}s, "
+            "which was not judged, because the cluster was disturbed"
+        )
+        if span.seconds > self.within:
+            verdict = replace(verdict, unchecked_end=verdict.unchecked_end or remark)
+        return verdict.noting(remark)
+
+
+def _is_missing_server(context: CheckContext, epoch: Epoch, process: Process) -> bool:
+    """Whether a server or a database is down or leaving, unless its peers have removed it and carry on."""
+    if not process.votes or process.has_finished:
+        return False
+    if any(each.agent in epoch.staying for each in epoch.processes_of(process.member)):
+        return False
+    if process.member in context.epochs.dependencies:
+        return True
+    return not (epoch.is_retired(process) and epoch.electorate_of(process.agent).majority)
+
+
+def _have_majority(epoch: Epoch, processes: Sequence[Process]) -> bool:
+    """Whether most of these servers can vote, if all their electorates are counted together."""
+    servers = [process.agent for process in processes if process.votes]
+    electorates = {epoch.leader_scope_of(agent): epoch.electorate_of(agent) for agent in servers}.values()
+    voters = sum(len(electorate.voters) for electorate in electorates)
+    size = sum(electorate.size for electorate in electorates)
+    return 2 * voters > size and any(electorate.majority for electorate in electorates)
+
+
+def _may_hide_takeover(context: CheckContext, gap: Span, shortage: Span) -> bool:
+    """A value outlasts a brief gap, so that matters only at the end of the shortage."""
+    since = shortage.began if gap.seconds > BRIEF_GAP + context.polling else shortage.ended
+    return gap.overlaps(since, shortage.ended)
