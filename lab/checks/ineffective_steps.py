@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from moot.common.errors import MootError
 from moot.lab.history.history import History
-from moot.lab.history.records import RESOLUTION, STALL_MIN, Command, Life, Record, Waited
+from moot.lab.history.records import RESOLUTION, STALL_MIN, Command, FaultBegan, FaultEnded, Life, Record, Waited
 from moot.lab.language import operations as op
 from moot.lab.language.faults import changes_of
 from moot.lab.language.goals import Goal, format_goal
@@ -57,15 +57,21 @@ def is_disruption(operation: op.Operation) -> bool:
 
 
 def was_met_before(waited: Waited, disruption: op.Operation, history: History) -> bool:
-    """Whether a wait began right after a disruption, and its goal was met just before that."""
+    """Whether a wait began right after a disruption, and the earlier views and values had already met its goal.
+
+    A member that takes over at once does meet `any role=leader`, because the killed leader no longer counts.
+    """
     records = list(takewhile(lambda record: record is not waited, history.records))
     earliest = waited.at - waited.seconds - _instant(history)
     while records and records[-1].at >= earliest:
         command = records.pop()
         if isinstance(command, Command) and command.operation.verb == disruption.verb:
+            effects: list[Record] = []
             while records and _is_during(records[-1], command):
-                records.pop()
-            return _is_met(waited.goal, replace(history, records=records), command.began)
+                if isinstance(record := records.pop(), Life | FaultBegan | FaultEnded):
+                    effects.insert(0, record)
+            before, after = replace(history, records=records), replace(history, records=[*records, *effects])
+            return _is_met(waited.goal, before, command.began) and _is_met(waited.goal, after, command.at)
     return False
 
 

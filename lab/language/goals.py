@@ -56,6 +56,16 @@ class HasValue(_Goal, frozen=True, tag="value"):
     value: str
 
 
+class AnyHasValue(_Goal, frozen=True, tag="any"):
+    """Some running member reports this value, and is not cut off; see `Epoch.cut_off_from`.
+
+    So after `partition role=leader`, the goal `any role=leader` waits for the successor.
+    """
+
+    name: str
+    value: str
+
+
 class HasLeader(_Goal, frozen=True, tag="leader"):
     """A connected majority of the servers reports the same running member as its `leader`, and can reach it.
 
@@ -64,12 +74,12 @@ class HasLeader(_Goal, frozen=True, tag="leader"):
 
 
 MemberGoal: TypeAlias = HasStatus | HasValue
-ValueGoal: TypeAlias = HasValue | HasLeader
-Goal: TypeAlias = Agreed | PoolCount | HasStatus | HasValue | HasLeader
+ValueGoal: TypeAlias = HasValue | AnyHasValue | HasLeader
+Goal: TypeAlias = Agreed | PoolCount | HasStatus | HasValue | AnyHasValue | HasLeader
 
 
 def value_name_of(goal: ValueGoal) -> str:
-    return goal.name if isinstance(goal, HasValue) else LEADER
+    return LEADER if isinstance(goal, HasLeader) else goal.name
 
 
 def parse_goal(text: str) -> Goal:
@@ -87,10 +97,12 @@ def parse_goal(text: str) -> Goal:
             return HasStatus(_parse_members(members), Status.NONE)
         case [condition] if found := _CONDITION.fullmatch(condition):
             return HasValue(ALL, found[1], found[2])
+        case ["any", condition] if found := _CONDITION.fullmatch(condition):
+            return AnyHasValue(found[1], found[2])
         case [members, condition] if found := _CONDITION.fullmatch(condition):
             return HasValue(_parse_members(members), found[1], found[2])
         case _:
-            forms = "agreed, NAME alive|failed|left|unlisted, pools N, leader, or [MEMBERS] KEY=VALUE"
+            forms = "agreed, NAME alive|failed|left|unlisted, pools N, leader, [MEMBERS] KEY=VALUE, or any KEY=VALUE"
             raise ConfigError(f"{text!r} is not a goal; write {forms}")
 
 
@@ -111,6 +123,8 @@ def format_goal(goal: Goal) -> str:
             return f"{format_selector(members)} {'unlisted' if status is Status.NONE else status}"
         case HasValue(members, name, value):
             return f"{name}={value}" if members == ALL else f"{format_selector(members)} {name}={value}"
+        case AnyHasValue(name, value):
+            return f"any {name}={value}"
         case HasLeader():
             return LEADER
         case _:

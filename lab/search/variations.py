@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
 from moot.lab.language import operations as op
-from moot.lab.language.goals import HasStatus, HasValue
+from moot.lab.language.goals import AnyHasValue, HasStatus, HasValue
 from moot.lab.language.roster import Roster
 from moot.lab.language.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step, schedule
 from moot.lab.language.selectors import ALL, CLONE, Selector, is_by_value, is_glob, numbered, original_of, select
@@ -79,7 +79,7 @@ def names_members_in_text(scenario: Scenario) -> bool:
         texts += [item for item in items if not _agents_named(item, roster)]
         if isinstance(part, op.Custom):
             texts.append(part.argument)
-        elif isinstance(part, HasValue):
+        elif isinstance(part, HasValue | AnyHasValue):
             texts.append(part.value)
     return any(isinstance(text, str) and _MAY_NAME_MEMBER.search(text) for text in texts)
 

@@ -16,12 +16,14 @@ from moot.lab.language.errors import Unsupported
 from moot.lab.language.goals import (
     NO_VIEWS,
     Agreed,
+    AnyHasValue,
     Goal,
     HasLeader,
     HasStatus,
     HasValue,
     PoolCount,
     ValueGoal,
+    format_goal,
     value_name_of,
 )
 from moot.lab.language.selectors import ALL, LEADER, format_selector, select, select_with_external, with_agent_names
@@ -58,7 +60,13 @@ class GoalCheck:
         found = [replace(obstacle, text=printable(obstacle.text)) for obstacle in self._obstacles(goal)]
         if len(found) > LINES_MAX:
             found[LINES_MAX - 1 :] = [replace(found[LINES_MAX - 1], text=f"and {len(found) - LINES_MAX + 1} more")]
+        if found and isinstance(goal, HasValue) and self._may_mean_any(goal):
+            advice = f"if one member is enough, wait for `{format_goal(AnyHasValue(goal.name, goal.value))}`"
+            found[0] = replace(found[0], advice=printable(advice))
         return found
+
+    def _may_mean_any(self, goal: HasValue) -> bool:
+        return goal.members == ALL and goal.value in self.state.values.of(goal.name).values()
 
     def _obstacles(self, goal: Goal) -> Iterator[Obstacle]:
         state = self.state
@@ -85,6 +93,8 @@ class GoalCheck:
                     yield from self._wrong_statuses(name, status)
             case HasValue():
                 yield from self._wrong_values(goal)
+            case AnyHasValue():
+                yield from self._missing_value(goal)
             case HasLeader():
                 yield from self._missing_leader()
             case _:
@@ -114,6 +124,31 @@ class GoalCheck:
             elif value != goal.value:
                 text = f"{agent} has the {goal.name} {abbreviated(value)!r}"
                 yield Obstacle(text, Symptom(agent, goal.name, Truth.CONNECTED, Claim.DIFFERENT))
+
+    def _missing_value(self, goal: AnyHasValue) -> Iterator[Obstacle]:
+        state, epoch = self.state, self.state.epoch
+        values = state.values.of(goal.name)
+        if not values:
+            yield _unreported(goal.name)
+            return
+        programs = state.world.programs_with_value(goal.name, goal.value)
+
+        def why_ignored(agent: str) -> str | None:
+            if agent not in epoch.staying:
+                return "is leaving"
+            lost = epoch.cut_off_from(agent, programs | {epoch.up[agent].program})
+            return f"is cut off from {lost}" if lost else None
+
+        holders = {agent: why_ignored(agent) for agent, value in values.items() if value == goal.value}
+        if None in holders.values():
+            return
+        wanted = f"the {goal.name} {abbreviated(goal.value)!r}"
+        text = "; ".join(f"{agent} has {wanted}, but {reason}" for agent, reason in holders.items())
+        text = text or f"no running member has {wanted}; the values are {state.values.describe(goal.name)}"
+        is_hidden = any(value is None and not why_ignored(agent) for agent, value in values.items())
+        yield Obstacle(
+            text, Symptom("", goal.name, Truth.CONNECTED, Claim.UNREADABLE if is_hidden else Claim.MISSING)
+        )
 
     def _missing_leader(self) -> Iterator[Obstacle]:
         values = self.state.values

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from moot.gossip.faults.model import Clock, MessageKind
 from moot.lab.history import records as rec
 from moot.lab.language import operations as op
-from moot.lab.language.goals import Agreed, Goal, HasLeader, HasStatus, HasValue, PoolCount
+from moot.lab.language.goals import Agreed, AnyHasValue, Goal, HasLeader, HasStatus, HasValue, PoolCount
 from moot.lab.language.operations import Links, Operation
 from moot.lab.language.selectors import ALL
 from moot.lab.language.views import Status
@@ -93,7 +93,7 @@ OPERATIONS: dict[str, st.SearchStrategy[Operation]] = FAULTS | {
 """A strategy for each verb."""
 
 goals: st.SearchStrategy[Goal] = st.one_of(
-    st.sampled_from([Agreed(), HasLeader()]),
+    st.sampled_from([Agreed(), HasLeader(), AnyHasValue("role", "leader")]),
     st.builds(HasValue, selectors, st.just("state"), st.sampled_from(["ok", "", "a=b"])),
     st.builds(PoolCount, st.integers(1, 99)),
     st.builds(HasStatus, selectors, st.sampled_from([Status.ALIVE, Status.FAILED, Status.LEFT, Status.NONE])),

@@ -4,20 +4,23 @@ import re
 
 import pytest
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
-from moot.lab.history.records import FaultBegan, Record, Value
+from moot.lab.checks.ineffective_steps import was_met_before
+from moot.lab.history.history import History
+from moot.lab.history.records import Command, FaultBegan, Record, Value, Waited
 from moot.lab.language.errors import Unsupported
 from moot.lab.language.faults import ActiveFaults
 from moot.lab.language.goals import parse_goal
-from moot.lab.language.operations import Partition
+from moot.lab.language.operations import Kill, Partition
 from moot.lab.language.selectors import parse_selector, select
 from moot.lab.runs import simulated
 from moot.lab.runs.scenario_file import load
 from moot.lab.world.goals import GoalCheck
 from moot.lab.world.values import CurrentValues, Reporter
 from moot.testing import SimulatedCluster
-from tests.support.runs import POLLED, at_the_end, crash, history, with_capabilities
+from tests.support.runs import POLLED, at_the_end, crash, fault, history, life, with_capabilities
 
 NAMES = ["m-1", "m-2", "m-3"]
 
@@ -126,3 +129,68 @@ def test_a_goal_about_no_member_is_an_error() -> None:
     state = state_with(ROLES)
     with pytest.raises(ConfigError, match="selects no member"):
         state.is_reached(parse_goal("!1-3 role=master"))
+
+
+# any KEY=VALUE
+
+ANY_LEADER = parse_goal("any role=leader")
+
+
+def led_by_a(members: str, *records: Record) -> History:
+    """Each letter is a member. x, y and z run a database, which has a role too."""
+    roles = [Value(2, name, "role", "leader" if name == "a" else "other") for name in members]
+    run = with_capabilities(history(roles, records, names=members), POLLED, members)
+    return with_capabilities(run, replace(POLLED, program="database"), "xyz")
+
+
+def lasting(operation: str) -> Record:
+    return fault(10, 10, operation)[0]
+
+
+@pytest.mark.parametrize(
+    ("members", "disturbance", "obstacle"),
+    [
+        ("ab", crash(10, "a"), "no running member has the role 'leader'"),
+        ("ab", life(10, "a", "paused"), "no running member has the role 'leader'"),
+        ("ab", life(10, "a", "leaving"), "is leaving"),
+        ("abc", lasting("cut a"), "cut off from all other members"),
+        ("abc", lasting("cut a>b,c"), "cut off from all other members"),
+        ("abx", lasting("partition a"), "cut off from all other members"),
+        ("abcde", lasting("partition a,e"), "cut off from the larger side"),
+        ("abx", lasting("cut a<>x"), "cut off from x"),
+        ("abx", lasting("cut a<>x tcp"), "cut off from x"),
+        ("abcx", lasting("partition a,c"), "cut off from x"),
+        ("abcxyz", lasting("partition a,c,x"), "cut off from y, z"),
+    ],
+)
+def test_any_waits_for_the_successor(members: str, disturbance: Record, obstacle: str) -> None:
+    (found,) = at_the_end(led_by_a(members, disturbance)).obstacles(ANY_LEADER)
+    assert obstacle in found.text
+    assert at_the_end(led_by_a(members, disturbance, Value(12, "b", "role", "leader"))).is_reached(ANY_LEADER)
+
+
+@pytest.mark.parametrize(
+    ("members", "operation"), [("abc", "cut a<>b"), ("abx", "cut b"), ("abcx", "cut a<>b,c"), ("abxyz", "cut x")]
+)
+def test_any_accepts_a_leader_that_can_keep_its_role(members: str, operation: str) -> None:
+    assert at_the_end(led_by_a(members, lasting(operation))).is_reached(ANY_LEADER)
+
+
+def test_any_takes_no_program_for_a_database_that_has_had_the_value() -> None:
+    run = led_by_a("axy", lasting("cut a"), Value(11, "a", "role", "other"), Value(12, "x", "role", "leader"))
+    assert at_the_end(run).is_reached(ANY_LEADER)
+
+
+@pytest.mark.parametrize(("killed", "is_too_early"), [("a", False), ("c", True)])
+def test_an_instant_takeover_does_not_count_as_a_goal_that_was_met_all_along(killed: str, is_too_early: bool) -> None:
+    kill, waited = Kill((killed,)), Waited(10, ANY_LEADER, 0, reached=True, is_immediate=True)
+    run = led_by_a("abc", crash(10, killed), Value(10, "b", "role", "leader"), Command(10, kill), waited)
+    assert was_met_before(waited, kill, run) == is_too_early
+
+
+@pytest.mark.parametrize(
+    ("goal", "suggests"), [("role=leader", True), ("b role=leader", False), ("role=boss", False)]
+)
+def test_a_wait_for_all_members_suggests_any_if_one_has_the_value(goal: str, suggests: bool) -> None:
+    first, *_ = at_the_end(led_by_a("abc")).obstacles(parse_goal(goal))
+    assert ("wait for `any role=" in str(first)) == suggests
