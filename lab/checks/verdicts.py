@@ -101,7 +101,7 @@ class Verdict(Struct, frozen=True):
     remarks: tuple[str, ...] = ()
     """What was excused or left out."""
     unchecked_end: str = ""
-    """What the check could not judge and why, usually the end of the run. Unlike the summary, this gives no advice."""
+    """What the check could not judge, usually the run's end, and why. Unlike the summary, this gives no advice."""
     is_final: bool = False
     """Whether this is a failure that more time cannot withdraw, as from `Run.never`. Only that ends a run early."""
 

@@ -23,16 +23,16 @@ from moot.lab.world.processes import Process, Span
 class AtLeast(Checker):
     """At least `min_members` members have the value `equals`, except for `within` seconds in a row.
 
-    With the defaults, this finds a failover that never happens: if the leader moot-1 is killed at 10 s, another member
-    must lead by 70 s. The time starts again at each disturbance. `name` is a key of the recipe's `[values]`. All
-    programs in which some member ever had the value are counted together.
+    With the defaults, this finds a failover that never happens: if the leader moot-1 is killed at 10 s, another
+    member must lead by 70 s. The time starts again at each disturbance. `name` is a key of the recipe's `[values]`.
+    All programs in which some member ever had the value are counted together.
 
     The check applies only while the cluster could work: no fault, pause or clone is active, the servers and databases
     of the other programs run, and so do `min_members` and a majority of its own members. Replicas that share a lock
     need no majority, so set `needs_majority = false` for them.
 
-    It does not judge a takeover during a pause or a cut. To require one, wait for the goal `any role=leader` while the
-    fault lasts. A failure is inconclusive if a running member's value was unreadable meanwhile.
+    It does not judge a takeover during a pause or a cut. To require one, wait for the goal `any role=leader` while
+    the fault lasts. A failure is inconclusive if a running member's value was unreadable meanwhile.
     """
 
     name: str = "role"
