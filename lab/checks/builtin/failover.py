@@ -62,7 +62,7 @@ class AtLeast(Checker):
             is_counting = bool(judged) and judged[-1].ended == context.world.end
             return self._not_yet_due(context, judged[-1].began if is_counting else context.world.end)
         else:
-            verdict = passed(f"{self._problem} for at most {took(longest)}", longest=longest)
+            verdict = passed(self._summary(longest), longest=longest)
         return self._noting_longer_shortage(context, verdict, shortages, longest)
 
     # when too few members had the value
@@ -113,6 +113,11 @@ class AtLeast(Checker):
         subject = "no member" if self.min_members == 1 else f"fewer than {count(self.min_members, 'member')}"
         return f"{subject} had the {self.name} {self.equals!r}"
 
+    def _summary(self, longest: float) -> str:
+        gaps = f", except for up to {took(longest)} in a row" if longest else ""
+        holders = count(self.min_members, "member")
+        return f"at least {holders} had the {self.name} {self.equals!r} while the cluster could work{gaps}"
+
     def _awaiting_first_election(self, context: CheckContext, caveat: Verdict) -> Verdict:
         """A value that no member has had may be misspelt, but the program may also just be slow to start."""
         deadline = context.epochs.last.began + self.within + context.polling
@@ -155,7 +160,7 @@ class AtLeast(Checker):
             return verdict
         remark = (
             f"{self._problem} for {took(span.seconds)} from {span.began:.1f}s, "
-            "which was not judged, because the cluster was disturbed"
+            "which was not judged in full, because the cluster was disturbed"
         )
         if span.seconds > self.within:
             verdict = replace(verdict, unchecked_end=verdict.unchecked_end or remark)
