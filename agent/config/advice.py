@@ -28,7 +28,9 @@ def warnings(config: Config) -> list[str]:
 
 
 def _http_warnings(config: Config) -> Iterator[str]:
-    if (exposed := config.exposed_http) and not config.has_access_control:
+    exposed = next((address for address in config.listen("http") if not address.is_loopback), None)
+    has_access_control = config.moot.token or (config.tls.http and config.tls.verify_https_client)
+    if exposed and not has_access_control:
         yield (
             f"the HTTP API on {exposed.host} has no access control; set an access token (moot.token_file or"
             " MOOT_TOKEN), or listen on loopback with --http-addr 127.0.0.1"

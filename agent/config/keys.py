@@ -95,13 +95,25 @@ def set_value(config: Config, key: str, value: object) -> None:
 
 
 def check_reload(config: Config, fresh: Config) -> None:
-    """Raise ConfigError if removing the token would open the HTTP API, as a half-written file can cause."""
-    exposed = config.exposed_http  # a reload does not change the addresses
-    if exposed and config.moot.token and not fresh.has_access_control:
-        raise ConfigError(
-            f"the new configuration has no access token, which would open the HTTP API on {exposed.host}; this"
-            " change needs a restart of the agent"
-        )
+    """Raise ConfigError if a reload would turn off a protection, as a half-written file can cause."""
+    kept = _protections(fresh)
+    if lost := [name for name in _protections(config) if name not in kept]:
+        raise ConfigError(f"turning off {', '.join(lost)} needs a restart of the agent")
+
+
+def _protections(config: Config) -> list[str]:
+    """The names of the reloadable protections that are in effect."""
+    tls = config.tls
+    in_effect = {
+        "the access token": bool(config.moot.token),
+        "tls.http": tls.http,
+        "tls.rpc": tls.rpc,
+        "tls.verify_https_client": tls.http and tls.verify_https_client,
+        "tls.verify_server_hostname": tls.rpc and tls.verify_server_hostname,
+        "mandatory TLS for RPC (tls.rpc without tls.rpc_upgrade_mode)": tls.rpc and not tls.rpc_upgrade_mode,
+        "mandatory TLS 1.3 (tls.tls_min_version)": (tls.http or tls.rpc) and tls.tls_min_version == "tls13",
+    }
+    return [name for name, is_on in in_effect.items() if is_on]
 
 
 def apply_reloadable(config: Config, fresh: Config) -> list[str]:

@@ -270,16 +270,6 @@ class Config:
     def api(self) -> ApiSettings:
         return ApiSettings(token=self.moot.token or "", prometheus_metrics=self.telemetry.prometheus_metrics)
 
-    @property
-    def has_access_control(self) -> bool:
-        """Whether clients of the HTTP API need a token or a certificate."""
-        return bool(self.moot.token or (self.tls.http and self.tls.verify_https_client))
-
-    @property
-    def exposed_http(self) -> Address | None:
-        """An address of the HTTP API beyond loopback, if there is one."""
-        return next((address for address in self.listen("http") if not address.is_loopback), None)
-
     def listen_hosts(self, service: Service) -> list[str]:
         """The IP addresses a service listens on, with their zones. Only HTTP can have more than one."""
         if service == "http":

@@ -3,7 +3,6 @@
 import signal
 import ssl
 import subprocess
-from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 
@@ -87,11 +86,11 @@ def test_a_mistake_in_the_new_configuration_keeps_the_old_one() -> None:
         assert "Traceback" not in agent.log_text()
 
 
-def test_a_reload_renews_certificates_and_allows_rpc_without_tls(tmp_path: Path) -> None:
+def test_a_reload_renews_certificates_and_ends_rpc_without_tls(tmp_path: Path) -> None:
     old, new = Authority(tmp_path), Authority(tmp_path, "new")
     pair = old.issue("one", ips=["127.0.0.1"], names=["server.global.nomad"])
     rpc = old.block(pair, rpc=True)
-    config = {"tls": {"http": True, **rpc}}
+    config = {"tls": {"http": True, **rpc, "rpc_upgrade_mode": True}}
     plain, secure = NomadRpcClient("global", is_server=False), NomadRpcClient("global", is_server=False)
     secure.tls = old.contexts(pair).rpc_client
     with run_agent(config=config) as agent:
@@ -105,39 +104,46 @@ def test_a_reload_renews_certificates_and_allows_rpc_without_tls(tmp_path: Path)
 
         read(old)
         ping(secure)
-        with pytest.raises(NomadRpcError):
-            ping(plain)
+        ping(plain)
         new.issue("one", ips=["127.0.0.1"], names=["server.global.nomad"])
-        agent.reload({"tls": {"http": True, **rpc, "rpc_upgrade_mode": True}})
+        agent.reload({"tls": {"http": True, **rpc}})
         read(new)
         with pytest.raises(ApiError, match="not trusted"):
             read(old)
-        ping(plain)
+        with pytest.raises(NomadRpcError):
+            ping(plain)
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "is_refused"),
+    ("key", "weaker"),
     [
-        ({"addresses.http": "0.0.0.0", "moot.token": "a"}, {}, True),
-        ({"addresses.http": "127.0.0.1 192.0.2.1", "moot.token": "a"}, {"tls.verify_https_client": True}, True),
-        (
-            {"addresses.http": "0.0.0.0", "moot.token": "a"},
-            {"tls.http": True, "tls.verify_https_client": True},
-            False,
-        ),
-        ({"addresses.http": "127.0.0.1", "moot.token": "a"}, {"addresses.http": "0.0.0.0"}, False),
-        ({"addresses.http": "0.0.0.0"}, {}, False),
+        ("moot.token", ""),
+        ("tls.http", False),
+        ("tls.rpc", False),
+        ("tls.verify_https_client", False),
+        ("tls.verify_server_hostname", False),
+        ("tls.rpc_upgrade_mode", True),
+        ("tls.tls_min_version", "tls12"),
     ],
 )
-def test_only_a_reload_that_opens_the_api_by_removing_the_token_is_refused(
-    before: dict[str, object], after: dict[str, object], is_refused: bool
-) -> None:
-    with pytest.raises(ConfigError, match="needs a restart") if is_refused else nullcontext():
-        check_reload(load(options=before), load(options=after))
+def test_a_reload_can_turn_a_protection_on_but_not_off(key: str, weaker: object) -> None:
+    flags = {f"tls.{name}": True for name in ("http", "rpc", "verify_https_client", "verify_server_hostname")}
+    options = {**flags, "moot.token": "a", "tls.tls_min_version": "tls13"}
+    strong, weak = load(options=options), load(options={**options, key: weaker})
+    check_reload(load(), weak)
+    check_reload(weak, weak)
+    check_reload(weak, strong)
+    with pytest.raises(ConfigError, match=f"{key.removeprefix('moot.')}.* needs a restart"):
+        check_reload(strong, weak)
+
+
+def test_a_reload_can_remove_tls_settings_that_had_no_effect() -> None:
+    options = {"tls.verify_https_client": True, "tls.verify_server_hostname": True, "tls.tls_min_version": "tls13"}
+    check_reload(load(options=options), load())
 
 
 def test_a_reload_changes_the_access_token_but_does_not_remove_it() -> None:
-    with run_agent("--http-addr", "0.0.0.0", config={"moot": {"token": "old"}}) as agent:
+    with run_agent(config={"moot": {"token": "old"}}) as agent:
 
         def status(token: str) -> int:
             return agent.request("GET", "/v1/agent/members", {"X-Nomad-Token": token}).status
