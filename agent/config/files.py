@@ -1,7 +1,7 @@
 """Merges files, environment variables and options into one `Config`.
 
 Later sources win: the defaults, `--dev`, files in the order given, environment variables, options. Lists and maps
-from several sources are combined.
+from several sources are combined. `_Sources.choose_secret` has the order for secrets in files of their own.
 """
 
 import functools
@@ -9,6 +9,7 @@ import json
 import re
 import socket
 import stat
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from ipaddress import ip_address
 from pathlib import Path
@@ -60,15 +61,17 @@ def load(
     for file in files:
         sources.add(str(file), _read_tree(file))
     for key in ignored:
-        sources.values.pop(key, None)
+        sources.discard(key)
     sources.add_environment(environment or {})
     sources.add_options(options or {})
-    sources.add_secret_files()
+    for key in SECRET_KEYS:
+        # Commands read MOOT_TOKEN too, so an agent often inherits it by accident.
+        sources.choose_secret(key, prefer_file=key == "moot.token" and key not in (options or {}))
     if "name" not in sources.values:
         sources.add("the host name", {"name": socket.gethostname()})
 
     given = sources.values
-    config = Config(dev=dev, files=files)
+    config = Config(dev=dev, files=files, notices=sources.notices)
     defaults = NOMAD_DEFAULTS if given.get("moot.pool", "nomad") == "nomad" else {}
     for key, value in (defaults | given).items():
         set_value(config, key, value)
@@ -101,13 +104,25 @@ class _Sources:
         """The parsed and merged values, by dotted key."""
         self.unknown: list[str] = []
         """The keys and variables that were ignored, some with a hint."""
+        self.notices: list[str] = []
+        """Warnings about secrets that were overridden."""
+        self._given: defaultdict[str, list[tuple[str, Any]]] = defaultdict(list)
+        """For each key, the sources that set it and their values, in the order in which they were added."""
 
     def add(self, source: str, tree: Tree) -> None:
         known = _drop_unknown(tree, self.unknown)
         for key in self.unknown:
             if key.startswith("moot."):  # Nomad has no such block, so this must be a mistake
                 raise ConfigError(f"{source}: unknown setting {key}")
-        self.values = _merge(self.values, _parse_block(source, known))
+        parsed = _parse_block(source, known)
+        self.values = _merge(self.values, parsed)
+        for key, value in parsed.items():
+            self._given[key].append((source, value))
+
+    def discard(self, key: str) -> None:
+        """Forget the values that a key has been given so far."""
+        self.values.pop(key, None)
+        self._given.pop(key, None)
 
     def add_environment(self, environment: Mapping[str, str]) -> None:
         for name, text in environment.items():
@@ -124,13 +139,32 @@ class _Sources:
             else:
                 self.add("options", _nested(name, value))
 
-    def add_secret_files(self) -> None:
-        """Read each secret that has no value yet from its file: `server.encrypt` from `moot.encrypt_file`, etc."""
-        for key in SECRET_KEYS:
-            file_key = f"moot.{key.rpartition('.')[2]}_file"
-            if file_key in self.values and key not in self.values:
-                path = self.values[file_key]
-                self.add(str(path), _nested(key, _read_secret(file_key, path)))
+    def choose_secret(self, key: str, *, prefer_file: bool) -> None:
+        """Set a secret, and warn about each source that has a different one.
+
+        A secret can have a file of its own, such as `moot.encrypt_file` for `server.encrypt`. A value that is given
+        directly overrides that file, unless `prefer_file` is true.
+        """
+        file_key = f"moot.{key.rpartition('.')[2]}_file"
+
+        def read(given: object) -> object:
+            if isinstance(given, Path):
+                return _parse_block(str(given), _nested(key, _read_secret(file_key, given)))[key]
+            return given
+
+        direct = self._given[key]
+        in_files = [(f"{file_key} ({path})", path) for _, path in self._given[file_key]]
+        candidates = direct + in_files if prefer_file else in_files + direct
+        if not candidates:
+            return
+        winner, chosen = candidates.pop()
+        self.values[key] = read(chosen)
+        for source, overridden in candidates:
+            try:
+                if read(overridden) != self.values[key]:
+                    self.notices.append(f"{key}: {winner} overrides a different value from {source}")
+            except ConfigError as error:  # the agent does not need this file
+                self.notices.append(f"{key}: {winner} overrides a file that cannot be used: {error}")
 
 
 def _parse_block(source: str, block: Tree, prefix: str = "") -> dict[str, object]:

@@ -142,6 +142,14 @@ def test_a_reload_can_remove_tls_settings_that_had_no_effect() -> None:
     check_reload(load(options=options), load())
 
 
+def test_a_reload_warns_if_an_inherited_token_applies_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MOOT_TOKEN", "old")
+    (tmp_path / "token").write_text("new")
+    with run_agent(config={"moot": {"token_file": str(tmp_path / "token")}}) as agent:
+        agent.reload({})
+        assert "moot.token_file is no longer set" in agent.log_text()
+
+
 def test_a_reload_changes_the_access_token_but_does_not_remove_it() -> None:
     with run_agent(config={"moot": {"token": "old"}}) as agent:
 

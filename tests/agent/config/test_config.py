@@ -339,13 +339,42 @@ def test_secrets_can_be_in_files_of_their_own(tmp_path: Path) -> None:
     file = tmp_path / "key"
     file.write_text(KEY + "\n")
     assert load(environment={"MOOT_ENCRYPT_FILE": str(file)}).server.encrypt == bytes(range(32))
-    assert load(environment={"MOOT_TOKEN_FILE": str(file), "MOOT_TOKEN": "other"}).moot.token == "other"
     file.write_text("\n")
     with pytest.raises(ConfigError, match=f"moot.token_file: {file}: the file is empty"):
-        load(environment={"MOOT_TOKEN_FILE": str(file)})
+        load(environment={"MOOT_TOKEN_FILE": str(file), "MOOT_TOKEN": "other"})
     file.write_text("c2VjcmV0")
     with pytest.raises(ConfigError, match=f"{file}: server.encrypt: Invalid encryption key: it has 6 bytes"):
         load(environment={"MOOT_ENCRYPT_FILE": str(file)})
+
+
+def test_the_token_file_overrides_the_variable_and_the_configured_token(tmp_path: Path) -> None:
+    file = tmp_path / "token"
+    file.write_text("new")
+    assert from_files(tmp_path, {"moot": {"token": "old", "token_file": str(file)}}).moot.token == "new"
+    config = load([tmp_path], environment={"MOOT_TOKEN": "inherited"})
+    assert config.moot.token == "new"
+    assert config.notices == [
+        f"moot.token: moot.token_file ({file}) overrides a different value from {source}"
+        for source in (tmp_path / "0.json", "MOOT_TOKEN")
+    ]
+    assert load([tmp_path], {"moot.token": "lab"}).moot.token == "lab"
+    assert load([tmp_path], {"moot.token": "lab"}, ignored=["moot.token", "moot.token_file"]).notices == []
+
+
+@pytest.mark.parametrize("variable", ["MOOT_ENCRYPT", "MOOT_IPC_AUTH"])
+def test_other_secrets_override_their_files_and_warn_if_they_differ(tmp_path: Path, variable: str) -> None:
+    file = tmp_path / "secret"
+
+    def notices() -> str:
+        config = load(environment={variable: KEY, f"{variable}_FILE": str(file)})
+        assert config.server.encrypt == bytes(range(32)) or config.moot.ipc_auth == KEY
+        return "".join(config.notices)
+
+    assert f"{variable} overrides a file that cannot be used" in notices()
+    file.write_bytes(b64encode(bytes(16)))
+    assert f"{variable} overrides a different value" in notices()
+    file.write_text(KEY + "\n")
+    assert notices() == ""
 
 
 def test_secrets_are_not_shown(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
