@@ -69,6 +69,8 @@ class Unreachable(ApiError):
             advice = "Is that the agent's HTTP port? By default it is 4646; gossip and RPC use other ports."
         elif self.timed_out:
             advice = "It may be paused, behind a firewall, or waiting for its servers; try another with --address."
+        elif reason == INCOMPLETE:
+            advice = "It may have exited, or loaded a new access token."
         elif url.startswith(("http://127.", "http://localhost:", "http://[::1]:")):
             advice = "Start one with `moot agent`, or connect to a running one with --address URL or MOOT_ADDR."
         else:
@@ -195,7 +197,7 @@ class ApiClient:
         self.request("PUT", "/v1/agent/force-leave", {"node": name, "prune": int(prune)})
 
     def log(self, query: Query = ()) -> Iterator[str]:
-        """Yield the agent's log lines until the agent exits. `query` is passed to `/v1/agent/monitor`."""
+        """Yield the agent's log lines as it writes them. `query` is passed to `/v1/agent/monitor`."""
         rest = b""
         for frame in self.stream("GET", "/v1/agent/monitor", query, end=b"}"):
             try:

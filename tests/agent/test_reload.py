@@ -3,7 +3,9 @@
 import signal
 import ssl
 import subprocess
+from contextlib import closing
 from functools import partial
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -161,3 +163,21 @@ def test_a_reload_changes_the_access_token_but_does_not_remove_it() -> None:
         assert (status("old"), status("new")) == (403, 200)
         assert "needs a restart" in agent.reload({}, NOT_RELOADED)["reason"]
         assert (status("old"), status("new")) == (403, 200)
+
+
+@pytest.mark.parametrize(
+    ("path", "token"), [("/v1/moot/events", ""), ("/v1/agent/monitor?plain=true&log_level=debug", "old")]
+)
+def test_a_stream_lasts_until_the_token_changes(path: str, token: str) -> None:
+    with (
+        run_agent(config={"moot": {"token": token}}) as agent,
+        closing(HTTPConnection(agent.started["http"], timeout=TIMEOUT)) as connection,
+    ):
+        connection.request("GET", path, headers={"X-Nomad-Token": token})
+        with connection.getresponse() as stream:
+            agent.reload({"moot": {"token": token}})
+            ApiClient(agent.url, token=token, timeout=TIMEOUT).event("still-open")
+            assert any(b"still-open" in line for line in stream)
+            agent.reload({"moot": {"token": "new"}})
+            ApiClient(agent.url, token="new", timeout=TIMEOUT).event("confidential")
+            assert not any(b"confidential" in line for line in stream)
