@@ -39,6 +39,10 @@ DEV: Final = {
     "telemetry": {"prometheus_metrics": True},
 }
 """The settings of `--dev`."""
+STRICT_BLOCKS: Final = ("moot.", "tls.")
+"""Unknown keys in these blocks are errors: Nomad has no `moot` block, and a typo in `tls` can drop a protection."""
+IGNORED_TLS_KEYS: Final = ("tls.tls_cipher_suites", "tls.tls_prefer_server_cipher_suites")
+"""The rest of Nomad's `tls` block, which only causes a warning. Nomad 1.11 no longer has the second key."""
 
 
 def load(
@@ -112,7 +116,7 @@ class _Sources:
     def add(self, source: str, tree: Tree) -> None:
         known = _drop_unknown(tree, self.unknown)
         for key in self.unknown:
-            if key.startswith("moot."):  # Nomad has no such block, so this must be a mistake
+            if key.startswith(STRICT_BLOCKS) and key not in IGNORED_TLS_KEYS:
                 raise ConfigError(f"{source}: unknown setting {key}")
         parsed = _parse_block(source, known)
         self.values = _merge(self.values, parsed)
@@ -130,6 +134,8 @@ class _Sources:
                 key = VARIABLES[name]
                 self.add(name, _nested(key, _split_variable(key, text)))
             elif name.startswith("MOOT_") and (hint := _hint(name, VARIABLES)):
+                if name.startswith("MOOT_TLS_"):
+                    raise ConfigError(f"unknown variable {name}{hint}")
                 self.unknown.append(name + hint)
 
     def add_options(self, options: Mapping[str, object]) -> None:

@@ -335,6 +335,15 @@ def test_an_advertised_address_can_do_without_a_port() -> None:
     assert load(options={"advertise.serf": "0.0.0.0"}).advertised("serf") is None
 
 
+def test_a_tls_key_that_nomad_does_not_know_either_is_an_error(tmp_path: Path) -> None:
+    error = refused(tmp_path, {"tls": {"verify_https_clients": True}})
+    assert error.endswith("unknown setting tls.verify_https_clients (did you mean verify_https_client?)")
+    with pytest.raises(ConfigError, match="did you mean MOOT_TLS_VERIFY_HTTPS_CLIENT"):
+        load(environment={"MOOT_TLS_VERIFY_HTTPS_CLIENTS": "true"})
+    config = from_files(tmp_path, {"tls": {"tls_cipher_suites": "x", "tls_prefer_server_cipher_suites": True}})
+    assert config.notices == ["ignored settings: tls.tls_cipher_suites, tls.tls_prefer_server_cipher_suites"]
+
+
 def test_secrets_can_be_in_files_of_their_own(tmp_path: Path) -> None:
     file = tmp_path / "key"
     file.write_text(KEY + "\n")
