@@ -12,7 +12,7 @@ import trio
 from moot.agent.agent import SIGNALS, Agent
 from moot.agent.config.advice import warnings
 from moot.agent.config.files import load
-from moot.agent.config.identity import overruled_key
+from moot.agent.config.identity import keyring_file, overruled_key
 from moot.agent.config.keys import ADDRESS_LISTS, KEYS, OPTIONS, written_form
 from moot.agent.config.syntax import Choice, Flag, TextList, TextMap
 from moot.agent.config.tls import build_contexts
@@ -108,7 +108,8 @@ def validate(paths: tuple[Path, ...], dev: bool) -> None:
     """
     settings = load(paths, dev=dev, environment=os.environ)
     certificates = build_contexts(settings.tls, region=settings.region, is_server=settings.server.enabled)
-    for warning in (*warnings(settings), *certificates.warnings, overruled_key(settings)):
+    found = warnings(settings, has_keyring=keyring_file(settings) is not None)
+    for warning in (*found, *certificates.warnings, overruled_key(settings)):
         if warning:
             echo(f"warning: {warning}")
     echo(f"the configuration is valid: node {settings.name} would start as a {settings.roles}")

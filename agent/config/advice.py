@@ -22,9 +22,10 @@ POOL_KEYS: Final = (
 """Settings that have no effect without the server role."""
 
 
-def warnings(config: Config) -> list[str]:
-    """All warnings, as messages for the log."""
-    return [*config.notices, *_http_warnings(config), *_client_warnings(config), *_server_warnings(config)]
+def warnings(config: Config, *, has_keyring: bool = False) -> list[str]:
+    """All warnings, as messages for the log. Pass `has_keyring`, because `config` does not show one in `data_dir`."""
+    about_server = _server_warnings(config, has_keyring)
+    return [*config.notices, *_http_warnings(config), *_client_warnings(config), *about_server]
 
 
 def _http_warnings(config: Config) -> Iterator[str]:
@@ -50,7 +51,7 @@ def _client_warnings(config: Config) -> Iterator[str]:
         yield f"a client-only agent ignores these pool settings: {', '.join(ignored)}"
 
 
-def _server_warnings(config: Config) -> Iterator[str]:
+def _server_warnings(config: Config, has_keyring: bool) -> Iterator[str]:
     if not config.server.enabled:
         return
     moot = config.moot
@@ -61,7 +62,7 @@ def _server_warnings(config: Config) -> Iterator[str]:
         yield (
             f"only this machine can reach the pool address {gossip.host}; to allow others, use --bind or --advertise"
         )
-    if not (gossip.is_loopback or config.server.encrypt):
+    if not (gossip.is_loopback or config.server.encrypt or moot.keyring_file or has_keyring):
         yield (
             f"gossip on {gossip.host} is not encrypted, so any host that can reach it can join; create a key with"
             " `moot keygen`, and give it to all agents with MOOT_ENCRYPT or moot.encrypt_file"

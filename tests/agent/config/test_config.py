@@ -386,6 +386,20 @@ def test_other_secrets_override_their_files_and_warn_if_they_differ(tmp_path: Pa
     assert notices() == ""
 
 
+def test_gossip_with_only_a_keyring_counts_as_encrypted(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    def warns(**settings: object) -> bool:
+        (tmp_path / "agent.json").write_text(json.dumps({"bind_addr": "0.0.0.0", **settings}))
+        assert run(["config", "validate", str(tmp_path)]) == 0
+        return "not encrypted" in capsys.readouterr().out
+
+    assert warns(data_dir=str(tmp_path))
+    keyring = tmp_path / "moot" / "local.keyring"
+    keyring.parent.mkdir()
+    save_keys(keyring, [bytes(16)])
+    assert not warns(data_dir=str(tmp_path))
+    assert not warns(moot={"keyring_file": str(keyring)})
+
+
 def test_secrets_are_not_shown(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("MOOT_ENCRYPT", "MOOT_IPC_AUTH", "MOOT_TOKEN"):
         monkeypatch.setenv(name, KEY)
