@@ -185,4 +185,4 @@ def _real_nomad(peer: Address, unlabelled: Collection[Member]) -> Refusal | None
 
 def _safe_commands(server: Address) -> str:
     api = Address(server.ip, NOMAD_HTTP_PORT)
-    return f"To look at the cluster safely, run `moot members`, `moot why` or `moot ui` with --address {api}"
+    return f"To look at the cluster safely, run `moot members`, `moot why` or `moot ui` with --address http://{api}"

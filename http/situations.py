@@ -43,7 +43,7 @@ class Description(NamedTuple):
     advice: str
     """The likely cause and the remedy, in whole sentences."""
     command: str = ""
-    """A command that fixes or investigates the problem. It can contain {names}, {host} and {address}."""
+    """A command that fixes or investigates the problem. It can contain {names}, {url} and {address}."""
     caution: str = ""
     """A check to make before a remedy that cannot be undone. Not shown for the members of a local cluster."""
 
@@ -144,7 +144,7 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
     Situation.ACCUSING: Description(
         state="accusing running members",
         advice="Check whether it receives their answers.",
-        command="moot why --address {host}",
+        command="moot why --address {url}",
     ),
     Situation.KEY: Description(
         state="failed, and an agent on its host uses another key",

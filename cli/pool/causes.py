@@ -40,9 +40,8 @@ def processes_of(local: LocalAgent) -> dict[str, Process]:
     processes: dict[str, Process] = {}
     # Originals precede their clones, and a clone stands in for an original that has exited.
     for agent in sorted(local.status.members, key=lambda agent: agent.has_ended):
-        processes.setdefault(
-            agent.member, Process(agent.name, agent.state, _describe(agent, local.status.exits.get(agent.name)))
-        )
+        text = _describe(agent, local.status.exits.get(agent.name))
+        processes.setdefault(agent.member, Process(agent.name, agent.state, text, agent.url))
     return processes
 
 

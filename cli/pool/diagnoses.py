@@ -5,11 +5,13 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from enum import StrEnum
 from shlex import quote
 from typing import Final, Literal, NamedTuple
+from urllib.parse import urlsplit
 
 from msgspec import Struct, field
 
 from moot.common.text import address_of, count
 from moot.gossip.join_failure import JoinFailure
+from moot.http.client.api import DEFAULT_URL
 from moot.http.client.nomad import Member
 from moot.http.schema import Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation
@@ -59,6 +61,7 @@ class Process(NamedTuple):
     agent: str
     state: ProcessState
     text: str
+    url: str = ""
 
 
 class Facts(Struct, frozen=True, kw_only=True):
@@ -70,6 +73,8 @@ class Facts(Struct, frozen=True, kw_only=True):
     """`other` is a local cluster's program whose members come from the supervisor."""
     address: str = ""
     """The observer's API address, if suggested commands need it."""
+    url: str = DEFAULT_URL
+    """The URL of the moot agent that was asked, with its scheme and port."""
     members: Mapping[str, Member]
     """The entries of /v1/agent/members, by name."""
     ports: Mapping[str, PortState] = field(default_factory=dict)
@@ -134,6 +139,19 @@ class Facts(Struct, frozen=True, kw_only=True):
             return f"{address} now belongs to {successor}"
         return f"{address} {self.ports.get(name, 'was not probed')}"
 
+    def url_of(self, name: str) -> str:
+        """The URL of a member's HTTP API, or "" if the member is unknown.
+
+        Gossip does not carry it. Outside a local cluster, this assumes the scheme and the port of `url`.
+        """
+        if name in self.processes and self.processes[name].url:
+            return self.processes[name].url
+        if name not in self.members:
+            return ""
+        asked = urlsplit(self.url)
+        host, _, _ = address_of(self.members[name]).rpartition(":")
+        return f"{asked.scheme}://{host}:{asked.port}"
+
     def tag(self, name: str, key: str) -> str:
         """The value of a member's tag, or "" if the member or the tag is unknown."""
         member = self.members.get(name)
@@ -180,7 +198,7 @@ class Problem(Struct, frozen=True):
             return ""
         first = facts.members.get(self.members[0])
         address = address_of(first) if first else ""
-        fields = {"host": quote(address.rpartition(":")[0]), "address": quote(address)}
+        fields = {"url": quote(facts.url_of(self.members[0])), "address": quote(address)}
         names = [quote(name) for name in self.members]
         if facts.product != "moot" and not facts.processes:  # moot changes only its own agents and clusters
             foreign = FOREIGN_COMMANDS[facts.product].get(self.situation, "")
@@ -188,7 +206,7 @@ class Problem(Struct, frozen=True):
             return "; ".join(dict.fromkeys(commands))
         template = DESCRIPTIONS[self.situation].command
         command = template.format(names=" ".join(names), **fields)
-        names_an_agent = "{host}" in template
+        names_an_agent = "{url}" in template
         if command and facts.address and not names_an_agent:
             command += f" --address {quote(facts.address)}"
         return command

@@ -170,6 +170,7 @@ def _ask_moot(client: ApiClient, address: str) -> Facts:
     return Facts(
         observer=listed.observer,
         address=address,
+        url=client.url,
         members=members,
         view={row.name: row for row in rows},
         unanswered=sorted(missing),

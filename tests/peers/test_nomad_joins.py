@@ -99,7 +99,7 @@ def by_serfs_rpc(real: RealNomad, *options: str) -> str:
 def test_an_agent_refuses_to_join(real: RealNomad, way: Callable[..., str], pool: str) -> None:
     error = " ".join(way(real, "--pool", pool).split())  # `nomad` wraps long lines
     assert "s1.global is a real Nomad server" in error
-    assert f"{SAFE_COMMANDS} with --address {real.server.host}:4646" in error
+    assert f"{SAFE_COMMANDS} with --address http://{real.server.host}:4646" in error
     real.assert_unharmed()
 
 

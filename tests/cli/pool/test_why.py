@@ -162,7 +162,7 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
     "another key": (facts([refused(HOSTS["d"], "key")], d="failed"), [("key", "d", "moot keys list --show")]),
     "one accuses others": (
         facts([*refuted("b", *"dddd"), *refuted("c", "d")]),
-        [("accusing", "d", "moot why --address 10.0.0.4")],
+        [("accusing", "d", "moot why --address http://10.0.0.4:4646")],
     ),
     "all accuse each other": (
         facts([entry for name in "abcd" for entry in refuted(name, *"abcd".replace(name, ""))]),
@@ -197,8 +197,10 @@ def test_commands_quote_names_and_go_to_the_agent_that_was_asked() -> None:
     assert failed.command(serf) == "serf force-leave -rpc-addr=x 'b; reboot'; serf force-leave -rpc-addr=x c"
     assert Problem(Situation.FAILED, ["-prune", "c"], "").command(moot) == ""
     assert Problem(Situation.ID, ["b", "c"], "").command(nomad) == ""
-    assert accusing.command(moot) == "moot why --address 10.0.0.2"
-    assert accusing.command(facts(hosts={"b": "fd00::2"})) == "moot why --address '[fd00::2]'"
+    assert accusing.command(facts(url="https://a.example:8443")) == "moot why --address https://10.0.0.2:8443"
+    assert accusing.command(facts(hosts={"b": "fd00::2"})) == "moot why --address 'http://[fd00::2]:4646'"
+    local = facts(processes={"b": Process("b", ProcessState.RUNNING, "", "http://127.0.0.1:5000")})
+    assert accusing.command(local) == "moot why --address http://127.0.0.1:5000"
 
 
 @pytest.mark.parametrize("situation", ["alone", "failed", "key", "label", "id"])
