@@ -4,11 +4,10 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from moot.common.credentials import may_hold_credentials
+from moot.common.credentials import ADDRESS_VARIABLE, may_hold_credentials
 
 SECRET_NAME: Final = re.compile(r"(MOOT|NOMAD|CONSUL|VAULT|SERF)_(\w+_)?(TOKEN|AUTH|ENCRYPT|LICENSE|PASSWORD)")
 """Variables such as NOMAD_TOKEN and SERF_RPC_AUTH. Those that only name a file, such as MOOT_TOKEN_FILE, are safe."""
-ADDRESS_NAME: Final = re.compile(r"(MOOT|NOMAD|CONSUL|VAULT|SERF)_(\w+_)?(ADDR|JOIN|SERVERS)")
 CLOUD_LOOKUP: Final = re.compile(r"(^|[\s\"',])provider=\S+\s+\w+=")
 DISTINCT_LENGTH: Final = 8
 """Shorter secrets can occur by chance inside other values, such as PATH."""
@@ -22,6 +21,6 @@ def without_secrets(variables: Mapping[str, str], secrets: Collection[str]) -> d
 def _is_secret(name: str, value: str, secrets: Collection[str]) -> bool:
     if SECRET_NAME.fullmatch(name) or CLOUD_LOOKUP.search(value):
         return True
-    if ADDRESS_NAME.fullmatch(name) and may_hold_credentials(value):
+    if ADDRESS_VARIABLE.fullmatch(name) and may_hold_credentials(value):
         return True
     return value.strip() in secrets or any(secret in value for secret in secrets if len(secret) >= DISTINCT_LENGTH)

@@ -16,7 +16,7 @@ import click
 
 from moot import __version__
 from moot.cli.sections import write_sections
-from moot.common.credentials import redact_urls
+from moot.common.credentials import ADDRESS_VARIABLE, redact_urls
 from moot.common.errors import MootError
 from moot.common.text import printable_lines
 
@@ -158,6 +158,14 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
 
 def run(arguments: Sequence[str] | None = None) -> int:
     """Run one command line, and return its exit code. Errors are printed on stderr."""
+
+    def fail(message: str, code: int = 1) -> int:
+        given = list(sys.argv[1:] if arguments is None else arguments)
+        given += [value for name, value in os.environ.items() if ADDRESS_VARIABLE.fullmatch(name)]
+        shown = printable_lines(redact_urls(message, given))  # errors quote arguments and responses
+        click.echo(f"moot: {shown}", err=True)
+        return code
+
     try:
         result = cli.main(arguments, prog_name="moot", standalone_mode=False)
         if sys.stdout is not None:  # None if the process was started with stdout closed
@@ -167,20 +175,20 @@ def run(arguments: Sequence[str] | None = None) -> int:
         return error.exit_code
     except click.UsageError as error:
         command = error.ctx.command_path if error.ctx else "moot"
-        return _fail(f"{_with_suggestions(error)}\nTry `{command} --help`.", error.exit_code)
+        return fail(f"{_with_suggestions(error)}\nTry `{command} --help`.", error.exit_code)
     except (click.Abort, KeyboardInterrupt):
         return INTERRUPTED
     except click.ClickException as error:
-        return _fail(error.format_message(), error.exit_code)
+        return fail(error.format_message(), error.exit_code)
     except MootError as error:
-        return _fail(str(error))
+        return fail(str(error))
     except OSError as error:
         if sys.stdout is not None:  # discard buffered output, or Python would try to flush it again at exit
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         if isinstance(error, BrokenPipeError):  # as with `| head`
             return 1
         file = f"{error.filename}: " if error.filename is not None else ""
-        return _fail(f"{file}{error.strerror or error}")
+        return fail(f"{file}{error.strerror or error}")
     return result if isinstance(result, int) else 0
 
 
@@ -197,8 +205,3 @@ def _subcommands_named(name: str) -> list[str]:
     return [
         f"moot {group.name} {name}" for group in groups if isinstance(group, click.Group) and name in group.commands
     ]
-
-
-def _fail(message: str, code: int = 1) -> int:
-    click.echo(f"moot: {printable_lines(redact_urls(message))}", err=True)  # errors quote arguments and responses
-    return code

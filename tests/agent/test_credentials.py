@@ -9,7 +9,7 @@ from moot.agent.config.files import load
 from moot.agent.config.keys import ADDRESS_LISTS, SECRET_KEYS, VARIABLES
 from moot.agent.inherited import without_secrets
 from moot.agent.serf_rpc.client import RpcClient, RpcError
-from moot.common.credentials import split_addresses
+from moot.common.credentials import redact_urls, split_addresses
 from moot.common.errors import ConfigError
 from moot.gossip.net.disk.files import save_keys
 from moot.http.client.api import ApiClient, ApiError
@@ -58,6 +58,38 @@ def test_usage_errors_show_no_credentials(command: str) -> None:
     done = moot(*command.split())
     assert done.returncode == 2
     assert "canary" not in done.stderr
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"level":"fatal","error":"bad_cookie","node":"app@moot-1"}',
+        '{"url":"http://moot-2:80","@level":"error"}',
+        "nodedown:rabbit@moot-1",
+        "file:///node_modules/@scope/a.js http://moot-1:80/users/a@b",
+    ],
+)
+def test_errors_keep_text_that_only_looks_like_a_login(text: str) -> None:
+    assert redact_urls(text, ["user:canary@host", "app@moot-1"]) == text
+
+
+@pytest.mark.parametrize(
+    ("argument", "text", "shown"),
+    [
+        ("", '{"db":"sql://me:can/a@ry@db","node":"a@b"}', '{"db":"sql://***@db","node":"a@b"}'),
+        ("", "https://canary@host redis://:canary@host", "https://***@host redis://***@host"),
+        ("--address=me:can,ary=@host", "(me:can,ary=@host)", "(***@host)"),
+        ("join 1 a:1,me:canary@b,you:other@c", "'me:canary@b'", "'***@b'"),
+        ("me:can\\ary@host", repr("me:can\\ary@host"), "'***@host'"),
+    ],
+)
+def test_errors_hide_the_logins_of_urls_and_arguments(argument: str, text: str, shown: str) -> None:
+    assert redact_urls(text, [argument]) == shown
+
+
+def test_errors_hide_the_login_of_an_address_variable(tmp_path: Path) -> None:
+    (tmp_path / "agent.json").write_text('{"moot": {"me:canary@host": 1}}')
+    assert "***@host" in moot("config", "validate", str(tmp_path), NOMAD_ADDR="me:canary@host").stderr
 
 
 def test_operations_are_recorded_without_secrets() -> None:

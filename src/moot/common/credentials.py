@@ -6,10 +6,17 @@ program. Only commands use such a password, for a proxy in front of an agent's H
 """
 
 import re
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 UNSUPPORTED: Final = "passwords and cloud lookups are not supported"
 HIDDEN: Final = "***"
+ADDRESS_VARIABLE: Final = re.compile(r"(MOOT|NOMAD|CONSUL|VAULT|SERF)_(\w+_)?(ADDR|JOIN|SERVERS)")
+"""Matches the names of the environment variables that contain addresses."""
+URL_LOGIN: Final = r'(?<=://)[^\s"/:]*(:(?!\d+/)[^\s"]*)?@'
+"""`user@` or `user:password@` after a scheme. An `@` in a path, or in the next string of a JSON line, is no login."""
+ESCAPED: Final = r"""[\\'"]+"""
+"""The characters that change when a message quotes an argument."""
 
 
 def may_hold_credentials(address: str) -> bool:
@@ -38,15 +45,26 @@ def split_login(url: str) -> tuple[str, str]:
     return login, scheme + rest
 
 
-def redact_urls(text: str) -> str:
-    """Hide the user and the password of each URL in a text. The scheme is optional, as in `user:password@host`."""
+def redact_urls(text: str, given: Iterable[str]) -> str:
+    """Hide the user and the password of each URL in a text.
 
-    def redact(word: re.Match[str]) -> str:
-        login, _, host = word[0].rpartition("@")
-        start = re.match(r"[^:]*://|\W*", login)  # a scheme, or an opening quote
-        return f"{start[0]}{HIDDEN}@{host}" if start and host and ":" in login else word[0]
+    Other text can look like `user:password@host`, such as a line of JSON. So a login without a scheme is hidden only
+    if it is in `given`, which has the user's arguments and addresses.
+    """
+    for login in sorted(_logins_in(given), key=len, reverse=True):  # one may contain another
+        pattern = ESCAPED.join(map(re.escape, re.split(ESCAPED, login)))
+        text = re.sub(f"{pattern}@", f"{HIDDEN}@", text)
+    return re.sub(URL_LOGIN, f"{HIDDEN}@", text)
 
-    return re.sub(r"\S+", redact, text)
+
+def _logins_in(arguments: Iterable[str]) -> Iterator[str]:
+    """Yield each `user:password`, also from `--option=ADDRESS` and from lists of addresses."""
+    for word in " ".join(arguments).split():
+        value = re.sub(r"^([\w.-]+=)+", "", word)
+        for address in {value, *value.split(",")}:  # a comma may also be part of a password
+            login, _ = split_login(address.lstrip("[\"'"))
+            if ":" in login:
+                yield login
 
 
 def split_addresses(text: str) -> list[str]:
