@@ -35,6 +35,8 @@ T = TypeVar("T")
 _WAIT: Final = "import signal, sys; signal.signal(signal.SIGCHLD, signal.SIG_IGN); sys.stdin.read()"
 IDLE: Final = (sys.executable, "-I", "-S", "-c", _WAIT)
 """A process that only holds namespaces. It lets the kernel reap orphans, and exits when its input closes."""
+PING_GROUP_RANGE: Final = Path("/proc/sys/net/ipv4/ping_group_range")
+"""The first and the last group that may use `ping` without capabilities. A new network allows none."""
 
 
 class Host(NamedTuple):
@@ -240,4 +242,7 @@ def _set_up_network(address: str) -> list[socket.socket]:
     netlink.add_address_without_route("eth0", address, 24, broadcast=f"{network}.255")
     # With a gateway, a host needs one neighbour entry. All namespaces share a table of 1,024 entries by default.
     netlink.add_default_route("eth0", gateway=f"{network}.{CLAIM_HOST}", source=address)
+    group = os.getegid()  # the user namespace has no other group, so the kernel would refuse a wider range
+    with suppress(OSError):  # containers forbid this, and only `ping` needs it
+        PING_GROUP_RANGE.write_text(f"{group} {group}")
     return open_queues()

@@ -145,6 +145,22 @@ print(os.getuid())
     assert not (cluster.folder / "tmp").exists()
 
 
+@pytest.mark.parametrize("root", ["false", "true"])
+def test_members_can_ping_each_other_without_capabilities(tmp_path: Path, root: str) -> None:
+    if os.statvfs("/proc/sys").f_flag & os.ST_RDONLY:
+        pytest.skip("/proc/sys is read-only, as in a container")
+    script = """
+import socket
+ping = socket.socket(type=socket.SOCK_DGRAM, proto=socket.IPPROTO_ICMP)
+echo_request = bytes([8, 0, 0, 0, 0, 0, 0, 1])
+ping.sendto(echo_request, ("moot-2", 0))
+print(ping.recvfrom(100)[1][0])
+"""
+    with run_recipe(tmp_path, f'command = "sleep 600"\nready.run = "true"\nroot = {root}') as cluster:
+        do(cluster, "add")
+        assert run_on(1, sys.executable, "-c", script).strip() == cluster.status().agents[1].host
+
+
 def test_a_machine_without_mounts_gets_a_cluster_and_a_note() -> None:
     forbid = 'echo 0 > /proc/sys/user/max_mnt_namespaces || exit 77; exec "$@"'
     run = [*MOOT, "cluster", "run", "1", "--network", "namespaces", "--", *MOOT, "cluster", "exec", "1", "true"]
