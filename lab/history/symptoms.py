@@ -119,7 +119,7 @@ class Obstacle(Struct, frozen=True):
     text: str
     symptom: Symptom
     advice: str = ""
-    """What to change if the wait times out. Lines of progress leave this out."""
+    """A suggestion for a wait that times out. Lines of progress leave this out."""
 
     def __str__(self) -> str:
         return f"{self.text}; {self.advice}" if self.advice else self.text

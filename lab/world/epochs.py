@@ -369,9 +369,9 @@ class Epoch:
         return 2 * reached < peers or reached == 1 < peers
 
     def cut_off_from(self, agent: str, own_programs: Set[str]) -> str | None:
-        """What a running agent cannot reach, if that should cost it a role such as leader. Otherwise None.
+        """Describe the members that an agent cannot reach, if that should cost it a role such as leader.
 
-        That is all other members, the larger side of a partition, or most servers of another program, such as its
+        These are all other members, the larger side of a partition, or most servers of another program, such as its
         database. Members that are down or paused are on no side, so the survivor of two replicas is not cut off.
         """
         if not self.intact_links.has_cuts:
