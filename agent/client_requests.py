@@ -34,11 +34,11 @@ class JoinFinished(Finished, frozen=True, kw_only=True):
 
 
 class ForceLeaveFinished(Finished, frozen=True, kw_only=True):
-    """`was_listed` is false if the agent knew no member with this name. `hint` then helps to find the right one."""
+    """`was_known` is false if the agent knew no member with this name. `hint` then helps to find the right one."""
 
     name: str
     prune: bool
-    was_listed: bool
+    was_known: bool
     hint: str
 
 
@@ -84,9 +84,9 @@ class ClientRequests:
 
     async def force_leave(self, name: str, *, prune: bool, client: str) -> None:
         began = trio.current_time()
-        was_listed = self._node.member(name) is not None
-        hint = "" if was_listed else self._hint(name)
-        if was_listed:
+        was_known = self._node.member(name) is not None or name in self._node.missing_members()
+        hint = "" if was_known else self._hint(name)
+        if was_known:
             self._log.info("force-leave requested", name=name, prune=prune, client=client[:CLIENT_MAX])
         else:
             self._log.warn("force-leave of an unknown member", name=name, hint=hint)
@@ -105,7 +105,7 @@ class ClientRequests:
                     error=error,
                     name=name,
                     prune=prune,
-                    was_listed=was_listed,
+                    was_known=was_known,
                     hint=hint,
                 )
             )
@@ -127,7 +127,8 @@ class ClientRequests:
 
     def _hint(self, name: str) -> str:
         """Nomad's API needs a member's full name, which ends with its region."""
-        full_names = sorted(member.name for member in self._node.members() if member.name.startswith(f"{name}."))
+        known = {member.name for member in self._node.members()}.union(self._node.missing_members())
+        full_names = sorted(full for full in known if full.startswith(f"{name}."))
         if full_names:
             return f"use the full name, {' or '.join(full_names[:3])}"
         return "GET /v1/agent/members lists the names"

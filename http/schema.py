@@ -57,6 +57,8 @@ class AgentSummary(AgentState, kw_only=True):
     pool: str
     members: dict[Status, int]
     """The number of members with each status."""
+    missing_members: list[str] = []
+    """The names from the snapshot that the agent still looks for. They are not in its member list."""
     http: dict[str, int]
     """The counters of the HTTP server."""
 
@@ -103,8 +105,9 @@ class JoinReport(Struct):
     results: list[JoinResult]
 
 
-ForcedStatus = Literal[Status, "gone", "unknown"]
-"""A member is `gone` once it has been pruned, and `unknown` if the agent did not know it before."""
+ForcedStatus = Literal[Status, "missing", "gone", "unknown"]
+"""A member is `missing` if only the snapshot lists it, `gone` once the agent has removed it, and `unknown` if the
+agent did not know it before."""
 
 
 class ForceLeaveResult(Struct, kw_only=True):

@@ -17,10 +17,12 @@ from moot.common.credentials import UNSUPPORTED, may_hold_credentials
 from moot.common.text import printable
 from moot.http.client.api import ApiClient
 from moot.http.client.inspection import member_list
+from moot.http.client.nomad import Member
 from moot.http.schema import ForcedStatus, ForceLeaveReport, ForceLeaveResult, JoinReport, JoinResult
 from moot.lab.cluster.status import ClusterAgent, ClusterStatus
 from moot.lab.language import operations as op
 from moot.lab.language.errors import ClusterError, Unsupported
+from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.selectors import ALL, Selector, original_of, parse_selector
 from moot.lab.language.views import Status, alive_in
 
@@ -185,11 +187,22 @@ def _refusal_to_prune(reason: str) -> click.ClickException:
 
 def _force_leave_by_api(client: ApiClient, names: Sequence[str], *, prune: bool, force: bool) -> ForceLeaveReport:
     listed = member_list(client)
-    names = [full_name(client.url, listed.node, listed.members, name, to_remove=True) for name in names]
+    known = [*listed.members, *_missing_members(client)]
+    names = [full_name(client.url, listed.node, known, name, to_remove=True) for name in names]
     alive = [member["Name"] for member in listed.members if member["Name"] in names and member["Status"] == "alive"]
     if prune and alive and not force:
         raise _refusal_to_prune(f"{listed.observer} lists {', '.join(alive)} as alive")
     return client.force_leave_each(names, prune=prune)
+
+
+def _missing_members(client: ApiClient) -> list[Member]:
+    """The members that an agent knows only from its snapshot, as rows for `full_name`."""
+    summary = client.agent()
+    members = []
+    for name in summary.missing_members:
+        tags = {"region": name.rpartition(".")[2]} if summary.pool == "nomad" else {}
+        members.append(Member(Name=name, Addr="", Port=0, Status="failed", Tags=tags))
+    return members
 
 
 def _force_leave_locally(local: LocalAgent, names: Sequence[str], *, prune: bool, force: bool) -> ForceLeaveReport:
@@ -202,9 +215,15 @@ def _force_leave_locally(local: LocalAgent, names: Sequence[str], *, prune: bool
     by = _senders(local, subjects)
     results = []
     for subject in subjects:
-        result = ForceLeaveResult(
-            name=in_pool.get(subject, subject), before="unknown", after="unknown", done=False, note=""
-        )
+        member = in_pool.get(subject, subject)
+        senders = local.status.select(by)
+        is_listed = any(subject in local.status.views.get(agent.name, ()) for agent in senders)
+        if not is_listed and (sender := _looking_for(member, senders)):
+            with connected(sender.url) as client:  # the supervisor judges by views, which lack this member
+                results += client.force_leave_each([member], prune=prune).results
+            by = (sender.name,)
+            continue
+        result = ForceLeaveResult(name=member, before="unknown", after="unknown", done=False, note="")
         results.append(result)
         try:
             outcome = local.cluster.do(removal((subject,), by=by))
@@ -225,6 +244,19 @@ def _force_leave_locally(local: LocalAgent, names: Sequence[str], *, prune: bool
                     result.done, result.note = True, ""
             result.before, result.after = _forced_status(before), _forced_status(after)
     return ForceLeaveReport(in_pool.get(by[0], local.agent.member), results)
+
+
+def _missing_at(agent: ClusterAgent) -> list[Member]:
+    """Like `_missing_members`, for any agent of a local cluster. Other programs do not report such members."""
+    if not (agent.is_running and kind_of_program(agent.program).is_native):
+        return []
+    with connected(agent.url) as client:
+        return _missing_members(client)
+
+
+def _looking_for(name: str, agents: Sequence[ClusterAgent]) -> ClusterAgent | None:
+    """The first of these agents that still looks for a member of its snapshot."""
+    return next((agent for agent in agents for member in _missing_at(agent) if member["Name"] == name), None)
 
 
 def _senders(local: LocalAgent, subjects: Sequence[str]) -> Selector:
@@ -268,7 +300,8 @@ def _subjects(local: LocalAgent, name: str) -> list[str]:
     if agents := local.select(name):
         return [original_of(agent.name) for agent in agents]
     listed = local.member_list()
-    return [full_name(local.agent.http, listed.node, listed.members, name, to_remove=True)]
+    known = [*listed.members, *_missing_at(local.agent)]
+    return [full_name(local.agent.http, listed.node, known, name, to_remove=True)]
 
 
 def _forced_status(status: Status) -> ForcedStatus:

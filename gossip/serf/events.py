@@ -45,7 +45,7 @@ class MemberLeaving(Struct, frozen=True):
 
 
 class RejoinAbandoned(Struct, frozen=True):
-    """The agent has stopped looking for a member saved in its snapshot: the member left or did not appear in time."""
+    """The agent has stopped looking for a member saved in its snapshot. `Rejoin` says when it does."""
 
     name: str
 

@@ -1,6 +1,6 @@
 """Returning to a pool after a restart, and detecting name conflicts."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Set
 from functools import partial
 
 from moot.gossip.address import Address
@@ -16,7 +16,9 @@ BATCH_DELAY = 1.0
 
 
 class Rejoin:
-    """Looks for the members saved in a snapshot until they have appeared or the reconnect timeout expires.
+    """Looks for the members saved in a snapshot, until more than half are alive or the reconnect timeout expires.
+
+    A partition still heals: at most one side has a majority of the same list, and the other sides keep looking.
 
     Deviation: Serf only tries the members that were alive, and only once, at startup. It does not store failed ones,
     so an agent that restarts during an outage must wait until another member contacts it.
@@ -24,9 +26,11 @@ class Rejoin:
 
     def __init__(self, context: SerfContext) -> None:
         self._context = context
+        self._saved: list[str] = []
+        """The names in the snapshot at startup, and our own."""
         self._missing: dict[str, Address] = {}
         self._until = 0.0
-        self._untried: list[Address] = []
+        self._untried: list[str] = []
         self._tickets: set[Ticket] = set()
         """The joins that are running."""
 
@@ -35,15 +39,21 @@ class Rejoin:
         """Whether a join is under way."""
         return bool(self._tickets)
 
+    @property
+    def missing(self) -> Set[str]:
+        """The saved members that are still looked for. None of them is in the member list."""
+        return self._missing.keys()
+
     def begin(self, now: float, alive: Mapping[str, Address], failed: Mapping[str, Address]) -> None:
         """Join through the members that were alive, then through the failed ones, several at a time."""
         me = self._context.name
         self._missing = {name: address for name, address in {**failed, **alive}.items() if name != me}
+        self._saved = [me, *self._missing]
         self._until = now + self._context.config.reconnect_timeout
-        for names in (alive.keys(), failed.keys() - alive.keys()):
-            addresses = self._addresses(sorted(names))
-            self._context.rng.shuffle(addresses)
-            self._untried += addresses
+        for group in (alive.keys(), failed.keys() - alive.keys()):
+            names = self._to_contact(sorted(group))
+            self._context.rng.shuffle(names)
+            self._untried += names
         self._try_next(now)
 
     def on_join_finished(self, now: float, ticket: Ticket, *, stop: bool) -> bool:
@@ -60,40 +70,47 @@ class Rejoin:
     def retry(self, now: float) -> None:
         """Try a random member that has not appeared yet, or several if the agent is alone. Called periodically."""
         context = self._context
-        missing = self._missing
-        for name in [name for name in missing if name in context.table]:
-            del missing[name]
-        if now > self._until:
-            for name in missing:
-                context.effects.notify(RejoinAbandoned(name))
-            missing.clear()
-        addresses = self._addresses(missing)
+        self.check_done(now)
+        addresses = [self._missing[name] for name in self._to_contact(self._missing)]
         if addresses and not self._tickets:
             me = context.table.get(context.name)
             is_alone = context.table.alive_count <= (me is not None and me.status is MemberStatus.ALIVE)
             count = context.swim.config.join_parallel_max if is_alone else 1
             self._tickets.add(context.swim.join(now, context.rng.sample(addresses, min(count, len(addresses)))))
 
-    def on_left(self, names: Sequence[str]) -> None:
-        """Stop looking for members that a peer lists as left, since their addresses may now belong to another pool.
+    def on_appeared(self, name: str) -> None:
+        """Leave a member to the member list, which reconnects to it if it fails."""
+        self._missing.pop(name, None)
 
-        A member that is in our own table stays in the snapshot, regardless of the peer's view.
+    def abandon(self, names: Iterable[str]) -> None:
+        """Stop looking for those of these members that are missing, and drop them from the snapshot.
+
+        Their addresses may soon belong to another pool.
         """
         if self._missing:
             for name in names:
-                if self._missing.pop(name, None) is not None and name not in self._context.table:
+                if self._missing.pop(name, None) is not None:
                     self._context.effects.notify(RejoinAbandoned(name))
 
-    def _addresses(self, names: Iterable[str]) -> list[Address]:
-        """The addresses of these members, except our own, which the snapshot may list under our previous name."""
+    def check_done(self, now: float) -> None:
+        """Abandon all missing members if a majority is alive, or the time is up."""
+        if not self._missing or self._context.swim.push_pulls.is_merging:  # the rest of a merge may list them
+            return
+        members = map(self._context.table.get, self._saved)
+        alive = sum(member is not None and member.status is MemberStatus.ALIVE for member in members)
+        if 2 * alive > len(self._saved) or now > self._until:
+            self.abandon(list(self._missing))
+
+    def _to_contact(self, names: Iterable[str]) -> list[str]:
+        """The missing members among these, except any at our own address: that is our previous name."""
         local = self._context.swim.me.address
-        addresses = (self._missing[name] for name in names if name in self._missing)
-        return [address for address in addresses if address != local]
+        return [name for name in names if name in self._missing and self._missing[name] != local]
 
     def _try_next(self, now: float) -> None:
         count = self._context.swim.config.join_parallel_max
-        batch = self._untried[:count]
-        self._untried = self._untried[count:]
+        names = [name for name in self._untried if name in self._missing]
+        batch = [self._missing[name] for name in names[:count]]
+        self._untried = names[count:]
         if batch:
             ticket = self._context.swim.join(now, batch)
             self._tickets.add(ticket)

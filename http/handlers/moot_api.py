@@ -63,6 +63,7 @@ class MootApi:
             datacenter=identity.datacenter,
             pool=identity.pool,
             members=dict(Counter(member.status.value for member in members)),
+            missing_members=sorted(self._agent.node.missing_members()) if identity.is_server else [],
             http=asdict(self._agent.counters["http"]),
             **msgspec.structs.asdict(self._agent.summary()),
         )
@@ -126,6 +127,8 @@ class MootApi:
         return schema.ForceLeaveResult(name=name, before=before, after=after, done=done, note=note)
 
     def _status(self, name: str) -> schema.ForcedStatus:
+        if name in self._agent.node.missing_members():
+            return "missing"
         member = self._agent.node.member(name)
         return "gone" if member is None else member.status.value
 

@@ -99,6 +99,9 @@ class FakeNode:
     def member(self, name: str) -> SerfMember | None:
         return next((member for member in self.table if member.name == name), None)
 
+    def missing_members(self) -> set[str]:
+        return set()
+
     def set_status(self, name: str, status: MemberStatus) -> None:
         self.table = [replace(member, status=status) if member.name == name else member for member in self.table]
         self.members_version += 1

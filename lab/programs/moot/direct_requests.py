@@ -36,7 +36,7 @@ def record_of(event: RequestEvent, agent: str, at: float) -> Record | None:
         case ForceLeaveFinished(error=error):
             name = event.name[:NAME_MAX]
             operation = op.Prune((name,), by=(agent,)) if event.prune else op.ForceLeave((name,), by=(agent,))
-            if not event.was_listed:
+            if not event.was_known:
                 error = f"{agent} knows no member {name}; {event.hint}"
         case _:
             assert_never(event)

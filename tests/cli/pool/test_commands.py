@@ -4,6 +4,7 @@ import base64
 import json
 import os
 import signal
+import socket
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -12,8 +13,9 @@ import pytest
 
 from moot.agent.keyring import key_id
 from moot.lab.cluster.client import find
+from moot.lab.cluster.discovery import state_folder
 from tests.cli.commands import ask, moot
-from tests.support.agents import KEY, OTHER_KEY, Agent, Pool, run_agent, run_pool
+from tests.support.agents import KEY, OTHER_KEY, Agent, Pool, do, run_agent, run_cluster, run_pool
 from tests.support.processes import MOOT, TIMEOUT, Piped, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.live]
@@ -113,6 +115,32 @@ def test_force_leave_with_an_address_names_the_member(three: list[Agent]) -> Non
     address = three[1].started["gossip"]
     for argument in (address, address.rpartition(":")[0]):
         assert "n2.global" in ask(three[0], "force-leave", argument, code=1)
+
+
+def test_force_leave_accepts_a_member_that_only_the_snapshot_lists(tmp_path: Path) -> None:
+    snapshot = tmp_path / "snapshot"
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        snapshot.write_text(f"alive: b.eu 127.0.0.1:{silent.getsockname()[1]}\n")
+        with run_agent("--node", "a", "--snapshot", str(snapshot)) as agent:
+            assert agent.api.agent().missing_members == ["b.eu"]
+            assert ask(agent, "force-leave", "b") == "b.eu: missing -> gone, as a.global sees it\n"
+            assert agent.lines("force-leave of an unknown member") == []
+            assert "a knows no member b" in ask(agent, "force-leave", "b", code=1)
+            until(lambda: "not-alive: b.eu" in snapshot.read_text(), "the snapshot drops the member")
+
+
+def test_force_leave_accepts_such_a_member_in_a_local_cluster() -> None:
+    with run_cluster(size=2, snapshots=True) as cluster:
+
+        def have_saved_the_second() -> bool:
+            snapshots = state_folder().rglob("*snapshot")
+            return sum("alive: moot-2" in path.read_text() for path in snapshots) == 2
+
+        until(have_saved_the_second, "both snapshots")
+        for operation in ("kill 2", "restart 1"):
+            do(cluster, operation)
+        assert moot("force-leave", "2").stdout == "moot-2.global: missing -> gone, as moot-1.global sees it\n"
+        assert "no running member lists moot-2" in moot("force-leave", "2").stderr
 
 
 def test_join_prints_a_result_for_each_address(three: list[Agent]) -> None:

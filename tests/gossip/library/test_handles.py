@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 from typing import assert_type
 
 import anyio
@@ -124,3 +125,12 @@ def test_invalid_calls_raise_errors_and_the_member_keeps_running(alone: moot.Blo
 
 def test_both_handles_have_the_same_methods() -> None:
     assert set(dir(moot.AsyncHandle)) - {"blocking"} == set(dir(moot.BlockingHandle))
+
+
+def test_force_leave_accepts_a_member_that_only_the_snapshot_lists(tmp_path: Path) -> None:
+    snapshot = tmp_path / "snapshot"
+    snapshot.write_text("alive: b 127.0.0.1:9\n")
+    with local_member("a", snapshot=snapshot) as a:
+        a.force_leave("b")
+        with pytest.raises(moot.CommandError, match="no member named 'b'"):
+            a.force_leave("b")

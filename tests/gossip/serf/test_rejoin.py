@@ -7,14 +7,16 @@ from msgspec.structs import replace
 
 from moot.gossip.address import Address
 from moot.gossip.config import LAN, SerfConfig
+from moot.gossip.errors import CommandError
 from moot.gossip.messages.member import Member, SwimStatus
-from moot.gossip.messages.serf import JoinIntent, Query, UserEvent
+from moot.gossip.messages.serf import JoinIntent, LeaveIntent, Query, UserEvent
 from moot.gossip.messages.swim import Ack, Alive, Ping, PushPull
 from moot.gossip.serf.events import NameInUse, RejoinAbandoned
 from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import NameConflict
+from moot.gossip.swim.push_pull import MERGE_MAX
 from tests.support.serf import SerfDriver, push_pull
 from tests.support.swim import PEER, Opened, address, member
 
@@ -106,6 +108,64 @@ def test_a_missing_member_that_a_peer_lists_as_left_is_not_tried_any_more(node: 
     node.reply(through, PushPull(True, (member("b"),), state))
     assert [event.name for event in node.take(RejoinAbandoned)] == ["c"]
     assert [reconnect(node) for _ in range(5)] == [[member("d").address]] * 5
+
+
+def abandoned(node: SerfDriver) -> list[str]:
+    return [event.name for event in node.take(RejoinAbandoned)]
+
+
+@pytest.mark.parametrize("by_push_pull", [True, False])
+def test_the_search_ends_once_more_than_half_of_the_saved_members_are_alive(by_push_pull: bool) -> None:
+    node = SerfDriver()
+    node.serf.rejoin(0.0, known("b", "c", "d"), known("e", "f"))
+    node.fail(*tried(node))
+    for name in ("b", "c", "new"):
+        node.alive(name)
+    node.in_status("d", MemberStatus.FAILED)
+    reconnect(node)
+    assert node.serf.missing_members == {"e", "f"}  # three of six are alive
+    if by_push_pull:
+        node.sync(push_pull(), [member("e")])
+    else:
+        node.alive("e")
+        assert member("f").address not in reconnect(node)
+    assert abandoned(node) == ["f"]
+    assert member("f").address not in reconnect(node, 300.0)
+
+
+def test_members_in_a_later_batch_of_a_merge_are_not_abandoned(node: SerfDriver) -> None:
+    members = [member(f"m{number}", at=Address(PEER.ip, 1000 + number)) for number in range(MERGE_MAX + 1)]
+    node.serf.rejoin(0.0, {saved.name: saved.address for saved in members}, known("lost"))
+    node.sync(push_pull(), members)
+    node.run(30.0, Timer.MERGE, Timer.RECONNECT)
+    assert abandoned(node) == ["lost"]
+
+
+@pytest.mark.parametrize("prune", [False, True])
+@pytest.mark.parametrize("by_gossip", [False, True])
+def test_a_force_leave_ends_the_search_for_a_member_even_before_its_turn(prune: bool, by_gossip: bool) -> None:
+    node = SerfDriver("b")
+    node.serf.rejoin(0.0, MANY, {"c": address(99)})
+    if by_gossip:
+        node.leave_intent("c", 1, prune)
+    else:
+        node.serf.force_leave(0.0, "c", prune)
+    assert abandoned(node) == ["c"]
+    assert LeaveIntent(1, "c", prune) in node.gossip()
+    assert {to for _ in range(50) for to in reconnect(node)} == set(MANY.values())
+
+
+def test_a_refuted_force_leave_does_not_end_the_search(node: SerfDriver) -> None:
+    node.serf.rejoin(0.0, known("b"), {})
+    node.join_intent("b", 5)
+    node.leave_intent("b", 4)
+    assert node.serf.missing_members == {"b"}
+
+
+def test_a_force_leave_of_another_name_is_refused_during_a_rejoin(node: SerfDriver) -> None:
+    node.serf.rejoin(0.0, known("b"), {})
+    with pytest.raises(CommandError, match="still joining"):
+        node.serf.force_leave(0.0, "c")
 
 
 def test_the_clocks_of_a_snapshot_are_restored_and_older_events_ignored(node: SerfDriver) -> None:

@@ -105,6 +105,57 @@ def test_a_restart_causes_no_false_event(stop: Stop, removal: Removal, monkeypat
             assert false_events(pool) <= ({MemberChange.LEAVE} if case == BRIEF_FALSE_LEAVE else set()), case
 
 
+# members that only a snapshot lists
+
+
+@pytest.mark.parametrize("size", [2, 3])
+@pytest.mark.parametrize("prune", [False, True])
+def test_a_removed_member_is_not_contacted_after_restarts(size: int, prune: bool) -> None:
+    pool = VirtualPool(size, seed=1, snapshots=True)
+    pool.boot_converged()
+    *_, restarted, removed = pool.names
+    pool.crash(removed, host_down=True)
+    pool.run_for(60)
+    pool.restart(restarted, [])
+    pool.run_for(1)  # its attempt to reach the removed member has not timed out yet
+    pool.force_leave("n0", removed, prune=prune)
+    pool.run_for(10)
+    pool.add("stranger")
+    pool.addresses["stranger"] = pool.addresses[removed]
+    pool.start("stranger")
+    pool.run_for(65)
+    pool.restart(restarted, [])
+    pool.run_for(5)
+    assert pool.view("stranger") == {"stranger": "alive"}
+
+
+def test_a_missing_member_can_return_after_a_prune() -> None:
+    pool = VirtualPool(2, seed=1, snapshots=True)
+    pool.boot_converged()
+    pool.crash("n1")
+    pool.restart("n0", [])
+    pool.force_leave("n0", "n1", prune=True)
+    pool.run_for(1)
+    pool.start("n1")
+    pool.run_for(BACK_WITHIN)
+    assert pool.converged()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("size", range(2, 7))
+def test_a_partition_heals_after_one_side_or_both_have_restarted(size: int) -> None:
+    for cut, both in product(range(1, size), (False, True)):
+        pool = VirtualPool(size, seed=cut, snapshots=True)
+        pool.boot_converged()
+        pool.faults.partition(pool.names[:cut], pool.names[cut:])
+        pool.run_for(60)
+        for name in pool.names if both else pool.names[:cut]:
+            pool.restart(name, [])
+        pool.run_for(65)
+        pool.faults.heal()
+        pool.run_until(pool.converged, 300, step=1)
+
+
 # the member at the only join address
 
 POLICY = JoinPolicy(check_interval=600.0)

@@ -61,7 +61,7 @@ def test_a_request_is_recognized_by_the_recipes_operations(
 
 def test_a_force_leave_without_the_region_is_recorded_with_the_full_name() -> None:
     hint = "use the full name, b.eu"
-    event = ForceLeaveFinished(client="curl", seconds=0, name="b", prune=False, was_listed=False, hint=hint)
+    event = ForceLeaveFinished(client="curl", seconds=0, name="b", prune=False, was_known=False, hint=hint)
     record = record_of(event, "a", at=0)
     assert isinstance(record, Command)
     assert record.error == f"a knows no member b; {hint}"
