@@ -21,12 +21,13 @@ from moot.http.nomad_schema import MemberInfo, MembersResponse
 
 PORT: Final = 4647
 TIMEOUT: Final = 5.0
-"""Timeout in seconds for name lookups and pings."""
+"""Timeout in seconds for name lookups."""
 REFRESH_MIN: Final = 1.0
 REFRESH_MAX: Final = 10.0
 """Bounds of the refresh interval in seconds. The interval doubles while the server list is unchanged."""
 CALLS_MAX: Final = 256
 """Maximum number of configured addresses that are asked at a time."""
+NO_RESPONSE_YET: Final = "no server has responded yet"
 NEVER: Final = "2562047h47m16.854775807s"
 """Go's maximum duration. Nomad reports it as `last_heartbeat` until a server has responded."""
 
@@ -69,7 +70,7 @@ class ClientMode:
         self._log = log
         self._responded_at: float | None = None
         self._next_refresh = 0.0
-        self._problem = "no server has responded yet" if node is None else ""
+        self._problem = NO_RESPONSE_YET if node is None else ""
 
     @property
     def problem(self) -> str:
@@ -96,9 +97,9 @@ class ClientMode:
         pause = REFRESH_MIN
         while True:
             await trio.sleep_until(self._next_refresh)
+            await self.prepare()
             if trio.current_time() < self._next_refresh:  # set_servers has postponed the refresh
                 continue
-            await self.prepare()
             before = self.servers
             await self.refresh()
             pause = min(2 * pause, REFRESH_MAX) if self.servers is before else REFRESH_MIN
@@ -221,42 +222,30 @@ class ClientMode:
     # ---- for the HTTP API
 
     async def set_servers(self, addresses: Sequence[str]) -> Sequence[str]:
-        """Replace the list with the servers that respond to a ping. Returns an error message for each of the others.
+        """Replace the list with all addresses of these `HOST[:PORT]` targets, without contacting them.
 
-        The list stays as it is when no server responds.
+        Returns an error message for each target that cannot be parsed or resolved. If there is any, nothing changes.
         """
         found: list[str] = []
         errors: list[str] = []
 
-        async def ping(address: str, failures: list[str]) -> None:
+        async def look_up(target: str) -> None:
             try:
-                await self._rpc.call(address, "Status.Ping", dict, within=TIMEOUT)
-                found.append(address)
-            except NomadRpcError as error:
-                failures.append(f"Server at address {address} failed ping: {error}")
-
-        async def ping_all(target: str) -> None:
-            try:
-                resolved = await self._look_up(target)
+                found.extend(await self._look_up(target))
             except PortError:
                 errors.append(f"address {target.rpartition(':')[2]}: invalid port")
             except ResolveError as error:
                 errors.append(str(error))
-            else:
-                failures: list[str] = []
-                async with trio.open_nursery() as pings:
-                    for address in resolved:
-                        pings.start_soon(ping, address, failures)
-                if len(failures) == len(resolved):
-                    errors.append(failures[0])
 
         async with trio.open_nursery() as nursery:
             for target in addresses:
-                nursery.start_soon(ping_all, target)
-        if found:
+                nursery.start_soon(look_up, target)
+        if not errors:
             self._in_pool = None
-            self._problem = ""
+            if self._problem:  # its text is about the old list
+                self._problem = NO_RESPONSE_YET
             self._next_refresh = trio.current_time() + REFRESH_MAX
+            self._servers = []  # a refresh that is under way must see a new list, even if the addresses are the same
             self._replace(found)
         return errors
 

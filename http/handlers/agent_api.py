@@ -244,7 +244,7 @@ class AgentApi:
         await self._agent.pool.requests.force_leave(name, prune=prune, client=request.user_agent)
 
     async def servers(self, request: Request) -> list[str] | None:
-        """List a client agent's servers. PUT replaces them, keeping only the new addresses that respond to a ping."""
+        """List a client agent's servers. PUT replaces them."""
         client = self._agent.client
         assert client is not None, "the route requires the client role"
         if request.method == "GET":
@@ -253,8 +253,7 @@ class AgentApi:
             return sorted(client.servers)
         addresses = read_values(request, "address", "missing server address")
         check_token(self._agent.api.token, sent_token(request))
-        errors = await client.set_servers(addresses)
-        if len(errors) == len(addresses):
+        if errors := await client.set_servers(addresses):
             raise HttpError(400, multi_error(errors))
         return None
 

@@ -113,7 +113,8 @@ async def test_all_addresses_of_a_name_are_tried_while_another_name_gets_no_answ
         mode, other = client("slow", name), client()
         assert await mode.refresh()
         assert await other.set_servers([name]) == []
-        assert mode.servers == other.servers == [server.address]
+        assert mode.servers == [server.address]
+        assert len(other.servers) == len(stale) + 1
 
 
 async def test_a_client_is_healthy_only_while_a_server_responds() -> None:
@@ -150,20 +151,40 @@ async def test_servers_with_access_control_send_a_client_their_addresses() -> No
 @pytest.mark.parametrize(
     ("given", "expected"),
     [
-        (DEAD, f"Server at address {DEAD} failed ping: rpc error: failed to get conn: dial tcp {DEAD}: connect: "),
+        ("", "no host given"),
         ("127.0.0.1:999999", "address 999999: invalid port"),
         ("nope.invalid", "lookup nope.invalid: "),
     ],
 )
-async def test_servers_that_do_not_respond_to_a_ping_are_left_out(given: str, expected: str) -> None:
+async def test_one_invalid_address_leaves_the_list_unchanged(given: str, expected: str) -> None:
+    mode = client()
+    mode.servers[:] = [DEAD]
+    (error,) = await mode.set_servers(["127.46.8.1", given])
+    assert error.startswith(expected)
+    assert mode.servers == [DEAD]
+
+
+async def test_servers_are_set_without_contacting_them_and_stay_while_none_responds() -> None:
+    mode = client()
+    await mode.refresh()
     async with serving_rpc("127.46.8.1") as server:
+        assert await mode.set_servers([DEAD, server.address, DEAD]) == []
+        assert not server.rpc.counters.requests
+    assert mode.problem == "no server has responded yet"
+    assert not await mode.refresh()
+    assert sorted(mode.servers) == [server.address, DEAD]
+    assert mode.problem.startswith("no server responds: ")
+
+
+async def test_a_refresh_that_began_earlier_does_not_overwrite_a_list_that_was_set() -> None:
+    async with serving_rpc("127.46.8.1") as first, serving_rpc("127.46.8.2", "s2") as second:
+        join(first, second)
         mode = client()
-        mode.servers[:] = [DEAD]
-        (error,) = await mode.set_servers([given])
-        assert error.startswith(expected)
-        assert mode.servers == [DEAD]
-        assert len(await mode.set_servers([given, server.address])) == 1
-        assert mode.servers == [server.address]
+        mode.servers[:] = [first.address]
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(mode.refresh)
+            nursery.start_soon(mode.set_servers, [first.address])
+        assert mode.servers == [first.address]
 
 
 async def test_a_list_that_was_set_stays_for_a_while(nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch) -> None:

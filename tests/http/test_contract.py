@@ -28,6 +28,10 @@ for unknown in ("plumbing/unknown-path", "plumbing/extra-slash"):
 # Deviation: a join changes the pool, so it needs the token. Nomad accepts it from anyone.
 for unauthorized in ("acl/v1-agent-join-anonymous", "acl/v1-agent-join-unknown-token"):
     CASES[unauthorized]["response"] = {"status": 403}
+# Deviation: the given servers replace the list, as Nomad documents it. Nomad keeps only those that answer a ping.
+for unreachable, ports in {"one-of-two-dead": (4647, 4999), "dead": (4999,), "two-dead": (4998, 4999)}.items():
+    CASES[f"servers/{unreachable}"]["response"] = CASES["servers/put-one"]["response"]
+    CASES[f"servers/{unreachable}"]["then_servers"] = [f"127.0.0.1:{port}" for port in ports]
 
 PLACEHOLDERS = {
     "any": ".*",

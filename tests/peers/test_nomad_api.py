@@ -60,7 +60,12 @@ ACCEPTED = [
     Accepted("/v1/agent/self", r"only in Nomad: \.stats\.(raft|vault)", "moot has neither Raft nor Vault"),
     Accepted("(PUT|POST) /v1/agent/self", "status: Nomad 405, moot 200", "Nomad 1.1 accepted these methods"),
     Accepted("PUT /v1/agent/join", r"value of \.error", "moot words errors as Nomad 1.1 did, or more helpfully"),
-    Accepted(r"client PUT /v1/agent/servers\?address=($|.*:x|.*:4646|no-such)", "text", "as for joins"),
+    Accepted(r"client PUT /v1/agent/servers\?address=($|.*:x|no-such)", "text", "as for joins"),
+    Accepted(
+        r"client PUT /v1/agent/servers\?address=(\{50\}|.*:4646)$",
+        "status: Nomad 400, moot 200",
+        "moot takes the given servers without a ping, as Nomad's documentation describes",
+    ),
     Accepted("GET /v1(/agent(/members/|/Members)?)?$", "text|header content-type", "a 404 explains itself"),
     Accepted(r"GET (//|/v1/\./)", "status: Nomad 307, moot 301", "Nomad 1.1 redirected with 301"),
     Accepted(

@@ -53,7 +53,7 @@ def test_a_client_agent_has_a_list_of_servers(federation: Federation) -> None:
     assert (member.name, member.status, member.addr, member.tags) == ("", "none", None, None)
     servers = [federation.g1.started["rpc"], federation.g2.started["rpc"]]
     agent.set_servers(["127.0.0.1:1", servers[1]])
-    assert agent.servers() == servers[1:]
+    assert agent.servers() == ["127.0.0.1:1", servers[1]]
     agent.set_servers(servers)
     assert agent.servers() == sorted(servers)
     assert refused(lambda: agent.set_servers([])) == (400, "missing server address")

@@ -49,8 +49,9 @@ def test_a_client_agent_has_a_list_of_servers(federation: Federation) -> None:
     servers = sorted([federation.g1.started["rpc"], federation.g2.started["rpc"]])
     assert agent.update_servers(servers) == 200
     assert agent.get_servers() == servers
-    status, text = refused(lambda: agent.update_servers("127.0.0.1:1"), exceptions.BadRequestNomadException)
-    assert (status, "Server at address 127.0.0.1:1 failed ping" in text) == (400, True)
+    status, text = refused(lambda: agent.update_servers([servers[0], "a:x"]), exceptions.BadRequestNomadException)
+    assert (status, "address x: invalid port" in text) == (400, True)
+    assert agent.get_servers() == servers
     assert refused(lambda: agent.force_leave("g1.global")) == (501, "Invalid method")
     assert refused(client(federation.g1).agent.get_servers) == (501, "Invalid method")
 
