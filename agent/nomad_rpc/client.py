@@ -99,14 +99,13 @@ class NomadRpcClient:
         region: str = "",
         stale: bool = False,
         token: str = "",
-        within: float = TIMEOUT,
     ) -> T:
         """Call the server at `IP:PORT`, and decode the result as `kind`. Raises NomadRpcError."""
         region = region or self._region
         arguments = {"AllowStale": stale, "AuthToken": token, "Forwarded": self._is_server, "Region": region}
         server_name = f"server.{region if self._is_server else self._region}.nomad"
         try:
-            with trio.fail_after(within):
+            with trio.fail_after(TIMEOUT):
                 header, body = await self._exchange(address, server_name, encode_request(method, 1, arguments))
             if not header.error:
                 return decode_result(body, kind)

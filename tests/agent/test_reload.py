@@ -98,7 +98,7 @@ def test_a_reload_renews_certificates_and_ends_rpc_without_tls(tmp_path: Path) -
     with run_agent(config=config) as agent:
 
         def ping(client: NomadRpcClient) -> None:
-            trio.run(partial(client.call, agent.started["rpc"], "Status.Ping", dict, within=TIMEOUT))
+            trio.run(partial(client.call, agent.started["rpc"], "Status.Ping", dict))
 
         def read(authority: Authority) -> None:
             tls = ssl.create_default_context(cafile=authority.ca_file)

@@ -179,8 +179,10 @@ async def test_clients_that_reset_refused_connections_cause_no_error() -> None:
     ],
 )
 async def test_invalid_and_endless_responses_are_errors(
-    nursery: trio.Nursery, response: bytes, repeated: bytes
+    nursery: trio.Nursery, response: bytes, repeated: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("moot.agent.nomad_rpc.client.TIMEOUT", 0.5)
+
     async def serve(stream: trio.SocketStream) -> None:
         with contextlib.suppress(trio.BrokenResourceError):
             await stream.receive_some()
@@ -193,4 +195,4 @@ async def test_invalid_and_endless_responses_are_errors(
     nursery.start_soon(trio.serve_listeners, serve, [listener])
     address = f"{HOST}:{listener.socket.getsockname()[1]}"
     with pytest.raises(NoResponse):
-        await NomadRpcClient("global", is_server=False).call(address, "Status.Ping", dict, within=0.5)
+        await NomadRpcClient("global", is_server=False).call(address, "Status.Ping", dict)
