@@ -83,6 +83,14 @@ class Route(Struct, frozen=True):
     """The bodies of errors that are not plain text, by status."""
 
 
+def by_path_and_method(routes: Iterable[Route]) -> dict[str, dict[str, Route]]:
+    """Index the routes. Those with different methods can share a path."""
+    index: dict[str, dict[str, Route]] = {}
+    for route in routes:
+        index.setdefault(route.path, {}).update(dict.fromkeys(sorted(route.methods), route))
+    return index
+
+
 class App:
     """The application for HttpServer.
 
@@ -94,7 +102,7 @@ class App:
     def __init__(
         self, agent: ApiAgent, routes: Iterable[Route], log: Log | None = None, warn: Log | None = None
     ) -> None:
-        self.routes = {route.path: route for route in routes}
+        self.routes = by_path_and_method(routes)
         self.hosts: Collection[str] = ()
         self.headers: Headers = ()
         self._agent = agent
@@ -122,11 +130,10 @@ class App:
         return response
 
     async def _respond(self, request: Request) -> Response:
-        route = self.routes.get(request.path)
-        if route is None:
+        if request.path not in self.routes:
             return text_response(404, not_served(request.path))
         try:
-            self._check(route, request)
+            route = self._checked_route(request)
             match await route.handler(request):
                 case Response() as complete:
                     response = complete
@@ -139,9 +146,10 @@ class App:
         response.headers = self.headers
         return response
 
-    def _check(self, route: Route, request: Request) -> None:
-        """Run the checks in the order given in the module docstring. Raises HttpError or AccessDenied."""
-        if request.method not in route.methods:
+    def _checked_route(self, request: Request) -> Route:
+        """The request's route, after the checks in the module docstring. Raises HttpError or AccessDenied."""
+        route = self.routes[request.path].get(request.method)
+        if route is None:
             raise HttpError(405, "Invalid method")
         if route.role == "server" and not self._agent.identity.is_server:
             self._refuse(
@@ -157,6 +165,7 @@ class App:
             check_query(request.query)
         if route.needs_token:
             check_token(self._agent.api.token, sent_token(request))
+        return route
 
     def _refuse(self, route: Route, advice: str) -> NoReturn:
         """Nomad's response does not say what is wrong, so the log does."""

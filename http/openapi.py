@@ -7,7 +7,7 @@ from typing import Final, get_args, get_type_hints
 import msgspec
 
 from moot import __version__
-from moot.http.app import Content, Route
+from moot.http.app import Content, Route, by_path_and_method
 from moot.http.messages import JSON, Response
 
 COMMON_PARAMETERS: Final = ("stale", "wait", "index", "per_page")
@@ -30,8 +30,8 @@ def document(routes: Sequence[Route]) -> dict[str, object]:
             "securitySchemes": {"token": {"type": "apiKey", "in": "header", "name": "X-Nomad-Token"}},
         },
         "paths": {
-            route.path: {method.lower(): _operation(route, method, schemas) for method in sorted(route.methods)}
-            for route in routes
+            path: {method.lower(): _operation(route, method, schemas) for method, route in methods.items()}
+            for path, methods in by_path_and_method(routes).items()
         },
     }
 

@@ -6,12 +6,13 @@ from typing import Any, Final
 from moot.http import openapi, schema
 from moot.http.agent import ApiAgent
 from moot.http.app import GET, PUT, App, Content, Handler, Log, Route, json_response
-from moot.http.handlers.agent_api import LEADER_TIMEOUT, AgentApi, Regions
+from moot.http.handlers.agent_api import AgentApi
 from moot.http.handlers.event_stream import StreamApi
 from moot.http.handlers.moot_api import MootApi
 from moot.http.handlers.view import ViewApi
 from moot.http.messages import EVENT_STREAM, HTML, JSON, LINES, TEXT, Request, Response
 from moot.http.nomad_schema import Health, MetricsResponse
+from moot.http.regions import LEADER_TIMEOUT, Regions
 
 KEY_ERRORS: Final = {409: Content(JSON, schema.KeyRefusal, "the change could cut members off")}
 
@@ -41,15 +42,9 @@ def _nomad_routes(agent: ApiAgent, leader_timeout: float) -> list[Route]:
         Route(GET | PUT, "/v1/agent/self", nomad.self_, allows_cors=True),
         Route(PUT, "/v1/agent/join", nomad.join, role="server", parameters=["address"]),
         Route(PUT, "/v1/agent/force-leave", nomad.force_leave, role="server", parameters=["node", "prune"]),
+        Route(GET, "/v1/agent/servers", nomad.list_servers, role="client", needs_token=False, allows_cors=True),
         Route(
-            GET | PUT,
-            "/v1/agent/servers",
-            nomad.servers,
-            role="client",
-            needs_token=False,
-            allows_cors=True,
-            parameters=["address"],
-            sends=Content(JSON, list[str], "the servers; the body is empty after PUT"),
+            PUT, "/v1/agent/servers", nomad.replace_servers, role="client", needs_token=False, parameters=["address"]
         ),
         Route(
             GET,

@@ -19,7 +19,7 @@ from moot.agent.config.settings import NOMAD_DEFAULTS
 from moot.cli.agent import AgentCommand
 from moot.cli.main import COMMANDS, cli, load_command
 from moot.http.app import Route
-from moot.http.handlers.agent_api import LEADER_TIMEOUT
+from moot.http.regions import LEADER_TIMEOUT
 from moot.http.routes import build_app
 from moot.http.server import Limits
 from moot.lab.language.spec import PROCESSES_MAX
@@ -251,8 +251,8 @@ def test_every_library_has_its_reason() -> None:
 # HTTP
 
 
-def routes() -> dict[str, Route]:
-    """The routes by path."""
+def routes() -> dict[str, dict[str, Route]]:
+    """The routes by path and method."""
     return build_app(FakeApiAgent(identity())).routes
 
 

@@ -24,7 +24,8 @@ from moot.gossip.wire import pack
 from moot.http.agent import ApiAgent
 from moot.http.app import check_token
 from moot.http.errors import AccessDenied, ServerError
-from moot.http.handlers.agent_api import NO_PATH, Regions, without_members
+from moot.http.handlers.agent_api import without_members
+from moot.http.regions import NO_PATH, Regions
 from moot.http.tls import HandshakeFailed, TlsStream
 
 REQUEST_MAX: Final = 16 * 1024

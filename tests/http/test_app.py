@@ -58,8 +58,8 @@ async def test_all_routes_need_the_token_except_some_that_only_read() -> None:
     agent = guarded()
     refusals = {"": "Permission denied", "wrong": "ACL token not found", "\xff": "ACL token not found"}
     async with serving_api(agent) as live:
-        for path, route in build_app(agent).routes.items():
-            for method in route.methods & {"GET", "PUT"}:
+        for path, methods in build_app(agent).routes.items():
+            for method in methods.keys() & {"GET", "PUT"}:
                 for token, text in refusals.items():
                     headers = [("X-Nomad-Token", token)] if token else ()
                     response = await live.request(method, f"{path}?address=127.0.0.3", headers)
@@ -97,8 +97,8 @@ async def test_the_log_explains_a_501_once() -> None:
 async def test_pages_of_other_sites_read_only_what_nomad_has() -> None:
     agent = dev_agent()
     async with serving_api(agent) as live:
-        for path, route in build_app(agent).routes.items():
-            for method in route.methods:
+        for path, methods in build_app(agent).routes.items():
+            for method in methods:
                 status = (await live.request(method, path, [("Sec-Fetch-Site", "cross-site")])).status
                 is_allowed = method == "GET" and not path.startswith(("/v1/moot/", "/v1/agent/monitor"))
                 assert (status != 403) is is_allowed, path
@@ -148,7 +148,7 @@ def test_json_has_sorted_keys_and_replaces_bytes_that_are_not_utf8() -> None:
 async def test_the_openapi_document_describes_every_route(agent: FakeApiAgent, live: RunningServer) -> None:
     document = (await live.request("GET", "/v1/moot/openapi")).json()
     found = {path: {method.upper() for method in methods} for path, methods in document["paths"].items()}
-    assert found == {path: set(route.methods) for path, route in build_app(agent).routes.items()}
+    assert found == {path: set(methods) for path, methods in build_app(agent).routes.items()}
     operations = [operation for methods in document["paths"].values() for operation in methods.values()]
     assert all(operation["summary"].endswith(".") for operation in operations)
     body = document["paths"]["/v1/moot/event"]["put"]["requestBody"]["content"]["application/json"]["schema"]

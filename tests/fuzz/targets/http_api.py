@@ -99,9 +99,10 @@ def _recorded_requests() -> Iterator[bytes]:
 
 def _other_requests() -> Iterator[bytes]:
     """A request for each parameter and each header that the server knows."""
-    for route in build_app(dev_agent()).routes.values():
-        for parameter in route.parameters:
-            yield _request(min(route.methods), f"{route.path}?{parameter}=1&pretty")
+    for path, methods in build_app(dev_agent()).routes.items():
+        for method in sorted(methods.keys() - {"PUT"}):  # POST has the same route
+            for parameter in methods[method].parameters:
+                yield _request(method, f"{path}?{parameter}=1&pretty")
     for name, value in HEADERS.items():
         yield _request("GET", "/v1/moot/events", headers={name: value})
     yield _request("GET", "/v1/metrics?format=prometheus")

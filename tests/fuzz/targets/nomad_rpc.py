@@ -15,8 +15,8 @@ from moot.agent.nomad_rpc.server import METHODS
 from moot.gossip.wire.pack import pack
 from moot.http.encoding import encode
 from moot.http.errors import PERMISSION_DENIED, ServerError
-from moot.http.handlers.agent_api import Regions
 from moot.http.nomad_schema import MembersResponse
+from moot.http.regions import Regions
 from tests.agent.nomad_rpc.test_recorded import ANSWERS, PLAIN
 from tests.fuzz import inputs, mutations
 from tests.fuzz.agent import CLIENT, TOKEN, Options, ScriptedStream, gossip_seed, run_agent
