@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from itertools import product
-from math import inf
 from typing import Final
 
 from moot.common.text import count
@@ -14,6 +13,7 @@ from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import Life, LifeEvent, Refuted, Sample, Seen
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.amounts import Seconds
+from moot.lab.language.operations import SetClock
 from moot.lab.language.views import GONE, RUNNING, Status
 from moot.lab.world.processes import Span
 
@@ -103,11 +103,21 @@ class MonotonicIncarnations(Checker):
 
     def _still_counts(self, context: CheckContext, old: Seen, at: float) -> bool:
         """Whether a view must still know an old incarnation. SWIM forgets a member some time after it is gone."""
-        running_at = context.world.claims.first_time(
-            old.observer, old.subject, RUNNING, Span(at - context.world.memory, at)
-        )
-        is_forgotten = old.status in GONE and running_at == inf
+        remembered = Span(at - context.world.memory, at)
+        remembered = Span(min(at, remembered.began + _clock_gain(context, old.observer, remembered)), at)
+        running_at = context.world.claims.first_time(old.observer, old.subject, RUNNING, remembered)
+        is_forgotten = old.status in GONE and running_at >= at
         return not (is_forgotten or _predates_restart(context, old, at))
+
+
+def _clock_gain(context: CheckContext, agent: str, during: Span) -> float:
+    """By how many seconds faults have moved an agent's clock ahead during an interval."""
+    gain = 0.0
+    for span, fault in context.world.faults:
+        if isinstance(fault, SetClock) and agent in fault.members and span.overlaps(*during):
+            gain += max(0.0, fault.clock.offset) if during.covers(span.began) else 0.0
+            gain += max(0.0, fault.clock.drift) * (min(span.ended, during.ended) - max(span.began, during.began))
+    return gain
 
 
 def _fell(before: int | None, after: int | None) -> bool:

@@ -428,6 +428,20 @@ def test_a_view_may_forget_the_incarnation_of_a_member_that_is_long_gone(back_at
     assert outcome(run, "monotonic-incarnations") is expected
 
 
+@pytest.mark.parametrize(
+    ("at", "operation", "expected"),
+    [
+        (15, "clock a +30s", PASSED),
+        (15, "clock a +1s", FAILED),
+        (15, "clock c +30s", FAILED),
+        (2, "clock a +30s", FAILED),
+    ],
+)
+def test_a_view_forgets_by_its_own_clock(at: float, operation: str, expected: Outcome) -> None:
+    returns = [saw(10, "a", "b", "failed", incarnation=3), saw(20, "a", "b", "alive", incarnation=3)]
+    assert outcome(history(returns, fault(at, 50, operation)), "monotonic-incarnations") is expected
+
+
 def test_a_force_leave_does_not_refresh_the_memory_of_a_failed_member() -> None:
     gone = [saw(10, "a", "b", "failed", incarnation=3), saw(40, "a", "b", "left", incarnation=3)]
     assert outcome(history(gone, saw(45, "a", "b", "alive", incarnation=2)), "monotonic-incarnations") is PASSED
