@@ -41,7 +41,8 @@ def processes_of(local: LocalAgent) -> dict[str, Process]:
     # Originals precede their clones, and a clone stands in for an original that has exited.
     for agent in sorted(local.status.members, key=lambda agent: agent.has_ended):
         text = _describe(agent, local.status.exits.get(agent.name))
-        processes.setdefault(agent.member, Process(agent.name, agent.state, text, agent.url))
+        must_be_listed = agent.has_list or agent.sends_heartbeats
+        processes.setdefault(agent.member, Process(agent.name, agent.state, text, agent.url, must_be_listed))
     return processes
 
 

@@ -62,6 +62,8 @@ class Process(NamedTuple):
     state: ProcessState
     text: str
     url: str = ""
+    must_be_listed: bool = True
+    """False for a program that need not belong to the pool, such as a database."""
 
 
 class Facts(Struct, frozen=True, kw_only=True):
@@ -335,7 +337,9 @@ def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
     groups = {
         Situation.SPLIT: left & running,
         Situation.STUCK: leaving & running,
-        Situation.UNLISTED: set(filter(facts.is_running, facts.unlisted)),
+        Situation.UNLISTED: {
+            name for name in facts.unlisted if facts.is_running(name) and facts.processes[name].must_be_listed
+        },
         Situation.CUT: failed & running,
         Situation.PORT_OPEN: responding - running,
         Situation.FAILED: failed - responding,

@@ -112,6 +112,8 @@ class ClusterAgent(Struct):
     web_url: str | None = None
     build: Build | None = None
     """The executable of the latest process. None for moot's own agents."""
+    has_list: bool = True
+    """Whether the lab can read its member list."""
 
     @property
     def is_running(self) -> bool:

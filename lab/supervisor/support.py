@@ -56,6 +56,7 @@ class Support:
             role=program.traits.role,
             address_variable=program.traits.address_variable,
             token_variable=program.traits.token_variable,
+            has_list=program.capabilities.has_list,
         )
 
     def capabilities(self, agent: AgentSpec) -> Capabilities:
