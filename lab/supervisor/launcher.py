@@ -27,7 +27,7 @@ from moot.lab.supervisor.scheduler import TrioScheduler
 
 OWN_NETWORK_HINT: Final = (
     "a member has its own network, and cannot reach servers on the machine; if it needs a database, run that as "
-    "another [[cluster.group]]"
+    "the first [[cluster.group]]"
 )
 READY_TIMEOUT: Final = 60.0
 """How long to wait for a new process to listen, in seconds, unless the cluster's start was given more time."""
@@ -40,6 +40,10 @@ _Stage: TypeAlias = Callable[[Program], Callable[[ClusterAgent], Awaitable[None]
 
 class Listener(Protocol):
     """Learns what happens to the processes."""
+
+    @property
+    def has_one_program(self) -> bool:
+        """Whether all members of the cluster run the same program."""
 
     def on_starting(self, agent: ClusterAgent, role: str, command: str, files: tuple[GeneratedFile, ...]) -> None:
         """A process is about to start. `role` and `command` are as in `Life`."""
@@ -289,6 +293,6 @@ class Launcher:
         log = await trio.to_thread.run_sync(log_excerpt, self.log_path(agent), process.log_start)
         lines.append("log:" if log else "its log is empty")
         lines += [f"  {secrets.hide(line)}" for line in log]
-        if process.command and self._namespaces is not None:
+        if process.command and self._namespaces is not None and self._listener.has_one_program:
             lines.append(OWN_NETWORK_HINT)
         return ClusterError("\n  ".join(lines))

@@ -111,6 +111,8 @@ class Supervisor:
         """These agents get an address, but stay down until an operation starts them."""
         self._is_new = True
         """Whether the initial agents are still starting."""
+        self._order_advice = ""
+        """An addition to errors, while some of the initial agents wait for an earlier program."""
         self._recipe_warnings: dict[str, str] = {}
         self._working_directory = working_directory()
         self.support = Support(spec, programs, network)
@@ -298,14 +300,22 @@ class Supervisor:
         """Start all agents, and wait up to `within` seconds until they are listening. Raises MootError."""
         if self._saved is None:
             await self.store.open()
+        try:
+            await self._start_within(within)
+        except ClusterError as error:
+            if self._order_advice:
+                raise ClusterError(f"{error}\n  {self._order_advice}") from None
+            raise
+        self._is_new = False
+        await self.store.try_to_save()
+
+    async def _start_within(self, within: float) -> None:
         self.launcher.allow_for_start(within)
         with trio.move_on_after(within) as scope:
             await self.interpreter.start_cluster()
             await self.launcher.wait_until_serving([agent for agent in self._started() if agent.is_member])
         if scope.cancelled_caught:
             raise await self.launcher.not_ready(self._started(), within)
-        self._is_new = False
-        await self.store.try_to_save()
 
     async def do(
         self, operation: Operation, *, allow_failure: bool = False, background: bool = False
@@ -427,6 +437,10 @@ class Supervisor:
             agent.name, agent.gossip, role=role, command=command, build=agent.build, files=files
         )
 
+    @property
+    def has_one_program(self) -> bool:
+        return len({agent.program for agent in self.interpreter.roster.agents.values()}) == 1
+
     def on_record(self, record: Record) -> None:
         """Take a record whose time is on the machine's monotonic clock."""
         if isinstance(record, Command):
@@ -501,26 +515,14 @@ class Supervisor:
             self.agents[agent.name].state = ProcessState.ENDED
 
     async def start(self, startups: Sequence[Startup]) -> None:
-        """Agents that others are going to join start first, so that these joins succeed at once.
-
-        So do all that get a list of each other. Clients start last.
-        """
         for startup in startups:
             self.agents[startup.name] = replace(self.agents[startup.name], state=ProcessState.NEW, pid=0)
             self._steady.discard(startup.name)
         await self._scheduler.until(lambda: not any(self.launcher.is_observed(startup.name) for startup in startups))
         await self._save_now()  # a crash must not leave the files of an agent that no checkpoint has
-        joining = [startup for startup in startups if self._program_of(startup.name).joins_peers]
-        seeds = {peer for startup in joining for peer in startup.peers}
-        seeds.update(startup.name for startup in startups if startup.introduced)
-        clients = [startup for startup in startups if self._program_of(startup.name).traits.role == "client"]
-        others = [startup for startup in startups if startup not in clients]
         try:
-            await self._start_together([startup for startup in others if startup.name in seeds])
-            await self._start_together([startup for startup in others if startup.name not in seeds])
-            if clients and self._is_new:  # a client that finds no leader may wait long before it tries again
-                await self.launcher.wait_until_serving([self.agents[startup.name] for startup in others])
-            await self._start_together(clients)
+            remaining = await self._start_dependencies(startups) if self._is_new else startups
+            await self._start_in_join_order(remaining)
         except OSError as error:
             raise ClusterError(f"a member could not be started: {error}") from None
         finally:
@@ -557,6 +559,50 @@ class Supervisor:
             except OSError as error:
                 raise ClusterError(f"{name} could not be reached: {error}") from None
         raise ClusterError(f"{name} did not finish the request within {REQUEST_TIMEOUT:g} s")
+
+    async def _start_dependencies(self, startups: Sequence[Startup]) -> Sequence[Startup]:
+        """Start the first programs one at a time, as long as they have no member list. Returns the other startups.
+
+        Such a program may be a database, which must be serving before its users start.
+        """
+        by_program: dict[str, list[str]] = {}
+        for name, spec in self.interpreter.roster.agents.items():
+            if name not in self._not_started:
+                by_program.setdefault(spec.program, []).append(name)
+        for names in list(by_program.values())[:-1]:
+            if any(agent.has_list for agent in self._attached(names)):
+                break
+            first = [startup for startup in startups if startup.name in names]
+            startups = [startup for startup in startups if startup.name not in names]
+            awaited = self._group_names(first)
+            self._order_advice = (
+                f"the later groups ({self._group_names(startups)}) were waiting for {awaited}, and have not started; "
+                f"list {awaited} after the groups that it needs"
+            )
+            await self._start_in_join_order(first)
+            await self.launcher.wait_until_serving([self.agents[startup.name] for startup in first])
+        self._order_advice = ""
+        return startups
+
+    def _group_names(self, startups: Sequence[Startup]) -> str:
+        agents = self.interpreter.roster.agents
+        return ", ".join(dict.fromkeys(agents[startup.name].group.name for startup in startups))
+
+    async def _start_in_join_order(self, startups: Sequence[Startup]) -> None:
+        """Agents that others are going to join start first, so that these joins succeed at once.
+
+        So do all that get a list of each other. Clients start last.
+        """
+        joining = [startup for startup in startups if self._program_of(startup.name).joins_peers]
+        seeds = {peer for startup in joining for peer in startup.peers}
+        seeds.update(startup.name for startup in startups if startup.introduced)
+        clients = [startup for startup in startups if self._program_of(startup.name).traits.role == "client"]
+        others = [startup for startup in startups if startup not in clients]
+        await self._start_together([startup for startup in others if startup.name in seeds])
+        await self._start_together([startup for startup in others if startup.name not in seeds])
+        if clients and self._is_new:  # a client that finds no leader may wait long before it tries again
+            await self.launcher.wait_until_serving([self.agents[startup.name] for startup in others])
+        await self._start_together(clients)
 
     async def _start_together(self, startups: Sequence[Startup]) -> None:
         if not startups:
