@@ -304,7 +304,7 @@ class ValuePoller(Poller):
             self._set(now, value)
 
     def _on_error(self, now: float, error: ActionFailed) -> None:
-        if error.status != 404:
+        if error.status not in (404, *self._how.default_on):
             super()._on_error(now, error)
         elif self._how.default is None:
             remedy = "correct the request, or set `default` if the value can be absent"

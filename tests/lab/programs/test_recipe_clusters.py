@@ -531,6 +531,17 @@ def test_a_store_is_set_up_again_only_if_all_members_lose_their_files(tmp_path: 
 
 
 @pytest.mark.slow
+def test_only_the_statuses_that_a_value_lists_mean_its_default(tmp_path: Path) -> None:
+    role = 'role = { http = "GET /peers", default = "replica", default_on = [503] }'
+    with cluster_of(tmp_path, SERVICE.replace("[values]", f"[values]\n{role}")) as cluster:
+        (tmp_path / "denial").write_text("503")
+        until_value(cluster, "moot-1", "role", "replica")
+        until_value(cluster, "moot-1", "stored", None)
+        (tmp_path / "denial").write_text("500")
+        until_value(cluster, "moot-1", "role", None)
+
+
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:.* (exited unexpectedly|died of)")
 def test_a_member_that_refuses_to_start_again_is_not_taken_for_a_daemon(tmp_path: Path) -> None:
     recipe = 'command = ["sh", "-c", "echo hello; mkdir once && exec sleep 600; exit 0"]'
