@@ -116,6 +116,8 @@ SHORT_SEEDS: Final = 12
 """The seeds up to this one, and the odd ones after it, give short cases."""
 SHORT_FACTOR: Final = 0.2
 SHORT_WAIT_MAX: Final = 12.0
+SHORT_IDLE_WAIT: Final = 12.0
+"""The first wait of a short case. It is just long enough for `traffic-settles` to measure the idle rate."""
 
 Wait: TypeAlias = tuple[int, int]
 """The minimum and the maximum, in seconds."""
@@ -245,7 +247,11 @@ def generate(target: Target, seed: int) -> Scenario:
     )
     settle = (REPAIR_INTERVAL + 5) * target.time_factor
     if target.has_short_cases and (seed <= SHORT_SEEDS or seed % 2 == 1):
-        steps = tuple(replace(step, after=_shortened(step.after, target.time_factor)) for step in steps)
+        idle = round(SHORT_IDLE_WAIT * target.time_factor, 3)
+        steps = tuple(
+            replace(step, after=idle if index == 0 else _shortened(step.after, target.time_factor))
+            for index, step in enumerate(steps)
+        )
         settle = _shortened(settle, target.time_factor)
     scenario = Scenario(
         name=f"case-{seed}",

@@ -7,6 +7,7 @@ from functools import cache
 import pytest
 from msgspec.structs import replace
 
+from moot.lab.checks.builtin.traffic import TrafficSettles
 from moot.lab.checks.context import CheckContext
 from moot.lab.language import operations as op
 from moot.lab.language.errors import Unsupported
@@ -111,6 +112,7 @@ def test_a_short_case_differs_from_the_long_one_only_in_its_waits(factor: float)
         shortened.append(seed)
         assert (operations_of(case), case.expects) == (operations_of(long), long.expects)
         assert case.least_seconds < long.least_seconds / 2
+        assert case.steps[0].after > TrafficSettles().with_time_factor(factor).window
         for step, original in zip(case.steps, long.steps, strict=True):
             assert factor <= step.after <= 12 * factor if original.after else step.after == 0
     assert shortened == [*range(1, 14), 15, 17]
