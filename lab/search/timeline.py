@@ -1,6 +1,6 @@
 """Puts a finding into words: a title, and what each operation of its example did to the views."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from itertools import pairwise
 from math import inf
 from typing import Final, NamedTuple
@@ -11,6 +11,7 @@ from moot.lab.history.records import Command, Life, Seen
 from moot.lab.history.symptoms import Claim, Truth
 from moot.lab.language.operations import map_selectors
 from moot.lab.language.selectors import Selector, numbered
+from moot.lab.language.spec import ClusterSpec
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.views import Status
 from moot.lab.search.findings import Example
@@ -61,7 +62,7 @@ def timeline_of(example: Example) -> list[Line]:
     subject = failure.symptom.subject if failure.symptom else ""
     commands = sorted(history.of(Command), key=lambda command: command.began)
     zero = commands[0].began if commands else World.of(history).ready_at
-    members = example.result.scenario.cluster.names
+    cluster = example.result.scenario.cluster
     lines = []
     for command, (began, ended) in zip(commands, pairwise([*(each.began for each in commands), inf]), strict=True):
         effects = list(_changes(history, subject, Span(began, ended), zero))
@@ -69,7 +70,7 @@ def timeline_of(example: Example) -> list[Line]:
             effects[1:-1] = ["..."]
         if command.error:
             effects.insert(0, f"failed: {command.error.splitlines()[0]}")
-        lines.append(Line(began - zero, _text_of(command, members), "; ".join(effects)))
+        lines.append(Line(began - zero, _text_of(command, cluster), "; ".join(effects)))
     lines += [Line(piece.at - zero, "", piece.text) for piece in failure.evidence[:1]]
     return sorted(lines, key=lambda line: line.at)
 
@@ -91,9 +92,11 @@ def _changes(history: History, subject: str, span: Span, zero: float) -> Iterato
         yield f"{Claim.of(status).sentence(named, subject, plural=len(observers) > 1)} ({changes[0].at - zero:.0f} s)"
 
 
-def _text_of(command: Command, names: Sequence[str]) -> str:
+def _text_of(command: Command, cluster: ClusterSpec) -> str:
+    names = cluster.names
+
     def by_number(selector: Selector) -> Selector:
-        is_numbered = all(name in names for name in selector)
+        is_numbered = len(cluster.groups) == 1 and all(name in names for name in selector)
         return numbered(sorted(names.index(name) + 1 for name in selector)) if is_numbered else selector
 
     return format_operation(map_selectors(command.operation, by_number))

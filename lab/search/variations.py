@@ -114,13 +114,15 @@ def renumber(scenario: Scenario, mapping: Renumbering) -> Scenario:
     """Renumber the members of a scenario's groups, and drop the steps that involve only removed members.
 
     Clients and added members keep their order. Members can be removed only from a cluster that has one group.
+    With several groups, the steps get names such as `app-1` in place of numbers.
     """
     old = scenario.cluster
     removed = old.size - len(mapping)
     new = replace(old, islands=(), labels=()).with_size(len(mapping)) if removed else old
     before, after = (_without_clones(final_roster(replace(scenario, cluster=each))) for each in (old, new))
     numbers = {**mapping, **{number: number - removed for number in range(old.size + 1, len(before) + 1)}}
-    places = {before[was - 1]: _Place(now, after[now - 1]) for was, now in numbers.items()}
+    is_numbered = len(old.groups) == 1
+    places = {before[was - 1]: _Place(now if is_numbered else None, after[now - 1]) for was, now in numbers.items()}
 
     def renumber_part(visit: Visit) -> Part | None:
         return _without_removed_members(map_members(visit.part, partial(_renumbered, visit.roster, places)))
@@ -132,9 +134,9 @@ def renumber(scenario: Scenario, mapping: Renumbering) -> Scenario:
 
 
 class _Place(NamedTuple):
-    """A member's new number and name."""
+    """A member's new number and name. The number is None if steps must use the name."""
 
-    number: int
+    number: int | None
     name: str
 
 
@@ -166,8 +168,8 @@ def _renumbered(roster: Roster, places: Mapping[str, _Place], selector: Selector
                 agent, original = roster.agents[name], original_of(name)
                 if not agent.is_member:
                     others.append(name)
-                elif original in places and name == original and agent.is_server:
-                    numbers.add(places[name].number)
+                elif original in places and name == original and agent.is_server and (number := places[name].number):
+                    numbers.add(number)
                 elif original in places:  # the number of a clone or a client would be hard to read
                     others.append(places[original].name + name.removeprefix(original))
         return [*numbered(sorted(numbers)), *others]

@@ -19,7 +19,9 @@ from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulated import run, run_trial
 from moot.lab.search.failures import Failure, failures_of
+from moot.lab.search.findings import Example
 from moot.lab.search.shrink import guesses, reductions
+from moot.lab.search.timeline import timeline_of
 from moot.lab.search.variations import randomize, renumber
 from tests.support.simulated import do, scenario_of, wait
 
@@ -157,7 +159,7 @@ def variations_of(text: str) -> set[tuple[str, ...]]:
         ('size = 2, program = "etcd"', "kill {},leader", "{} unlisted"),
         ('size = 2, program = "etcd"', "clone leader via {}", "leader"),
         ('size = 2, program = "etcd"', "call write blue by {}", "colour=blue"),
-        ('group = [{ name = "eu", size = 2 }, { name = "us" }]', "partition {} us-*", "3 alive"),
+        ('group = [{ name = "eu", size = 2 }, { name = "us" }]', "partition eu-{} us-*", "us-1 alive"),
     ],
 )
 def test_a_variation_renumbers_all_steps_alike_within_each_group(cluster: str, operation: str, goal: str) -> None:
@@ -182,6 +184,17 @@ def test_a_variation_renumbers_all_steps_alike_within_each_group(cluster: str, o
 def test_members_keep_their_places_if_the_meaning_may_depend_on_them(step: str, expect: str) -> None:
     text = f'cluster.program = "nomad"\nstep = [{{ do = "kill 1" }}, {{ {step} }}]\nexpect = [{{ {expect} }}]'
     assert variations_of(text) == {("kill 1", step.split('"')[1])}
+
+
+def test_a_finding_names_the_members_of_several_groups() -> None:
+    text = """
+        name = "x"
+        cluster.group = [{ name = "db" }, { name = "app", size = 2 }]
+        step = [{ do = "pause 1,2" }]
+    """
+    scenario = renumber(load(text), {1: 1, 2: 3, 3: 2})
+    timeline = timeline_of(Example(run(scenario, 1), Failure("x", "")))
+    assert operations_of(scenario) == [line.operation for line in timeline] == ["pause db-1,app-2"]
 
 
 def test_removing_a_member_keeps_clients_and_goals() -> None:
