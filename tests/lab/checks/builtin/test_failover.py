@@ -47,8 +47,8 @@ def leave(at: float, agent: str) -> list[Record]:
 
 
 def led_by_a(*records: Record, end: float = 200.0) -> History:
-    first = [started(0, "d"), Value(1, "d", "role", "master"), leads(1, "a"), follows(1, "b"), follows(1, "c")]
-    run = with_capabilities(history(first, records, end=end), POLLED, ["a", "b", "c", "a~2"])
+    roles = [Value(1, "d", "role", "master"), leads(1, "a"), follows(1, "b"), follows(1, "c")]
+    run = with_capabilities(history(started(0, "d"), roles, records, end=end), POLLED, ["a", "b", "c", "a~2"])
     return with_capabilities(run, DATABASE, "d")
 
 
