@@ -44,34 +44,29 @@ class TlsStream:
         self._sending = trio.StrictFIFOLock()
         self._is_closed = False
 
-    async def accept(self, lock: trio.Lock) -> None:
-        """Do the server's side of the handshake.
-
-        This is the most expensive work that an unauthenticated client can trigger. All of a server's connections
-        therefore share `lock`, so that only one handshake advances per iteration of the event loop.
-        """
+    async def accept(self) -> None:
+        """Do the server's side of the handshake."""
         data = await self._transport.receive_some(RECORD_SIZE)
         if data and data[0] != HANDSHAKE:
             raise HandshakeFailed("the client does not use TLS", is_plain=True)
         self._incoming.write(data)
-        await self._handshake(lock)
+        await self._handshake()
 
     async def connect(self) -> None:
         """Do the client's side of the handshake."""
-        await self._handshake(trio.Lock())
+        await self._handshake()
 
-    async def _handshake(self, lock: trio.Lock) -> None:
+    async def _handshake(self) -> None:
         while True:
-            async with lock:
-                try:
-                    self._tls.do_handshake()
-                    is_complete = True
-                except ssl.SSLWantReadError:
-                    is_complete = False
-                except ssl.SSLError as error:
-                    with SuppressAndFree(trio.BrokenResourceError):
-                        await self._flush()  # send the alert
-                    raise HandshakeFailed(error.reason or str(error)) from error
+            try:
+                self._tls.do_handshake()
+                is_complete = True
+            except ssl.SSLWantReadError:
+                is_complete = False
+            except ssl.SSLError as error:
+                with SuppressAndFree(trio.BrokenResourceError):
+                    await self._flush()  # send the alert
+                raise HandshakeFailed(error.reason or str(error)) from error
             await self._flush()
             if is_complete:
                 return

@@ -69,7 +69,6 @@ class NomadRpcServer:
         self._log = log
         self._limits = limits or RpcLimits()
         self._connections = OpenConnections()
-        self._handshake_lock = trio.Lock()
         self._forwards = trio.CapacityLimiter(FORWARDS_MAX)
         self._regions = Regions(agent)
         self._members = b""
@@ -112,7 +111,7 @@ class NomadRpcServer:
             mode = await stream.receive_some(1)
             if mode == bytes([Mode.TLS]) and self.tls is not None:
                 stream = TlsStream(connection, self.tls)
-                await stream.accept(self._handshake_lock)
+                await stream.accept()
                 mode = await stream.receive_some(1)
             elif mode not in (b"", bytes([Mode.RPC])):
                 await refuse_protocol(connection, RPC)

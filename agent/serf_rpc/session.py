@@ -33,6 +33,7 @@ from moot.gossip.expressions import ExpressionError
 from moot.gossip.messages.serf import Coordinate, KeyOperation, QueryParams
 from moot.gossip.net.event_feed import Reply
 from moot.gossip.net.node import Node
+from moot.gossip.net.time_slices import run_in_time_slices
 from moot.gossip.serf.events import KeyReport, MemberEvents, QueryAnswered, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.wire.pack import Fields, flag, i64, list_of, octets, pack_typed, text, text_map_of, text_of, u8, u64
@@ -148,7 +149,7 @@ class Session:
         self._handshake_scope.deadline = trio.current_time() + HANDSHAKE_TIMEOUT
         with self._handshake_scope:
             async with trio.open_nursery() as self._nursery:
-                self._nursery.start_soon(self._end_after, self._connection.write)
+                self._nursery.start_soon(run_in_time_slices, self._end_after, self._connection.write)
                 await self._end_after(self._serve_requests)
         if self._handshake_scope.cancelled_caught:
             self._agent.log.warn("handshake or authentication timed out, connection closed", client=self._client)
@@ -370,7 +371,7 @@ class Session:
                 if self._streams.get((kind, seq)) is scope:  # a new stream may have reused this Seq
                     del self._streams[kind, seq]
 
-        await self._nursery.start(send_records)
+        await self._nursery.start(run_in_time_slices, send_records)
 
     def _log_level(self, arguments: Fields) -> str:
         level = text(arguments, b"LogLevel").upper()

@@ -1,20 +1,21 @@
-"""Accepts and counts the clients of an agent's servers: HTTP, Nomad's RPC and Serf's RPC.
+"""Accepts and counts the clients of the HTTP API, the live page, Nomad's RPC and Serf's RPC.
 
-These servers accept one connection per iteration of the event loop, so that a flood of clients cannot delay gossip.
-Only the gossip port accepts in batches; see `Transport.accept_streams`.
+These servers accept one connection per iteration of the event loop, and serve it in time slices, so that a flood of
+clients cannot delay gossip. Only the gossip port accepts in batches; see `Transport.accept_streams`.
 """
 
 import contextlib
 import resource
 import socket
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from typing import Final
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from typing import Any, Final
 
 import trio
 
 from moot.common.system import TCP_KEEPIDLE
 from moot.gossip.address import Address
+from moot.gossip.net.time_slices import run_in_time_slices
 from moot.gossip.net.transport import peer_address
 
 DESCRIPTORS_PER_CONNECTION: Final = 4
@@ -30,7 +31,7 @@ KEEPALIVE: Final = (
 
 async def serve_clients(
     listeners: Sequence[socket.socket],
-    serve: Callable[[trio.SocketStream, Address], Awaitable[None]],
+    serve: Callable[[trio.SocketStream, Address], Coroutine[Any, Any, None]],
     report_bug: Callable[[Address, Exception], None],
     nursery: trio.Nursery | None = None,
 ) -> None:
@@ -49,7 +50,7 @@ async def serve_clients(
                 stream.setsockopt(level, option, value)
         _limit_unsent(stream)
         try:
-            await serve(stream, client)
+            await run_in_time_slices(serve, stream, client)
         except Exception as error:  # a bug should close this connection, not crash the agent
             report_bug(client, error)
 

@@ -216,7 +216,7 @@ async def peer(
         if tls is not None:
             assert await connection.receive_some(1) == bytes([Mode.TLS])
             stream = TlsStream(connection, tls)
-            await stream.accept(trio.Lock())
+            await stream.accept()
         await (stream or connection).receive_some()
         await send_and_end(connection, stream, respond(), ending, clock)
 
