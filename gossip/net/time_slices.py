@@ -10,7 +10,6 @@ iteration. This applies after every checkpoint, so a handler only has to keep ea
 import time
 import types
 from collections.abc import Callable, Coroutine, Generator
-from contextlib import closing
 from itertools import islice
 from typing import Any, Final, ParamSpec
 
@@ -20,6 +19,8 @@ P = ParamSpec("P")
 
 TIME_SLICE: Final = 0.01
 """Seconds that all clients together may run before other tasks do. The last step can overrun it."""
+OVERRUN_MAX: Final = 4 * TIME_SLICE
+"""How much of an overrun counts. If the process is paused during a step, that step can seem to take hours."""
 WAKE_MAX: Final = 32
 """How many waiting tasks are woken for a new slice. Waking hundreds would take as long as the slice itself."""
 
@@ -33,13 +34,13 @@ async def run_in_time_slices(work: Callable[P, Coroutine[Any, Any, None]], *args
     if scheduler is None:
         scheduler = _Scheduler()
         _scheduler.set(scheduler)
-    with closing(work(*args, **kwargs)) as coroutine:
-        await scheduler.run(coroutine)
+    await scheduler.run(work(*args, **kwargs))
 
 
 class _Scheduler:
     def __init__(self) -> None:
         self._time_left = TIME_SLICE
+        self._is_slice_scheduled = False
         self._waiting: dict[trio.lowlevel.Task, trio.Event] = {}
         """The tasks that wait for a slice, oldest first, and the events that wake them."""
 
@@ -48,6 +49,8 @@ class _Scheduler:
         """Pass messages between trio and `coroutine`, as `await` does, but start a step only if time is left."""
         message = None
         while True:
+            if self._time_left < TIME_SLICE / 2:  # early, so that clients with short steps never have to wait
+                self._schedule_slice()
             if self._time_left <= 0:
                 yield from self._wait_for_slice().__await__()
             started = time.perf_counter()
@@ -55,8 +58,8 @@ class _Scheduler:
                 message = coroutine.send(message)
             except StopIteration:
                 return
-            except BaseException:
-                del message  # it may contain this error, whose traceback would then form a reference cycle
+            except BaseException:  # the message may contain this error, and form a cycle with its traceback
+                del message
                 raise
             finally:
                 self._time_left -= time.perf_counter() - started
@@ -64,8 +67,6 @@ class _Scheduler:
 
     async def _wait_for_slice(self) -> None:
         task = trio.lowlevel.current_task()
-        if not self._waiting:
-            self._schedule_slice()
         try:
             # The task's last operation has already finished. It sees a cancellation at its next checkpoint.
             with trio.CancelScope(shield=True):
@@ -77,14 +78,20 @@ class _Scheduler:
 
     def _schedule_slice(self) -> None:
         """Start a new slice soon, but at most one in each iteration of the event loop."""
-        trio.lowlevel.current_trio_token().run_sync_soon(self._start_slice, idempotent=True)
+        if not self._is_slice_scheduled:
+            self._is_slice_scheduled = True
+            trio.lowlevel.current_trio_token().run_sync_soon(self._start_slice)
 
     def _start_slice(self) -> None:
-        self._time_left = TIME_SLICE
-        for event in islice(self._waiting.values(), WAKE_MAX):
-            event.set()
+        self._is_slice_scheduled = False
+        # An overrun is deducted from the next slices, so that a ping never waits for two long steps in a row.
+        overrun = max(0, -self._time_left)
+        self._time_left = TIME_SLICE - min(overrun, OVERRUN_MAX)
+        if self._time_left > 0:
+            for event in islice(self._waiting.values(), WAKE_MAX):
+                event.set()
         if self._waiting:
             self._schedule_slice()
 
 
-_scheduler: Final = trio.lowlevel.RunVar[_Scheduler]("scheduler")
+_scheduler: Final = trio.lowlevel.RunVar[_Scheduler | None]("scheduler")
