@@ -35,6 +35,8 @@ TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 VALUES_MAX: Final = 64
 """Maximum number of values of a repeatable query parameter."""
+LOGGED_PATH_MAX: Final = 200
+"""How many characters of a path are logged. Escaping all of a long one would stall the event loop."""
 HTML_ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "'": "&#x27;"})
 SET_BY_SERVER: Final = frozenset(
     {"connection", "content-encoding", "content-length", "content-type", "date", "transfer-encoding", "vary"}
@@ -122,7 +124,7 @@ class App:
             self._log(
                 "request complete",
                 method=request.method,
-                path=request.path,
+                path=request.path[:LOGGED_PATH_MAX],
                 status=response.status,
                 duration=duration,
                 client=request.client,

@@ -128,7 +128,7 @@ def _date(now: int) -> str:
 
 
 def cache_if_short(parse: Callable[[S], T]) -> Callable[[S], T]:
-    """Cache the results for short parts of a request. A long query string can take megabytes once it is parsed."""
+    """Cache the results for short parts of a request. Long ones would stay in memory after their connection."""
     cached = lru_cache(maxsize=64)(parse)
 
     @wraps(parse)

@@ -8,6 +8,10 @@ import httptools
 from moot.http.messages import HttpError, Request, parse_target
 
 PIPELINED_REQUESTS_MAX: Final = 64
+HEADERS_MAX: Final = 256
+"""Maximum number of header lines in a request, including repeated ones and trailers."""
+PARAMETERS_MAX: Final = 512
+"""Maximum number of query parameters. Once parsed, short ones take 40 times their size."""
 
 
 class RequestParser:
@@ -36,6 +40,7 @@ class RequestParser:
         self._url = b""
         self._header_lines = bytearray()
         """All headers except `Upgrade`, as they arrived."""
+        self._header_count = 0
         self._headers: dict[str, str] = {}
         self._body = bytearray()
 
@@ -101,6 +106,10 @@ class RequestParser:
         self._url += url
 
     def on_header(self, name: bytes, value: bytes) -> None:
+        self._header_count += 1
+        if self._header_count > HEADERS_MAX:
+            self._fail(431, f"the request has more than {HEADERS_MAX} headers")
+            return
         key = name.decode("latin-1").lower()
         if key == "host" and key in self._headers:
             self._fail(400, "the request has two Host headers")
@@ -130,11 +139,18 @@ class RequestParser:
         self._header_bytes = 0
         if len(self.requests) == PIPELINED_REQUESTS_MAX:
             self._fail(429, f"more than {PIPELINED_REQUESTS_MAX} requests at once")
+        if self._url.partition(b"?")[2].count(b"&") >= PARAMETERS_MAX:
+            self._fail(414, f"the request has more than {PARAMETERS_MAX} query parameters")
+        if self.error is None:
+            self._queue_request()
+        self._reset()
+
+    def _queue_request(self) -> None:
         try:
             path, query = parse_target(self._url)
         except ValueError:
             self._fail(400, "invalid escape in the path")
-        if self.error is None:
+        else:
             request = Request(
                 method=self._parser.get_method().decode(),
                 path=path,
@@ -147,4 +163,3 @@ class RequestParser:
                 keep_alive=self._parser.should_keep_alive() and self.version != "1.0",
             )
             self.requests.append(request)
-        self._reset()

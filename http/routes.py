@@ -22,9 +22,14 @@ def build_app(
 ) -> App:
     """Build the API. `leader_timeout` is how long a request waits for a leader, in seconds."""
 
+    documents: dict[bool, Response] = {}  # by the value of `pretty`
+
     async def describe(request: Request) -> Response:
         """Describe these endpoints with OpenAPI."""
-        return json_response(openapi.document(routes), request)
+        pretty = request.query.flag("pretty")
+        if pretty not in documents:
+            documents[pretty] = json_response(openapi.document(routes), request)
+        return documents[pretty]
 
     routes = [
         *_nomad_routes(agent, leader_timeout),

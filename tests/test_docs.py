@@ -20,6 +20,7 @@ from moot.cli.agent import AgentCommand
 from moot.cli.main import COMMANDS, cli, load_command
 from moot.http.app import Route
 from moot.http.regions import LEADER_TIMEOUT
+from moot.http.request_parser import HEADERS_MAX, PARAMETERS_MAX
 from moot.http.routes import build_app
 from moot.http.server import Limits
 from moot.lab.language.spec import PROCESSES_MAX
@@ -291,6 +292,8 @@ def test_the_limits_match_the_code() -> None:
         f"| {limits.connections_max}, and {limits.connections_per_client_max} from one IP |",
         f"| open queries, log and event streams | {limits.streams_max} |",
         f"| headers of a request | {limits.header_bytes_max // 1024} KiB |",
+        f"| number of headers | {HEADERS_MAX} |",
+        f"| number of query parameters | {PARAMETERS_MAX} |",
         f"| body of a request | {limits.body_bytes_max // 1024} KiB |",
         f"| first to last byte of a request | {limits.request_timeout:g} s |",
         f"| a client that does not read the response | {limits.write_timeout:g} s |",

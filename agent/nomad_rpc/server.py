@@ -30,6 +30,8 @@ from moot.http.tls import HandshakeFailed, TlsStream
 
 REQUEST_MAX: Final = 16 * 1024
 """Maximum size of a request's arguments in bytes. Real requests need a few hundred."""
+CONTAINERS_MAX: Final = 64
+"""Maximum number of maps and arrays in the arguments, which stay in memory while a request waits for a leader."""
 FORWARDS_MAX: Final = 32
 """Maximum number of concurrent requests forwarded to other regions. The rest wait."""
 METHODS: Final = frozenset({"Status.Ping", "Status.Leader", "Status.Peers", "Status.Members", "Region.List"})
@@ -146,7 +148,9 @@ class NomadRpcServer:
 
     async def _call(self, method: str, body: bytes) -> bytes:
         """Call a method and encode its result. Raises AccessDenied, CommandError or ServerError."""
-        decoded = pack.unpack(body)
+        if method not in METHODS:
+            raise CommandError(f"rpc: can't find service {method[: HEADER_MAX // 4]}")
+        decoded = pack.unpack_large(body, CONTAINERS_MAX)
         arguments = decoded if isinstance(decoded, dict) else {}
         match method:
             case "Status.Ping":
@@ -157,10 +161,8 @@ class NomadRpcServer:
                 return self._encoded_members()
             case "Region.List":
                 return pack.pack(await self._regions.names())
-            case "Status.Leader" | "Status.Peers":
+            case _:  # Status.Leader or Status.Peers
                 return pack.pack(await self._ask_region(method, arguments))
-            case _:
-                raise CommandError(f"rpc: can't find service {method[: HEADER_MAX // 4]}")
 
     async def _ask_region(self, method: str, arguments: pack.Fields) -> str | list[str]:
         region = pack.text(arguments, b"Region")

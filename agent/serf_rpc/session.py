@@ -184,6 +184,7 @@ class Session:
         header = await self._connection.read_header()
         command = text(header, b"Command")
         seq = u64(header, b"Seq")
+        del header  # its other fields can be large, and the client decides when the arguments arrive
         if command != "handshake" and not self._has_handshake:
             await self._respond(seq, HANDSHAKE_REQUIRED)
             raise Disconnect(HANDSHAKE_REQUIRED)

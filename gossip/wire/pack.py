@@ -75,7 +75,8 @@ def unpack_large(data: bytes, containers_max: int) -> object:
     """Decode an object from `Cursor.take_object`, with arrays of any length. Raises WireError.
 
     The cursor has seen every element that the object declares, so a false length cannot cause a large allocation.
-    But an empty map takes one byte on the wire and 64 in memory, so the number of maps and arrays is limited.
+    But an empty map takes one byte on the wire and 64 in memory, so the number of maps, arrays and extensions is
+    limited. Timestamps, which are extensions that the decoder does not let us count, become floats.
     """
     containers = 0
 
@@ -83,11 +84,19 @@ def unpack_large(data: bytes, containers_max: int) -> object:
         nonlocal containers
         containers += 1
         if containers > containers_max:
-            raise LimitExceeded("count", f"an object with more than {containers_max} maps and arrays")
+            raise LimitExceeded("count", f"an object with more than {containers_max} maps, arrays and extensions")
         return container
 
     try:
-        return msgpack.unpackb(data, raw=True, max_array_len=len(data), object_hook=count, list_hook=count)
+        return msgpack.unpackb(
+            data,
+            raw=True,
+            max_array_len=len(data),
+            object_hook=count,
+            list_hook=count,
+            ext_hook=lambda code, content: count(msgpack.ExtType(code, content)),
+            timestamp=1,
+        )
     except ValueError as error:
         raise WireError("malformed", str(error) or type(error).__name__) from error
 
@@ -322,6 +331,8 @@ class Cursor:
                 return None
         data = self._take_scanned()
         _check_size(len(data), size_max)
+        if not self.has_data:
+            self._restart_scanner()  # its buffer has a copy of the object, which an idle connection must not keep
         return data
 
     def byte_string(self) -> Slices[bytes]:

@@ -1,4 +1,4 @@
-"""A closed connection holds no memory, on any port or in any client.
+"""A closed connection holds no memory, on any port or in any client. An idle one does not hold its last request.
 
 The garbage collector is off. It counts objects and not bytes, so a peer can fill gigabytes between two of its runs.
 """
@@ -10,7 +10,7 @@ import ssl
 import struct
 import tracemalloc
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from io import StringIO
 from pathlib import Path
@@ -25,7 +25,7 @@ from moot.agent.client_mode import ClientMode
 from moot.agent.config.files import load
 from moot.agent.logs import Logs
 from moot.agent.nomad_rpc.client import NomadRpcClient
-from moot.agent.nomad_rpc.protocol import Header, Mode
+from moot.agent.nomad_rpc.protocol import Header, Mode, encode_request
 from moot.agent.serf_rpc.client import RpcClient, RpcClosed
 from moot.common.tracebacks import SuppressAndFree
 from moot.gossip.errors import WireError
@@ -187,6 +187,34 @@ async def test_an_agent_frees_requests(name: str, tls: bool, tmp_path: Path, moc
 
         for ending in get_args(Ending):
             await assert_nothing_remains(partial(connect, ending))
+
+
+@pytest.mark.parametrize("port", ["http", "rpc", "ipc"])
+async def test_an_idle_connection_does_not_keep_its_request(port: str, tmp_path: Path) -> None:
+    async with running_agent(tmp_path, tls=False, options=SERVER) as agent, AsyncExitStack() as stack:
+        address = {"http": agent.http[0], "rpc": agent.rpc_address, "ipc": agent.pool.ipc_address}[port]
+        assert address is not None
+
+        async def memory_per_connection(padding: bytes) -> float:
+            requests = {
+                "http": http_request(b"/v1/none?" + padding),
+                "rpc": bytes([Mode.RPC]) + encode_request("Status.Ping", 1, {"Padding": padding}),
+                "ipc": request("handshake", 1, Version=1, Padding=padding),
+            }
+            before, _ = tracemalloc.get_traced_memory()
+            for _ in range(10):
+                connection = await stack.enter_async_context(await trio.open_tcp_stream(HOST, address.port))
+                await connection.send_all(requests[port])
+                assert await connection.receive_some()
+            await wait_all_tasks_blocked(SETTLE)
+            after, _ = tracemalloc.get_traced_memory()
+            return (after - before) / 10
+
+        tracemalloc.start()
+        stack.callback(tracemalloc.stop)
+        await memory_per_connection(b"")  # the first requests fill caches
+        after_small_request = await memory_per_connection(b"")
+        assert await memory_per_connection(text()) < after_small_request + SIZE / 2
 
 
 @pytest.mark.slow

@@ -15,7 +15,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from moot.http.messages import JSON, Parameters, Request, Response, Send, Stream, accepts_gzip, parse_target
-from moot.http.request_parser import RequestParser
+from moot.http.request_parser import HEADERS_MAX, PARAMETERS_MAX, RequestParser
 from moot.http.routes import build_app
 from moot.http.server import COMPRESS_INLINE_MAX, HttpServer, Limits
 from tests.http.fakes import dev_agent
@@ -92,6 +92,28 @@ def test_a_request_that_offers_an_upgrade_keeps_its_body(piece: int) -> None:
     assert all(request.keep_alive for request in parser.requests)
 
 
+def test_each_request_may_have_the_maximum_of_headers_and_parameters() -> None:
+    query = b"&".join([b"a"] * PARAMETERS_MAX)
+    parser = RequestParser("127.0.0.1", 10_000, 0)
+    parser.feed(b"GET /&?%b HTTP/1.1\r\nHost: x\r\n%b\r\n" % (query, b"a:\r\n" * (HEADERS_MAX - 1)) * 2, secure=False)
+    assert [len(request.query.all("a")) for request in parser.requests] == [PARAMETERS_MAX] * 2
+
+
+async def test_the_openapi_document_is_encoded_once_in_each_layout() -> None:
+    app = build_app(dev_agent())
+    requests = [Request("GET", "/v1/moot/openapi", Parameters(query)) for query in ("", "other", "pretty")]
+    first, again, pretty = [(await app(request)).body for request in requests]
+    assert again is first
+    assert pretty != first
+
+
+async def test_only_the_start_of_a_long_path_is_logged() -> None:
+    paths = []
+    app = build_app(dev_agent(), log=lambda message, **fields: paths.append(fields["path"]))
+    await app(Request("GET", "/x" * 30_000))
+    assert paths == ["/x" * 100]
+
+
 async def test_tcp_keepalive_is_on_so_that_the_stream_of_a_vanished_client_ends() -> None:
     async with serving(echo) as live, await live.connect() as stream:
         await exchange(stream)
@@ -143,6 +165,8 @@ async def test_bodies_are_read_in_chunks_and_after_a_continue() -> None:
         (b"FOO / HTTP/1.1\r\nHost: x\r\n\r\n", 405),
         (b"GET / HTTP/1.1\r\nHost: x\r\nX: " + b"y" * 200_000 + b"\r\n\r\n", 431),
         (b"GET /" + b"y" * 200_000, 431),
+        (b"GET / HTTP/1.1\r\nHost: x\r\n" + b"a:\r\n" * HEADERS_MAX + b"\r\n", 431),
+        (b"GET /?a" + b"&a" * PARAMETERS_MAX + b" HTTP/1.1\r\nHost: x\r\n\r\n", 414),
         (b"PUT / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nTrailer: " + b"y" * 200_000, 431),
         (b"PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: 9999999\r\nExpect: 100-continue\r\n\r\n", 413),
         (b"PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: 900000\r\n\r\n" + b"x" * 900_000, 413),

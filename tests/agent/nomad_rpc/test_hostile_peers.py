@@ -52,7 +52,7 @@ async def read_all(stream: trio.abc.ReceiveStream) -> bytes:
         msgpack.packb({"ServiceMethod": 5, "Seq": "x"}) + EMPTY,
         msgpack.packb({"ServiceMethod": "x" * 5000, "Seq": 1}) + EMPTY,
         HEADER + b"\xdb" + (REQUEST_MAX + 1).to_bytes(4),
-        HEADER + msgpack.packb([0] * 10_000),
+        HEADER + msgpack.packb([[{}] * 64] * 64),
     ],
 )
 async def test_junk_ends_only_its_connection(junk: bytes) -> None:

@@ -42,6 +42,6 @@ def test_an_object_above_the_limit_is_refused_complete_or_not() -> None:
 
 def test_many_empty_containers_are_refused() -> None:
     assert unpack_large(msgpack.packb([[]] * 9), 10) == [[]] * 9
-    for empty in (b"\x90", b"\x80"):
+    for empty in (b"\x90", b"\x80", b"\xc7\x00\x01"):
         with pytest.raises(LimitExceeded):
             unpack_large(b"\x9a" + empty * 10, 10)
