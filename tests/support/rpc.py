@@ -113,6 +113,9 @@ class FakeAgent:
         if waiting and (text := waiting.pop(0)):
             raise CommandError(text)
 
+    def missing_members(self) -> set[str]:
+        return set()
+
     def member(self, name: str) -> SerfMember | None:
         return next((member for member in self.listing if member.name == name), None)
 
