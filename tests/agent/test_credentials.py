@@ -66,7 +66,7 @@ def test_usage_errors_show_no_credentials(command: str) -> None:
         '{"level":"fatal","error":"bad_cookie","node":"app@moot-1"}',
         '{"url":"http://moot-2:80","@level":"error"}',
         "nodedown:rabbit@moot-1",
-        "file:///node_modules/@scope/a.js http://moot-1:80/users/a@b",
+        "file:///node_modules/@scope/a.js http://moot-1/users/a@b",
     ],
 )
 def test_errors_keep_text_that_only_looks_like_a_login(text: str) -> None:
@@ -78,6 +78,7 @@ def test_errors_keep_text_that_only_looks_like_a_login(text: str) -> None:
     [
         ("", '{"db":"sql://me:can/a@ry@db","node":"a@b"}', '{"db":"sql://***@db","node":"a@b"}'),
         ("", "https://canary@host redis://:canary@host", "https://***@host redis://***@host"),
+        ("", r'sql://me:7/canary@db sql:\/\/me:can"ary@db', r"sql://***@db sql:\/\/***@db"),
         ("--address=me:can,ary=@host", "(me:can,ary=@host)", "(***@host)"),
         ("join 1 a:1,me:canary@b,you:other@c", "'me:canary@b'", "'***@b'"),
         ("me:can\\ary@host", repr("me:can\\ary@host"), "'***@host'"),

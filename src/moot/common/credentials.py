@@ -13,8 +13,15 @@ UNSUPPORTED: Final = "passwords and cloud lookups are not supported"
 HIDDEN: Final = "***"
 ADDRESS_VARIABLE: Final = re.compile(r"(MOOT|NOMAD|CONSUL|VAULT|SERF)_(\w+_)?(ADDR|JOIN|SERVERS)")
 """Matches the names of the environment variables that contain addresses."""
-URL_LOGIN: Final = r'(?<=://)[^\s"/:]*(:(?!\d+/)[^\s"]*)?@'
-"""`user@` or `user:password@` after a scheme. An `@` in a path, or in the next string of a JSON line, is no login."""
+URL_LOGIN: Final = re.compile(
+    r"""
+    (?: (?<=://) | (?<=:\\/\\/) )       # a scheme, also with the escapes of JSON
+    [^\s"/:]*                           # the user
+    (?: : (?: (?!"[,:}\]]) \S )* )?     # the password, which does not extend beyond a JSON string
+    @
+    """,
+    re.VERBOSE,
+)
 ESCAPED: Final = r"""[\\'"]+"""
 """The characters that change when a message quotes an argument."""
 
@@ -54,7 +61,7 @@ def redact_urls(text: str, given: Iterable[str]) -> str:
     for login in sorted(_logins_in(given), key=len, reverse=True):  # one may contain another
         pattern = ESCAPED.join(map(re.escape, re.split(ESCAPED, login)))
         text = re.sub(f"{pattern}@", f"{HIDDEN}@", text)
-    return re.sub(URL_LOGIN, f"{HIDDEN}@", text)
+    return URL_LOGIN.sub(f"{HIDDEN}@", text)
 
 
 def _logins_in(arguments: Iterable[str]) -> Iterator[str]:
