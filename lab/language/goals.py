@@ -57,7 +57,7 @@ class HasValue(_Goal, frozen=True, tag="value"):
 
 
 class AnyHasValue(_Goal, frozen=True, tag="any"):
-    """Some running member reports this value, and is not cut off; see `Epoch.cut_off_from`.
+    """Some running member reports this value, and is not cut off; see `CurrentState.cut_off_from`.
 
     So after `partition role=leader`, the goal `any role=leader` waits for the successor.
     """

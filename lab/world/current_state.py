@@ -6,6 +6,7 @@ Goals, `moot cluster views` and the page all use this module. It tells right ent
 
 from collections.abc import Collection, Iterator, Mapping, Set
 from functools import cached_property
+from itertools import takewhile
 from typing import NamedTuple
 
 from moot.common.text import natural
@@ -235,3 +236,47 @@ class CurrentState:
             if electorate.is_majority(connected) and connected - self.epoch.links.cuts(leader).either_way:
                 return leader
         return None
+
+    def cut_off_from(self, agent: str, own_programs: Set[str]) -> str | None:
+        """Describe the members that an agent cannot reach, if that should cost it a role such as leader.
+
+        These are all other members, its database, or a larger side of `own_programs`. A side counts only the servers
+        that could take over: they run, and reach the database. So the survivor of two replicas is not cut off.
+        """
+        epoch = self.epoch
+        if not epoch.intact_links.has_cuts:
+            return None
+        side = self._side_of(agent)
+        if len(side) == 1 < len(epoch.awake):
+            return "all other members"
+        if lost := self._lost_database(agent, own_programs):
+            return ", ".join(sorted(lost, key=natural))
+        own = (server for program in own_programs for server in self._servers_of(program))
+        candidates = {server for server in own if not self._lost_database(server, own_programs)}
+        if any(len(self._side_of(other) & candidates) > len(side & candidates) for other in candidates - side):
+            return "the larger side of the cluster"
+        return None
+
+    def _lost_database(self, agent: str, own_programs: Set[str]) -> set[str]:
+        """The servers of a database that an agent cannot reach, if they are most of them.
+
+        A cluster lists its databases first. A later program is probably a client, and may be on the other side of a
+        partition. It counts only if it is still on the agent's side, as after `cut app-1<>db-1`.
+        """
+        capabilities = self.world.capabilities
+        programs = dict.fromkeys(capabilities[name].program for name in self.world.names if name in capabilities)
+        earlier = set(takewhile(lambda program: program not in own_programs, programs))
+        for program in (each for each in programs if each not in own_programs):
+            servers = self._servers_of(program)
+            lost = servers & self.epoch.intact_links.cuts(agent).either_way
+            if 2 * len(lost) > len(servers) and (program in earlier or lost <= self._side_of(agent)):
+                return lost
+        return set()
+
+    def _servers_of(self, program: str) -> set[str]:
+        awake = (self.epoch.up[agent] for agent in self.epoch.awake)
+        return {process.agent for process in awake if process.votes and process.program == program}
+
+    def _side_of(self, agent: str) -> set[str]:
+        """The running members of all programs that an agent reaches, directly or through each other."""
+        return self.epoch.links.connected_to([agent], self.epoch.awake)

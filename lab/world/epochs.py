@@ -368,28 +368,6 @@ class Epoch:
         reached, peers = len(self.side_of(agent)), len(self.peers_of(agent))
         return 2 * reached < peers or reached == 1 < peers
 
-    def cut_off_from(self, agent: str, own_programs: Set[str]) -> str | None:
-        """Describe the members that an agent cannot reach, if that should cost it a role such as leader.
-
-        These are all other members, the larger side of a partition, or most servers of another program, such as its
-        database. Members that are down or paused are on no side, so the survivor of two replicas is not cut off.
-        """
-        if not self.intact_links.has_cuts:
-            return None
-        side = self.links.connected_to([agent], self.awake)
-        if len(side) == 1 < len(self.awake):
-            return "all other members"
-        servers = frozenset(each for each in self.awake if self.up[each].votes)
-        other_sides = (self.links.connected_to([other], self.awake) for other in servers - side)
-        if any(len(other & servers) > len(side & servers) for other in other_sides):
-            return "the larger side of the cluster"
-        for program in sorted({self.up[each].program for each in servers} - own_programs):
-            needed = {each for each in servers if self.up[each].program == program}
-            lost = needed & self.intact_links.cuts(agent).either_way
-            if 2 * len(lost) > len(needed):
-                return ", ".join(sorted(lost))
-        return None
-
     def is_unheard(self, agent: str) -> bool:
         """Whether an agent's messages reach no peer. If the lists need a majority, only the quorum counts."""
         if not self.open_links.has_cuts:

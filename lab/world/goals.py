@@ -136,7 +136,7 @@ class GoalCheck:
         def why_ignored(agent: str) -> str | None:
             if agent not in epoch.staying:
                 return "is leaving"
-            lost = epoch.cut_off_from(agent, programs | {epoch.up[agent].program})
+            lost = state.cut_off_from(agent, programs | {epoch.up[agent].program})
             return f"is cut off from {lost}" if lost else None
 
         holders = {agent: why_ignored(agent) for agent, value in values.items() if value == goal.value}

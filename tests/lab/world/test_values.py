@@ -137,7 +137,7 @@ ANY_LEADER = parse_goal("any role=leader")
 
 
 def led_by_a(members: str, *records: Record) -> History:
-    """Each letter is a member. x, y and z run a database, which has a role too."""
+    """Each letter is a member. x, y and z run another program with a role, which is a database if it comes first."""
     roles = [Value(2, name, "role", "leader" if name == "a" else "other") for name in members]
     run = with_capabilities(history(roles, records, names=members), POLLED, members)
     return with_capabilities(run, replace(POLLED, program="database"), "xyz")
@@ -155,12 +155,15 @@ def lasting(operation: str) -> Record:
         ("ab", life(10, "a", "leaving"), "is leaving"),
         ("abc", lasting("cut a"), "cut off from all other members"),
         ("abc", lasting("cut a>b,c"), "cut off from all other members"),
-        ("abx", lasting("partition a"), "cut off from all other members"),
+        ("xab", lasting("partition a"), "cut off from all other members"),
         ("abcde", lasting("partition a,e"), "cut off from the larger side"),
+        ("xab", lasting("cut a<>x"), "cut off from x"),
+        ("xab", lasting("cut a<>x tcp"), "cut off from x"),
+        ("xabc", lasting("partition a,c"), "cut off from x"),
+        ("xyzabc", lasting("partition a,c,x"), "cut off from y, z"),
+        ("xabcde", lasting("partition x,b"), "cut off from x"),
         ("abx", lasting("cut a<>x"), "cut off from x"),
-        ("abx", lasting("cut a<>x tcp"), "cut off from x"),
-        ("abcx", lasting("partition a,c"), "cut off from x"),
-        ("abcxyz", lasting("partition a,c,x"), "cut off from y, z"),
+        ("abcxy", lasting("partition a,x,y"), "cut off from the larger side"),
     ],
 )
 def test_any_waits_for_the_successor(members: str, disturbance: Record, obstacle: str) -> None:
@@ -170,7 +173,8 @@ def test_any_waits_for_the_successor(members: str, disturbance: Record, obstacle
 
 
 @pytest.mark.parametrize(
-    ("members", "operation"), [("abc", "cut a<>b"), ("abx", "cut b"), ("abcx", "cut a<>b,c"), ("abxyz", "cut x")]
+    ("members", "operation"),
+    [("abc", "cut a<>b"), ("xab", "cut b"), ("xabc", "cut a<>b,c"), ("xyzab", "cut x"), ("abx", "cut x")],
 )
 def test_any_accepts_a_leader_that_can_keep_its_role(members: str, operation: str) -> None:
     assert at_the_end(led_by_a(members, lasting(operation))).is_reached(ANY_LEADER)
