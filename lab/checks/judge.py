@@ -206,15 +206,17 @@ def _note_what_was_not_judged(result: Result, judged: Sequence[_Judged], context
     """
     if result.outcome is not RunOutcome.PASSED:
         return result
+    unjudged = [(expect, verdict.unchecked_end) for expect, verdict in judged if verdict.unchecked_end]
+    about_views = next((text for expect, text in unjudged if not is_invariant(expect)), "")
     clauses = [
-        unchecked_end(context.leniently(), {expect.check for expect, _ in judged}) or result.unchecked_end,
-        *(verdict.unchecked_end for expect, verdict in judged if is_invariant(expect)),
+        unchecked_end(context.leniently(), {expect.check for expect, _ in judged}) or about_views,
+        *(f"for `{expect.name}`, {text}" for expect, text in unjudged if is_invariant(expect)),
         _describe_missed_recovery(result, context),
         excused_silence(context),
         unnoticed_partition(context),
         describe_overloads(_suspensions(context)),
     ]
-    return replace(result, unchecked_end="; ".join(filter(None, dict.fromkeys(clauses))))
+    return replace(result, unchecked_end="; ".join(filter(None, clauses)))
 
 
 def _describe_missed_recovery(result: Result, context: CheckContext) -> str:

@@ -12,7 +12,16 @@ from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import BRIEF_GAP, explained_by_gap, only_default, unknown_value_spans
 from moot.lab.checks.properties import Exemption
-from moot.lab.checks.verdicts import Evidence, Verdict, end_not_judged, failed, not_yet_due, passed, took
+from moot.lab.checks.verdicts import (
+    Evidence,
+    Verdict,
+    end_not_judged,
+    failed,
+    inconclusive,
+    not_yet_due,
+    passed,
+    took,
+)
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.amounts import Seconds
@@ -45,12 +54,15 @@ class AtLeast(Checker):
         return [Observable.VALUES]
 
     def judge(self, context: CheckContext) -> Verdict:
+        context = context.with_shortest(0.0)  # even the briefest fault can break a connection
         if (caveat := only_default(context, self.name)) is not None:
             return self._awaiting_first_election(context, caveat)
         programs = context.world.programs_with_value(self.name, self.equals)
         if not programs:
             return self._awaiting_first_election(context, never_had(self.name, self.equals))
         processes = [process for process in context.processes if process.program in programs]
+        if len({process.member for process in processes}) < self.min_members:
+            return inconclusive(f"the program never had {self.min_members} members. Lower `min_members`.")
         shortages = list(self._shortages(context, processes))
         judged = [part for span in shortages for part in self._judged_parts(context, programs, span)]
         longest = max((span.seconds for span in judged), default=0.0)
@@ -103,7 +115,7 @@ class AtLeast(Checker):
         if sum(process.agent in epoch.staying for process in own) < self.min_members:
             return Exemption("a lack of running members")
         if self.needs_majority and not _have_majority(epoch, own):
-            return Exemption("a missing majority")
+            return Exemption("a missing majority (see `needs_majority`)")
         return None
 
     # verdicts
@@ -163,7 +175,7 @@ class AtLeast(Checker):
             "which was not judged in full, because the cluster was disturbed"
         )
         if span.seconds > self.within:
-            verdict = replace(verdict, unchecked_end=verdict.unchecked_end or remark)
+            verdict = replace(verdict, unchecked_end="; ".join(filter(None, [verdict.unchecked_end, remark])))
         return verdict.noting(remark)
 
 

@@ -83,6 +83,7 @@ UNTIL_100: dict[str, list[Record]] = {
     "database left": [*leave(10, "d"), started(100, "d")],
     "no majority": [crash(10, "a"), crash(10, "c"), started(100, "c"), follows(100.5, "c")],
     "clone": [started(10, "a~2", member="a"), crash(100, "a~2")],
+    "brief faults": [*fault(50, 50.5, "reject d"), *fault(99.5, 100, "reject d")],
     "disturbances": [crash(50, "c"), started(100, "c"), follows(100.5, "c")],
 }
 
@@ -100,8 +101,10 @@ def test_the_result_of_the_run_names_a_time_beyond_the_limit_that_was_not_judged
         run = led_by_a(follows(10, "a"), *fault(10, healed_at, "cut a<>d"), leads(healed_at, "a"))
         return headline_of(judged(run)).reason
 
-    assert "However, no member had the role 'leader' for 90s" in reason(100)
+    assert "However, for `at-least`, no member had the role 'leader' for 90s" in reason(100)
     assert "However" not in reason(20)
+    lasting = led_by_a(follows(10, "a"), fault(10, 10, "cut a<>d")[0])
+    assert "no member had the role 'leader' for 190s" in verdict(lasting, "at-least").unchecked_end
 
 
 @pytest.mark.parametrize(
@@ -109,7 +112,7 @@ def test_the_result_of_the_run_names_a_time_beyond_the_limit_that_was_not_judged
     [
         ([life(10, "a", "paused")], "a fault or a pause"),
         ([crash(10, "d")], "the exit of d"),
-        ([crash(10, "a"), crash(10, "b")], "a missing majority"),
+        ([crash(10, "a"), crash(10, "b")], "a missing majority (see `needs_majority`)"),
         ([crash(10, agent) for agent in "abc"], "a lack of running members"),
     ],
 )
@@ -182,6 +185,8 @@ def test_a_value_that_no_member_has_had_gets_time_and_then_proves_nothing(end: f
 def test_a_limit_that_cannot_fail_is_refused() -> None:
     with pytest.raises(ConfigError, match="min_members"):
         AtLeast(min_members=0)
+    too_many = verdict(led_by_a(), "at-least", min_members=4)
+    assert (too_many.outcome, too_many.is_vacuous) == ("inconclusive", False)
 
 
 @pytest.mark.parametrize(
