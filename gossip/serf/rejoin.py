@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping, Set
 from functools import partial
 
 from moot.gossip.address import Address
-from moot.gossip.messages.member import Member
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Ack, StreamResult
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import NameInUse, RejoinAbandoned
@@ -70,7 +70,9 @@ class Rejoin:
     def retry(self, now: float) -> None:
         """Try a random member that has not appeared yet, or several if the agent is alone. Called periodically."""
         context = self._context
-        self.check_done(now)
+        # Right after the join would be too early: the peer may still list members behind a new partition as alive.
+        if self._missing and (self._has_majority() or now > self._until):
+            self.abandon(list(self._missing))
         addresses = [self._missing[name] for name in self._to_contact(self._missing)]
         if addresses and not self._tickets:
             me = context.table.get(context.name)
@@ -92,14 +94,11 @@ class Rejoin:
                 if self._missing.pop(name, None) is not None:
                     self._context.effects.notify(RejoinAbandoned(name))
 
-    def check_done(self, now: float) -> None:
-        """Abandon all missing members if a majority is alive, or the time is up."""
-        if not self._missing or self._context.swim.push_pulls.is_merging:  # the rest of a merge may list them
-            return
-        members = map(self._context.table.get, self._saved)
-        alive = sum(member is not None and member.status is MemberStatus.ALIVE for member in members)
-        if 2 * alive > len(self._saved) or now > self._until:
-            self.abandon(list(self._missing))
+    def _has_majority(self) -> bool:
+        """Whether more than half of the saved members are alive, and not under suspicion."""
+        members = map(self._context.swim.members.get, self._saved)
+        alive = sum(member is not None and member.status is SwimStatus.ALIVE for member in members)
+        return 2 * alive > len(self._saved)
 
     def _to_contact(self, names: Iterable[str]) -> list[str]:
         """The missing members among these, except any at our own address: that is our previous name."""

@@ -16,7 +16,6 @@ from moot.gossip.serf.lamport import LTIME_MAX
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import NameConflict
-from moot.gossip.swim.push_pull import MERGE_MAX
 from tests.support.serf import SerfDriver, push_pull
 from tests.support.swim import PEER, Opened, address, member
 
@@ -128,17 +127,10 @@ def test_the_search_ends_once_more_than_half_of_the_saved_members_are_alive(by_p
         node.sync(push_pull(), [member("e")])
     else:
         node.alive("e")
-        assert member("f").address not in reconnect(node)
+    assert not abandoned(node)  # its own probes must have time to correct what it has only heard
+    assert member("f").address not in reconnect(node)
     assert abandoned(node) == ["f"]
     assert member("f").address not in reconnect(node, 300.0)
-
-
-def test_members_in_a_later_batch_of_a_merge_are_not_abandoned(node: SerfDriver) -> None:
-    members = [member(f"m{number}", at=Address(PEER.ip, 1000 + number)) for number in range(MERGE_MAX + 1)]
-    node.serf.rejoin(0.0, {saved.name: saved.address for saved in members}, known("lost"))
-    node.sync(push_pull(), members)
-    node.run(30.0, Timer.MERGE, Timer.RECONNECT)
-    assert abandoned(node) == ["lost"]
 
 
 @pytest.mark.parametrize("prune", [False, True])
@@ -153,6 +145,14 @@ def test_a_force_leave_ends_the_search_for_a_member_even_before_its_turn(prune: 
     assert abandoned(node) == ["c"]
     assert LeaveIntent(1, "c", prune) in node.gossip()
     assert {to for _ in range(50) for to in reconnect(node)} == set(MANY.values())
+
+
+def test_a_suspect_member_does_not_count_towards_the_majority(node: SerfDriver) -> None:
+    node.serf.rejoin(0.0, known("b", "c"), {})
+    node.alive("b")
+    node.sync(push_pull(), [replace(member("b"), status=SwimStatus.SUSPECT)])
+    reconnect(node)
+    assert node.serf.missing_members == {"c"}
 
 
 def test_a_refuted_force_leave_does_not_end_the_search(node: SerfDriver) -> None:
