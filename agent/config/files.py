@@ -133,9 +133,9 @@ class _Sources:
             if name in VARIABLES and text:
                 key = VARIABLES[name]
                 self.add(name, _nested(key, _split_variable(key, text)))
+            elif name.startswith("MOOT_TLS_"):
+                raise ConfigError(f"unknown variable {name}{_hint(name, VARIABLES)}")
             elif name.startswith("MOOT_") and (hint := _hint(name, VARIABLES)):
-                if name.startswith("MOOT_TLS_"):
-                    raise ConfigError(f"unknown variable {name}{hint}")
                 self.unknown.append(name + hint)
 
     def add_options(self, options: Mapping[str, object]) -> None:

@@ -106,6 +106,7 @@ def _protections(config: Config) -> list[str]:
     tls = config.tls
     in_effect = {
         "the access token": bool(config.moot.token),
+        "moot.token_file": bool(config.moot.token_file),  # a token that it has overridden would be valid again
         "tls.http": tls.http,
         "tls.rpc": tls.rpc,
         "tls.verify_https_client": tls.http and tls.verify_https_client,

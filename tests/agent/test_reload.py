@@ -144,12 +144,12 @@ def test_a_reload_can_remove_tls_settings_that_had_no_effect() -> None:
     check_reload(load(options=options), load())
 
 
-def test_a_reload_warns_if_an_inherited_token_applies_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("MOOT_TOKEN", "old")
+def test_a_reload_cannot_make_an_inherited_token_valid_again(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("new")
-    with run_agent(config={"moot": {"token_file": str(tmp_path / "token")}}) as agent:
-        agent.reload({})
-        assert "moot.token_file is no longer set" in agent.log_text()
+    inherited = {"MOOT_TOKEN": "old"}
+    with_file = load(environment=inherited, options={"moot.token_file": str(tmp_path / "token")})
+    with pytest.raises(ConfigError, match="token_file needs a restart"):
+        check_reload(with_file, load(environment=inherited))
 
 
 def test_a_reload_changes_the_access_token_but_does_not_remove_it() -> None:
