@@ -38,6 +38,8 @@ class Parameters:
     def __init__(self, text: str = "") -> None:
         self.text = text
         pairs = [pair for pair in text.split("&") if ";" not in pair and not BAD_ESCAPE.search(pair)]
+        self.is_complete = len(pairs) == text.count("&") + 1
+        """Whether all parameters could be decoded."""
         self._values = parse_qs("&".join(pairs), keep_blank_values=True, errors="surrogateescape")
 
     def __contains__(self, name: str) -> bool:

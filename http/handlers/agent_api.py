@@ -130,6 +130,8 @@ class AgentApi:
         """
         addresses = read_values(request, "address", "missing server address")
         check_token(self._agent.api.token, sent_token(request))  # Nomad reports a missing address first
+        if not request.query.is_complete:
+            raise HttpError(400, "invalid query string; percent-encode each `%` and `;` in an address")
         if errors := await self._client.set_servers(addresses):
             raise HttpError(400, multi_error(errors))
 

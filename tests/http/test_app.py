@@ -85,6 +85,13 @@ async def test_the_checks_come_in_nomads_order() -> None:
         assert (await live.request("PUT", "/v1/agent/force-leave", ELSEWHERE)).status == 501
 
 
+async def test_a_server_address_that_cannot_be_decoded_is_not_dropped_in_silence() -> None:
+    async with serving_api(dev_agent()) as live:
+        for other, status in (("127.0.0.4", 200), ("%zz", 400), ("127.0.0.4;1", 400)):
+            response = await live.request("PUT", f"/v1/agent/servers?address=127.0.0.3&address={other}")
+            assert response.status == status
+
+
 async def test_the_log_explains_a_501_once() -> None:
     hints: list[str] = []
     app = build_app(FakeApiAgent(identity(is_server=False)), warn=lambda _message, path, hint: hints.append(hint))
