@@ -171,6 +171,8 @@ def force_leave(names: Sequence[str], prune: bool, force: bool, address: str | N
         for result in report.results:
             if result.after != "unknown":
                 echo(f"{result.name}: {result.before} -> {result.after}, as {report.observer} sees it")
+                if result.before == "missing" and result.done and result.note:
+                    echo(f"note: {result.note}", err=True)
             elif result.done:
                 echo(f"{result.name}: {result.note}")
     problems = [printable(f"{result.name}: {result.note}") for result in report.results if not result.done]

@@ -119,6 +119,8 @@ class MootApi:
                 await self._agent.pool.requests.force_leave(name, prune=prune, client=client)
             except CommandError as error:
                 note = f"{error}; the force-leave may still have reached some members"
+            if before == "missing" and len(self._agent.node.members()) == 1:
+                note = "this agent has no peers, so repeat the force-leave at any other member that still runs"
             patience = REFUTE_TIME if before in ("alive", "leaving") else 0.0
             after = await self._settled_status(name, wanted, patience)
         done = after in wanted

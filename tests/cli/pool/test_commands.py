@@ -139,7 +139,9 @@ def test_force_leave_accepts_such_a_member_in_a_local_cluster() -> None:
         until(have_saved_the_second, "both snapshots")
         for operation in ("kill 2", "restart 1"):
             do(cluster, operation)
-        assert moot("force-leave", "2").stdout == "moot-2.global: missing -> gone, as moot-1.global sees it\n"
+        done = moot("force-leave", "2")
+        assert done.stdout == "moot-2.global: missing -> gone, as moot-1.global sees it\n"
+        assert "this agent has no peers" in done.stderr
         assert "no running member lists moot-2" in moot("force-leave", "2").stderr
 
 
