@@ -19,7 +19,7 @@ import trio
 
 from bench.bench_stalls import GOSSIP_PORT, HOST, SERF_RPC_PORT, TIMEOUT, WIRE, longest_stall
 from bench.fake_peers import fake_peers, peer
-from bench.hostile_clients import ATTACKS, POOL_SIZE, Attack
+from bench.hostile_clients import ATTACKS, POOL_SIZE, Attack, PacketBurst
 from bench.peer.machine import isolate, peak_memory_mib
 from bench.peer.table import summary
 from bench.sections import Table, repeats_option, write_option
@@ -48,7 +48,7 @@ def write_config(folder: Path, *, has_tls: bool) -> Path:
     return path
 
 
-def measure(attack: Attack) -> tuple[float, float]:
+def measure(attack: Attack | PacketBurst) -> tuple[float, float]:
     """Attack a new agent. Returns its longest stall in milliseconds, and its peak memory in MiB."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))

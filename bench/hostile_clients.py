@@ -1,5 +1,6 @@
 """The most expensive input that we know for each listener of an agent, and the clients that send it."""
 
+import socket
 import ssl
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
@@ -17,7 +18,7 @@ from bench.fake_peers import TAGS, peer, push_pull_of
 from moot.agent.nomad_rpc.protocol import Mode
 from moot.gossip.messages.swim import PushPull
 from moot.gossip.serf.members import encode_tags
-from moot.gossip.wire.codec import ENCRYPT, PUSH_PULL
+from moot.gossip.wire.codec import ACK, ENCRYPT, PUSH_PULL
 from moot.gossip.wire.limits import STREAM_MAX
 from moot.gossip.wire.pack import pack
 from moot.gossip.wire.packet import compressed, label_header
@@ -203,11 +204,33 @@ def _gossip() -> Iterator[Attack]:
     )
 
 
-ATTACKS: Final[Mapping[str, Callable[[], Iterator[Attack]]]] = {
+@dataclass(frozen=True)
+class PacketBurst:
+    """The gossip port gets 100 copies of a datagram at once. A ping waits behind them in the socket's queue."""
+
+    title: str
+    packet: bytes
+    agent_has_tls: bool = False
+
+    async def run(self) -> None:
+        await trio.sleep(PAUSE)
+        with socket.socket(type=socket.SOCK_DGRAM) as udp:
+            for _ in range(100):
+                udp.sendto(self.packet, (HOST, GOSSIP_PORT))
+        await trio.sleep(DURATION)
+
+
+def _udp() -> Iterator[PacketBurst]:
+    ack = bytes([ACK]) + pack({"SeqNo": 1, "x": [[[ExtType(1, b"")] * 64] * 41] * 2})
+    yield PacketBurst("100 compressed packets made of msgpack extensions", label_header(WIRE.label) + compressed(ack))
+
+
+ATTACKS: Final[Mapping[str, Callable[[], Iterator[Attack | PacketBurst]]]] = {
     "http": _http,
     "https": _https,
     "nomad-rpc": _nomad_rpc,
     "serf-rpc": _serf_rpc,
+    "udp": _udp,
     "gossip": _gossip,
 }
 """The attacks on each listener."""
