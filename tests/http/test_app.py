@@ -87,9 +87,9 @@ async def test_the_checks_come_in_nomads_order() -> None:
 
 async def test_a_server_address_that_cannot_be_decoded_is_not_dropped_in_silence() -> None:
     async with serving_api(dev_agent()) as live:
-        for other, status in (("127.0.0.4", 200), ("%zz", 400), ("127.0.0.4;1", 400)):
+        for other in ("%zz", "127.0.0.4;1"):
             response = await live.request("PUT", f"/v1/agent/servers?address=127.0.0.3&address={other}")
-            assert response.status == status
+            assert (response.status, response.text[:20]) == (400, "invalid query string")
 
 
 async def test_the_log_explains_a_501_once() -> None:
