@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from functools import partial
 from itertools import count
+from select import select
 from typing import Final
 
 import click
@@ -53,6 +54,8 @@ PATHS: Final = (
     "moot/view?pretty",
 )
 TIMEOUT: Final = 120.0
+RESEND_AFTER: Final = 10.0
+"""Seconds after which a ping counts as lost, as it is if other packets have filled the agent's queue."""
 
 
 def join(size: int) -> None:
@@ -109,6 +112,8 @@ def longest_stall(pid: int, udp: socket.socket, operation: Callable[[], None]) -
     while worker.is_alive():
         before = cpu_seconds(pid)
         udp.send(ping)
+        if not select([udp], [], [], RESEND_AFTER)[0]:
+            udp.send(ping)
         udp.recv(2048)
         longest = max(longest, cpu_seconds(pid) - before)
         time.sleep(0.001)

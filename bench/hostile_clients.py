@@ -223,6 +223,8 @@ class PacketBurst:
 def _udp() -> Iterator[PacketBurst]:
     ack = bytes([ACK]) + pack({"SeqNo": 1, "x": [[[ExtType(1, b"")] * 64] * 41] * 2})
     yield PacketBurst("100 compressed packets made of msgpack extensions", label_header(WIRE.label) + compressed(ack))
+    arrays = bytes([ACK]) + pack({"SeqNo": 1, "x": [[[[]] * 64] * 60] * 16})
+    yield PacketBurst("100 packets of 64 KB made of empty arrays", label_header(WIRE.label) + arrays)
 
 
 ATTACKS: Final[Mapping[str, Callable[[], Iterator[Attack | PacketBurst]]]] = {

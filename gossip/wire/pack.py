@@ -101,10 +101,15 @@ def unpack_large(data: bytes, containers_max: int) -> object:
         raise WireError("malformed", str(error) or type(error).__name__) from error
 
 
+def _skip_extension(_code: int, _content: bytes) -> object:
+    """A value that no field accepts. No message has extensions, and msgpack's own objects are slow to create."""
+    return NotImplemented
+
+
 def unpack_first(data: bytes) -> tuple[object, bytes]:
     """Decode the first object in `data` and return it with the remaining bytes. Raises WireError."""
     try:
-        return msgpack.unpackb(data, raw=True, max_array_len=ARRAY_MAX), b""
+        return msgpack.unpackb(data, raw=True, max_array_len=ARRAY_MAX, ext_hook=_skip_extension, timestamp=1), b""
     except msgpack.ExtraData as error:
         return error.unpacked, bytes(error.extra)
     except _DECODER_ERRORS as error:
