@@ -380,7 +380,7 @@ class World:
         return pools
 
     def name_of(self, operation: op.Operation) -> str:
-        """An operation as a verdict names it. With one group, several members get numbers: `partition 1-2 3-5`."""
+        """An operation as a verdict names it. Several members are given by number, as in `partition 1-2 3-5`."""
         names = op.names_in(operation)
         if len(names) <= 1:
             return format_operation(operation)
@@ -389,7 +389,7 @@ class World:
         def by_number(selector: Selector) -> Selector:
             return numbered(sorted(numbers[name] for name in selector))
 
-        is_numbered = len(numbers) == len(self.names) and all(name in numbers for name in names)
+        is_numbered = all(name in numbers for name in names)
         return format_operation(op.map_selectors(operation, by_number) if is_numbered else operation)
 
     # claims
