@@ -8,6 +8,7 @@ from moot.lab.language.errors import ClusterError
 from moot.lab.testing.options import Group
 from moot.testing import BlockingCluster
 from tests.cli.commands import moot
+from tests.support.stopping import low_networks_taken
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.usefixtures("own_state_folder")]
 DATABASE = """
@@ -52,7 +53,8 @@ def test_all_groups_of_a_database_serve_before_the_service_starts(tmp_path: Path
     for name, text in {"db": DATABASE, "app": SERVICE, "cluster": CLUSTER}.items():
         (tmp_path / f"{name}.toml").write_text(text)
     try:
-        succeeds("cluster", "up", str(tmp_path / "cluster.toml"), "--detach")
+        with low_networks_taken(140):  # no other test takes its addresses during the stop
+            succeeds("cluster", "up", str(tmp_path / "cluster.toml"), "--detach")
         succeeds("why")  # although the service does not list the database
         succeeds("cluster", "stop")
         for mark in tmp_path.glob("*.up"):
