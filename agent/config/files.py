@@ -133,6 +133,8 @@ class _Sources:
             if name in VARIABLES and text:
                 key = VARIABLES[name]
                 self.add(name, _nested(key, _split_variable(key, text)))
+            elif name in VARIABLES:
+                self.unknown.append(f"{name} (empty)")
             elif name.startswith("MOOT_TLS_"):
                 raise ConfigError(f"unknown variable {name}{_hint(name, VARIABLES)}")
             elif name.startswith("MOOT_") and (hint := _hint(name, VARIABLES)):

@@ -335,6 +335,11 @@ def test_an_advertised_address_can_do_without_a_port() -> None:
     assert load(options={"advertise.serf": "0.0.0.0"}).advertised("serf") is None
 
 
+@pytest.mark.parametrize("name", ["MOOT_TOKEN", "MOOT_TLS_CA_FILE"])
+def test_an_empty_variable_is_ignored_with_a_warning(name: str) -> None:
+    assert load(environment={name: ""}).notices == [f"ignored settings: {name} (empty)"]
+
+
 def test_a_tls_key_that_nomad_does_not_know_either_is_an_error(tmp_path: Path) -> None:
     error = refused(tmp_path, {"tls": {"verify_https_clients": True}})
     assert error.endswith("unknown setting tls.verify_https_clients (did you mean verify_https_client?)")
