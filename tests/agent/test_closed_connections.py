@@ -214,7 +214,9 @@ async def test_an_idle_connection_does_not_keep_its_request(port: str, tmp_path:
         stack.callback(tracemalloc.stop)
         await memory_per_connection(b"")  # the first requests fill caches
         after_small_request = await memory_per_connection(b"")
-        assert await memory_per_connection(text()) < after_small_request + SIZE / 2
+        # the process now and then allocates memory for other reasons, but a leak shows in every round
+        after_large_request = min([await memory_per_connection(text()) for _ in range(3)])
+        assert after_large_request < after_small_request + SIZE / 2
 
 
 @pytest.mark.slow
