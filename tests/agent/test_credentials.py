@@ -79,6 +79,8 @@ def test_errors_keep_text_that_only_looks_like_a_login(text: str) -> None:
         ("", '{"db":"sql://me:can/a@ry@db","node":"a@b"}', '{"db":"sql://***@db","node":"a@b"}'),
         ("", "https://canary@host redis://:canary@host", "https://***@host redis://***@host"),
         ("", r'sql://me:7/canary@db sql:\/\/me:can"ary@db', r"sql://***@db sql:\/\/***@db"),
+        ("", r'{"db":"sql://me:can\",ary@db"}', '{"db":"sql://***@db"}'),
+        ("", "http://a:1,http://me:canary@b", "http://a:1,http://***@b"),
         ("--address=me:can,ary=@host", "(me:can,ary=@host)", "(***@host)"),
         ("join 1 a:1,me:canary@b,you:other@c", "'me:canary@b'", "'***@b'"),
         ("me:can\\ary@host", repr("me:can\\ary@host"), "'***@host'"),

@@ -17,7 +17,11 @@ URL_LOGIN: Final = re.compile(
     r"""
     (?: (?<=://) | (?<=:\\/\\/) )       # a scheme, also with the escapes of JSON
     [^\s"/:]*                           # the user
-    (?: : (?: (?!"[,:}\]]) \S )* )?     # the password, which does not extend beyond a JSON string
+    (?: : (?:                           # the password, which ends at the latest...
+        (?! (?<!\\) "[,:}\]] )          # with its JSON string,
+        (?! :\\?/\\?/ )                 # or at the next URL
+        \S
+    )* )?
     @
     """,
     re.VERBOSE,
