@@ -19,6 +19,7 @@ class Rejoin:
     """Looks for the members saved in a snapshot, until more than half are alive or the reconnect timeout expires.
 
     A partition still heals: at most one side has a majority of the same list, and the other sides keep looking.
+    A member counts only once it has answered a probe, because peers may not have noticed a new partition yet.
 
     Deviation: Serf only tries the members that were alive, and only once, at startup. It does not store failed ones,
     so an agent that restarts during an outage must wait until another member contacts it.
@@ -26,8 +27,10 @@ class Rejoin:
 
     def __init__(self, context: SerfContext) -> None:
         self._context = context
-        self._saved: list[str] = []
+        self._saved: set[str] = set()
         """The names in the snapshot at startup, and our own."""
+        self._answered: set[str] = set()
+        """Those of them that have answered a probe since then, and our own."""
         self._missing: dict[str, Address] = {}
         self._until = 0.0
         self._untried: list[str] = []
@@ -48,7 +51,8 @@ class Rejoin:
         """Join through the members that were alive, then through the failed ones, several at a time."""
         me = self._context.name
         self._missing = {name: address for name, address in {**failed, **alive}.items() if name != me}
-        self._saved = [me, *self._missing]
+        self._saved = {me, *self._missing}
+        self._answered = {me}
         self._until = now + self._context.config.reconnect_timeout
         for group in (alive.keys(), failed.keys() - alive.keys()):
             names = self._to_contact(sorted(group))
@@ -70,8 +74,7 @@ class Rejoin:
     def retry(self, now: float) -> None:
         """Try a random member that has not appeared yet, or several if the agent is alone. Called periodically."""
         context = self._context
-        # Right after the join would be too early: the peer may still list members behind a new partition as alive.
-        if self._missing and (self._has_majority() or now > self._until):
+        if now > self._until:
             self.abandon(list(self._missing))
         addresses = [self._missing[name] for name in self._to_contact(self._missing)]
         if addresses and not self._tickets:
@@ -84,6 +87,13 @@ class Rejoin:
         """Leave a member to the member list, which reconnects to it if it fails."""
         self._missing.pop(name, None)
 
+    def on_probe_answered(self, name: str) -> None:
+        """End the search if this member completes a majority."""
+        if self._missing and name in self._saved:
+            self._answered.add(name)
+            if self._has_majority():
+                self.abandon(list(self._missing))
+
     def abandon(self, names: Iterable[str]) -> None:
         """Stop looking for those of these members that are missing, and drop them from the snapshot.
 
@@ -95,8 +105,8 @@ class Rejoin:
                     self._context.effects.notify(RejoinAbandoned(name))
 
     def _has_majority(self) -> bool:
-        """Whether more than half of the saved members are alive, and not under suspicion."""
-        members = map(self._context.swim.members.get, self._saved)
+        """Whether more than half of the saved members have answered, and are still alive."""
+        members = map(self._context.swim.members.get, self._answered)
         alive = sum(member is not None and member.status is SwimStatus.ALIVE for member in members)
         return 2 * alive > len(self._saved)
 

@@ -113,22 +113,18 @@ def abandoned(node: SerfDriver) -> list[str]:
     return [event.name for event in node.take(RejoinAbandoned)]
 
 
-@pytest.mark.parametrize("by_push_pull", [True, False])
-def test_the_search_ends_once_more_than_half_of_the_saved_members_are_alive(by_push_pull: bool) -> None:
-    node = SerfDriver()
+def answer_probes(node: SerfDriver, *names: str) -> None:
+    for name in names:
+        node.serf.on_rtt(node.now, member(name), 0.01, b"")
+
+
+def test_the_search_ends_once_more_than_half_of_the_saved_members_have_answered(node: SerfDriver) -> None:
     node.serf.rejoin(0.0, known("b", "c", "d"), known("e", "f"))
     node.fail(*tried(node))
-    for name in ("b", "c", "new"):
-        node.alive(name)
-    node.in_status("d", MemberStatus.FAILED)
-    reconnect(node)
-    assert node.serf.missing_members == {"e", "f"}  # three of six are alive
-    if by_push_pull:
-        node.sync(push_pull(), [member("e")])
-    else:
-        node.alive("e")
-    assert not abandoned(node)  # its own probes must have time to correct what it has only heard
-    assert member("f").address not in reconnect(node)
+    node.alive("b", "c", "d", "e", "new")
+    answer_probes(node, "b", "c", "new")
+    assert reconnect(node) == [member("f").address]  # d and e may be behind a partition, so three of six count
+    answer_probes(node, "e")
     assert abandoned(node) == ["f"]
     assert member("f").address not in reconnect(node, 300.0)
 
@@ -147,12 +143,13 @@ def test_a_force_leave_ends_the_search_for_a_member_even_before_its_turn(prune: 
     assert {to for _ in range(50) for to in reconnect(node)} == set(MANY.values())
 
 
-def test_a_suspect_member_does_not_count_towards_the_majority(node: SerfDriver) -> None:
-    node.serf.rejoin(0.0, known("b", "c"), {})
-    node.alive("b")
-    node.sync(push_pull(), [replace(member("b"), status=SwimStatus.SUSPECT)])
-    reconnect(node)
-    assert node.serf.missing_members == {"c"}
+def test_a_member_that_has_failed_since_its_answer_does_not_count(node: SerfDriver) -> None:
+    node.serf.rejoin(0.0, known("b", "c", "d"), {})
+    node.alive("b", "c")
+    answer_probes(node, "b")
+    node.dies("b")
+    answer_probes(node, "c")
+    assert node.serf.missing_members == {"d"}
 
 
 def test_a_refuted_force_leave_does_not_end_the_search(node: SerfDriver) -> None:

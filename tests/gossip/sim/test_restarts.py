@@ -129,6 +129,20 @@ def test_a_removed_member_is_not_contacted_after_restarts(size: int, prune: bool
     assert pool.view("stranger") == {"stranger": "alive"}
 
 
+def test_an_agent_that_has_missed_a_prune_soon_stops_looking() -> None:
+    pool = VirtualPool(3, seed=1, snapshots=True)
+    pool.boot_converged()
+    pool.crash("n1")
+    pool.crash("n2")
+    pool.run_for(60)
+    pool.force_leave("n0", "n2", prune=True)
+    pool.run_for(600)
+    pool.start("n1")
+    assert "n2" in pool.serf("n1").missing_members
+    pool.run_for(5)
+    assert not pool.serf("n1").missing_members
+
+
 def test_a_missing_member_can_return_after_a_prune() -> None:
     pool = VirtualPool(2, seed=1, snapshots=True)
     pool.boot_converged()
