@@ -85,7 +85,9 @@ def test_the_matrix_shows_each_view_and_which_members_agree() -> None:
     late = {"a-1": {"a-1": "alive", "a-2": "failed", "a-3": "alive"}, "a-3": {"a-1": "alive", "a-3": "alive"}}
     assert matrix(replace(cluster(late, *found.agents), is_agreed=True))[-1] == "All 2 running members agree."
     stale = dict.fromkeys(late, dict.fromkeys(["a-1", "a-2", "a-3"], "alive"))
-    assert matrix(cluster(stale, *found.agents))[-1].endswith("but not exactly those that run.")
+    summary = matrix(cluster(stale, *found.agents))[-1]
+    assert summary.endswith("but that list is wrong.")
+    assert len(summary) <= 80
 
 
 def test_the_matrix_numbers_the_members_of_a_large_side() -> None:
