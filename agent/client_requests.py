@@ -51,12 +51,14 @@ RequestEvent: TypeAlias = LeaveBegan | JoinFinished | ForceLeaveFinished | Leave
 class ClientRequests:
     """Runs the node's commands of the same names, logs them, and reports them to listeners.
 
-    `client` describes the caller, for example by its User-Agent header. All methods raise CommandError.
+    `region` is the agent's own in a nomad pool, and None in a pool whose names have no region. `client` describes
+    the caller, for example by its User-Agent header. The commands raise CommandError.
     """
 
-    def __init__(self, node: Node, log: Log) -> None:
+    def __init__(self, node: Node, log: Log, region: str | None = None) -> None:
         self._node = node
         self._log = log
+        self._region = region
         self._listeners: list[Callable[[RequestEvent], object]] = []
 
     def listen(self, listener: Callable[[RequestEvent], object]) -> None:
@@ -82,9 +84,23 @@ class ClientRequests:
             )
         return outcomes
 
+    def resolve_name(self, name: str) -> str:
+        """The full name of the member that an HTTP request means, or `name` if there is no such member.
+
+        An unknown name can be that of a node in the agent's region. Other regions are not searched, because a
+        repeated prune would then remove a second member.
+
+        Deviation: Nomad ignores a name without a region, although the sample in its documentation has none.
+        """
+        full_name = f"{name}.{self._region}"
+        if self._region is None or self._is_known(name) or not self._is_known(full_name):
+            return name
+        self._log.warn("force-leave without a region; real Nomad needs the full name", name=name, full_name=full_name)
+        return full_name
+
     async def force_leave(self, name: str, *, prune: bool, client: str) -> None:
         began = trio.current_time()
-        was_known = self._node.member(name) is not None or name in self._node.missing_members()
+        was_known = self._is_known(name)
         hint = "" if was_known else self._hint(name)
         if was_known:
             self._log.info("force-leave requested", name=name, prune=prune, client=client[:CLIENT_MAX])
@@ -125,8 +141,11 @@ class ClientRequests:
         finally:
             self._publish(LeaveFinished(client=client, seconds=trio.current_time() - began, error=error))
 
+    def _is_known(self, name: str) -> bool:
+        return self._node.member(name) is not None or name in self._node.missing_members()
+
     def _hint(self, name: str) -> str:
-        """Nomad's API needs a member's full name, which ends with its region."""
+        """Serf's RPC needs a member's full name, and so does HTTP for a member of another region."""
         known = {member.name for member in self._node.members()}.union(self._node.missing_members())
         full_names = sorted(full for full in known if full.startswith(f"{name}."))
         if full_names:

@@ -97,7 +97,8 @@ class PoolMember:
             self._secrets,
         )
         self.joining = Joiner(self.node, self._log)
-        self.requests = ClientRequests(self.node, self._log)
+        region = settings.region if settings.moot.pool == "nomad" else None
+        self.requests = ClientRequests(self.node, self._log, region)
         self.address_watch = AddressWatch()
         """Watches the gossip addresses once the node has started."""
         self._node_scope = trio.CancelScope()

@@ -91,8 +91,9 @@ class MootApi:
 
     async def force_leave(self, request: Request) -> schema.ForceLeaveReport:
         """Mark failed members as left, and give the reason for any whose status did not change."""
-        names = dict.fromkeys(read_values(request, "name", "missing parameter `name` (a member's gossip name)"))
+        given = read_values(request, "name", "missing parameter `name` (a member's gossip name)")
         prune = read_switch(request, "prune")
+        names = dict.fromkeys(map(self._agent.pool.requests.resolve_name, given))
         results: dict[str, schema.ForceLeaveResult] = {}
 
         async def force_one(name: str) -> None:

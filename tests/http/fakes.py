@@ -75,6 +75,7 @@ class FakeNode:
 
     def __init__(self, table: Sequence[SerfMember], *keys: bytes) -> None:
         self.table = list(table)
+        self.missing: set[str] = set()
         self.members_version = 0
         self.members_calls = 0
         self.calls: list[tuple[object, ...]] = []
@@ -100,7 +101,7 @@ class FakeNode:
         return next((member for member in self.table if member.name == name), None)
 
     def missing_members(self) -> set[str]:
-        return set()
+        return self.missing
 
     def set_status(self, name: str, status: MemberStatus) -> None:
         self.table = [replace(member, status=status) if member.name == name else member for member in self.table]
@@ -177,7 +178,8 @@ class FakeApiAgent:
     def use(self, node: Node) -> None:
         self.node = node
         log = Logs(level="info", as_json=False, stream=self.written).logger("agent")
-        self.pool.requests = ClientRequests(node, log)
+        region = self.identity.region if self.identity.pool == "nomad" else None
+        self.pool.requests = ClientRequests(node, log, region)
 
     def follow_log(self, sink: Callable[[str], None], *, level: str, as_json: bool) -> Callable[[], None]:
         follower = (sink, level, as_json)

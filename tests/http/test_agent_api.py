@@ -47,6 +47,28 @@ async def test_names_may_have_any_bytes_and_errors_of_the_node_are_returned(
     assert (response.status, response.text) == (400, "more than 64 values of address")
 
 
+@pytest.mark.parametrize(
+    ("pool", "name", "sent"),
+    [
+        ("nomad", "listed", "listed.eu"),
+        ("nomad", "missing", "missing.eu"),
+        ("nomad", "listed.eu", "listed.eu"),  # although a node has this name
+        ("nomad", "missing.eu", "missing.eu"),
+        ("nomad", "abroad", "abroad"),
+        ("nomad", "unknown", "unknown"),
+        ("serf", "listed", "listed"),
+    ],
+)
+async def test_a_force_leave_takes_the_name_of_a_node_in_the_agents_region(pool: str, name: str, sent: str) -> None:
+    names = ("listed.eu", "listed.us", "listed.eu.eu", "missing.eu.eu", "abroad.us")
+    agent = FakeApiAgent(identity(region="eu", pool=pool), [fake_member(each, "127.0.0.3") for each in names])
+    agent.fake.missing = {"missing.eu"}
+    async with serving_api(agent) as live:
+        assert (await live.request("PUT", f"/v1/agent/force-leave?node={name}")).status == 200
+    assert agent.fake.calls == [("force_leave", sent, False)]
+    assert ("real Nomad needs the full name" in agent.written.getvalue()) == (sent != name)
+
+
 async def test_the_leader_is_the_live_server_with_the_lowest_name_while_a_majority_runs() -> None:
     agent = three_servers()
 

@@ -2,6 +2,7 @@
 
 import json
 import re
+import signal
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -11,7 +12,8 @@ import pytest
 from moot.http.unserved import UNKNOWN
 from tests.http.servers import HttpResponse
 from tests.http.situations import SITUATIONS
-from tests.support.agents import Agent, Pool
+from tests.support.agents import Agent, Pool, wait_until_joined
+from tests.support.processes import until
 
 pytestmark = pytest.mark.live
 VECTORS = Path(__file__).parents[1] / "vectors" / "http"
@@ -22,6 +24,8 @@ CASES: dict[str, dict[str, Any]] = {
 }
 # Deviation: moot sends the leave intent to its only peer, which refutes it. Nomad does not send it.
 CASES["force_leave/only-other-alive-stays-leaving"]["then_status"] = {"s2.global": "alive"}
+# Deviation: a node's name is enough, as in the sample of Nomad's documentation. Nomad ignores such a request.
+CASES["force_leave/without-region"]["then_status"] = {"s3.global": "left"}
 # Deviation: a 404 says what to use instead. Nomad's has an empty body.
 for unknown in ("plumbing/unknown-path", "plumbing/extra-slash"):
     CASES[unknown]["response"] = {"status": 404, "body_text": UNKNOWN}
@@ -131,3 +135,35 @@ def replay(case: dict[str, Any], first: Agent, *others: Agent) -> None:
     for agent in (first, *others):
         for name, status in case.get("then_status" if agent is first else "then_status_others", {}).items():
             agent.wait_for_status(name, status)
+
+
+def test_the_six_requests_of_nomads_documentation_take_effect() -> None:
+    with Pool() as pool:
+        server, other = pool.start("bacon-mac", 1), pool.start("client-ab2e23dc", 2)
+        client = pool.start("c1", 3, "--client")
+
+        def send(agent: Agent, method: str, path: str) -> HttpResponse:
+            response = agent.request(method, f"/v1/agent/{path}")
+            assert response.status == 200, response.text
+            return response
+
+        def members() -> dict[str, str]:
+            return {row["Name"]: row["Status"] for row in send(server, "GET", "members").json()["Members"]}
+
+        own = send(other, "POST", "self").json()["member"]
+        assert (own["Name"], own["Addr"]) == ("client-ab2e23dc.global", pool.net.host(2))
+        assert members() == {"bacon-mac.global": "alive"}
+
+        assert send(server, "POST", f"join?address={own['Addr']}").json() == {"error": "", "num_joined": 1}
+        wait_until_joined(server, other)
+
+        other.signal(signal.SIGKILL)
+        server.wait_for_status(own["Name"], "failed")
+        send(server, "POST", "force-leave?node=client-ab2e23dc")
+        assert members() == {"bacon-mac.global": "alive", "client-ab2e23dc.global": "left"}
+
+        assert send(client, "GET", "servers").json() == []
+        send(client, "POST", f"servers?address={pool.net.host(1)}:4647")
+        assert send(client, "GET", "servers").json() == [f"{pool.net.host(1)}:4647"]
+        until(lambda: client.request("GET", "/v1/agent/health").status == 200, "a healthy client")
+        assert client.statuses() == members()
