@@ -304,7 +304,7 @@ class EventLog:
             case SnapshotNote(text):
                 log.warn(text)
             case RejoinAbandoned(name):
-                log.info("no longer looking for a member listed in the snapshot", name=name)
+                log.info("dropped a missing member from the snapshot", name=name)
             case LeftUnannounced():
                 log.warn("leaving before the join has finished; the pool may list this agent as failed")
             case EventsDropped(count):

@@ -20,7 +20,8 @@ from moot.http.client.nomad import Member
 from moot.lab.cluster.access import agent_urls, reachable_clusters
 from moot.lab.cluster.discovery import may_be_in_cluster, selected_cluster
 
-if TYPE_CHECKING:  # the cluster's modules are imported on demand, because they load msgspec
+if TYPE_CHECKING:  # these modules are imported on demand, because they load msgspec
+    from moot.http.schema import AgentSummary
     from moot.lab.cluster.status import ClusterAgent, ClusterStatus
 
 
@@ -187,6 +188,15 @@ def names_of(member: Member) -> list[str]:
     return [full, full.removesuffix(f".{region}")] if region else [full]
 
 
+def missing_members(summary: "AgentSummary") -> list[Member]:
+    """The members that an agent knows only from its snapshot, as rows for `full_name`. They have no address."""
+    members = []
+    for name in summary.missing_members:
+        tags = {"region": name.rpartition(".")[2]} if summary.pool == "nomad" else {}
+        members.append(Member(Name=name, Addr="", Port=0, Status="failed", Tags=tags))
+    return members
+
+
 def full_names(client: ApiClient, names: Iterable[str]) -> list[str]:
     """The full names of the members that an agent lists; see `full_name`."""
     listed = member_list(client)
@@ -218,7 +228,8 @@ def full_name(asked: str, observer: str, members: Collection[Member], name: str,
 def _hint(name: str, members: Collection[Member], to_remove: bool) -> str:
     from difflib import get_close_matches
 
-    at_address = [member for member in members if member["Addr"] in (name, name.rpartition(":")[0])]
+    hosts = (name, name.rpartition(":")[0])
+    at_address = [member for member in members if member["Addr"] and member["Addr"] in hosts]
     if at_address:
         return "that is the address of " + ", ".join(
             f"{member['Name']} ({member['Status']})" for member in at_address

@@ -15,6 +15,7 @@ class Situation(StrEnum):
     UNHEARD = "unheard"
     SPLIT = "split"
     FAILED = "failed"
+    MISSING_MEMBER = "missing-member"
     UNNOTICED = "unnoticed"
     UNLISTED = "unlisted"
     STUCK = "stuck"
@@ -49,6 +50,9 @@ class Description(NamedTuple):
 
 
 CHECK_BEFORE_JOIN: Final = "First check that the other agent belongs to this pool, because a join cannot be undone."
+CHECK_BEFORE_FORCING: Final = (
+    "First check on its host that it has stopped: if it is only cut off, a force-leave can keep it out."
+)
 CHECK_BEFORE_ADMITTING: Final = "First check which agent that is: one of another pool would merge the two pools."
 
 
@@ -85,7 +89,13 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
         state="failed",
         advice="Start the agent again, or mark it as left if it is gone for good.",
         command="moot force-leave {names}",
-        caution="First check on its host that it has stopped: if it is only cut off, a force-leave can keep it out.",
+        caution=CHECK_BEFORE_FORCING,
+    ),
+    Situation.MISSING_MEMBER: Description(
+        state="missing since this agent restarted",
+        advice="Start the member again. Force it to leave only if it is gone for good.",
+        command="moot force-leave {names}",
+        caution=CHECK_BEFORE_FORCING,
     ),
     Situation.UNNOTICED: Description(
         state="not running, but not listed as failed or left",

@@ -79,6 +79,8 @@ class Facts(Struct, frozen=True, kw_only=True):
     """The URL of the moot agent that was asked, with its scheme and port."""
     members: Mapping[str, Member]
     """The entries of /v1/agent/members, by name."""
+    missing: Mapping[str, Member] = field(default_factory=dict)
+    """The members of the observer's snapshot that it still looks for, by name. They have no address."""
     ports: Mapping[str, PortState] = field(default_factory=dict)
     """The gossip ports of the members that are not alive, and those of the servers if they have no leader."""
     processes: Mapping[str, Process] = field(default_factory=dict)
@@ -106,8 +108,9 @@ class Facts(Struct, frozen=True, kw_only=True):
 
     @property
     def unlisted(self) -> list[str]:
-        """The other members of a local cluster's pool that the observer does not list."""
-        return [name for name in self.pool if name not in self.members and name != self.observer]
+        """The members that the observer does not list, although its snapshot or a local cluster's pool has them."""
+        expected = dict.fromkeys([*self.pool, *self.missing])
+        return [name for name in expected if name not in self.members and name != self.observer]
 
     @property
     def names(self) -> list[str]:
@@ -136,6 +139,8 @@ class Facts(Struct, frozen=True, kw_only=True):
         """The evidence on whether a member is running, such as `10.0.0.3:4648 refuses connections`."""
         if name in self.processes:
             return self.processes[name].text
+        if name not in self.members:
+            return f"{self.observer} still looks for {name}"
         address = address_of(self.members[name])
         if self.may_be_running(name) and (successor := self.successor(name)):
             return f"{address} now belongs to {successor}"
@@ -325,8 +330,9 @@ def _silent(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
 
 
 def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
-    """Find failed members, and members that are not listed as alive but may be running."""
+    """Find failed and missing members, and members that are not listed as alive but may be running."""
     failed = set(facts.with_status("failed")).difference(explained)
+    missing = set(facts.unlisted).intersection(facts.missing).difference(explained)
     left, leaving = set(facts.with_status("left")), set(facts.with_status("leaving"))
     responding = {
         name for name in failed | left | leaving if facts.may_be_running(name) and not facts.successor(name)
@@ -343,6 +349,7 @@ def _gone(facts: Facts, explained: Collection[str]) -> Iterator[Problem]:
         Situation.CUT: failed & running,
         Situation.PORT_OPEN: responding - running,
         Situation.FAILED: failed - responding,
+        Situation.MISSING_MEMBER: {name for name in missing if not facts.is_running(name)},
     }
     for situation, members in groups.items():
         names = [name for name in facts.names if name in members]

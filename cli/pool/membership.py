@@ -11,7 +11,7 @@ from typing import Final, cast
 import click
 
 from moot.cli.console import address_option, complete_member, connected, echo, json_option, print_json, usage_errors
-from moot.cli.names import cluster_agent, full_name
+from moot.cli.names import cluster_agent, full_name, missing_members
 from moot.cli.pool.local import LocalAgent, local_agent
 from moot.common.credentials import UNSUPPORTED, may_hold_credentials
 from moot.common.text import printable
@@ -189,22 +189,12 @@ def _refusal_to_prune(reason: str) -> click.ClickException:
 
 def _force_leave_by_api(client: ApiClient, names: Sequence[str], *, prune: bool, force: bool) -> ForceLeaveReport:
     listed = member_list(client)
-    known = [*listed.members, *_missing_members(client)]
+    known = [*listed.members, *missing_members(client.agent())]
     names = [full_name(client.url, listed.node, known, name, to_remove=True) for name in names]
     alive = [member["Name"] for member in listed.members if member["Name"] in names and member["Status"] == "alive"]
     if prune and alive and not force:
         raise _refusal_to_prune(f"{listed.observer} lists {', '.join(alive)} as alive")
     return client.force_leave_each(names, prune=prune)
-
-
-def _missing_members(client: ApiClient) -> list[Member]:
-    """The members that an agent knows only from its snapshot, as rows for `full_name`."""
-    summary = client.agent()
-    members = []
-    for name in summary.missing_members:
-        tags = {"region": name.rpartition(".")[2]} if summary.pool == "nomad" else {}
-        members.append(Member(Name=name, Addr="", Port=0, Status="failed", Tags=tags))
-    return members
 
 
 def _force_leave_locally(local: LocalAgent, names: Sequence[str], *, prune: bool, force: bool) -> ForceLeaveReport:
@@ -249,11 +239,11 @@ def _force_leave_locally(local: LocalAgent, names: Sequence[str], *, prune: bool
 
 
 def _missing_at(agent: ClusterAgent) -> list[Member]:
-    """Like `_missing_members`, for any agent of a local cluster. Other programs do not report such members."""
+    """Like `missing_members`, for any agent of a local cluster. Other programs do not report such members."""
     if not (agent.is_running and kind_of_program(agent.program).is_native):
         return []
     with connected(agent.url) as client:
-        return _missing_members(client)
+        return missing_members(client.agent())
 
 
 def _looking_for(name: str, agents: Sequence[ClusterAgent]) -> ClusterAgent | None:

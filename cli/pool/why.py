@@ -18,7 +18,7 @@ from moot.cli.console import (
     print_json,
     print_wrapped,
 )
-from moot.cli.names import cluster_agent, full_name
+from moot.cli.names import cluster_agent, full_name, missing_members
 from moot.cli.pool.causes import processes_of, with_causes
 from moot.cli.pool.diagnoses import (
     EVENTS_PERIOD,
@@ -100,7 +100,7 @@ def _subject(name: str, facts: Facts, asked: str) -> str:
     agent = cluster_agent(asked, name) if facts.unlisted else None
     if agent and agent.member in facts.unlisted and not agent.has_ended:
         return agent.member
-    return full_name(asked, facts.observer, facts.members.values(), name)
+    return full_name(asked, facts.observer, {**facts.missing, **facts.members}.values(), name)
 
 
 def _print(facts: Facts, problems: Sequence[Problem], faults: Sequence[str], unchecked: Sequence[str]) -> None:
@@ -162,18 +162,19 @@ def _ask_moot(client: ApiClient, address: str) -> Facts:
     listed = member_list(client)
     members = _by_name(listed.members)
     rows = client.view().members
-    missing = {name for name, member in members.items() if member["Status"] == "alive"}
+    unanswered = {name for name, member in members.items() if member["Status"] == "alive"}
     for _ in range(2):  # tolerate one lost packet
-        if missing:
+        if unanswered:
             with closing(client.query(PING, timeout=PING_TIMEOUT)) as replies:
-                missing -= {reply.sender for reply in replies if isinstance(reply, QueryAck)}
+                unanswered -= {reply.sender for reply in replies if isinstance(reply, QueryAck)}
     return Facts(
         observer=listed.observer,
         address=address,
         url=client.url,
         members=members,
+        missing=_by_name(missing_members(summary)),
         view={row.name: row for row in rows},
-        unanswered=sorted(missing),
+        unanswered=sorted(unanswered),
         events=list(EventFollower(client, [("since", format_duration(EVENTS_PERIOD)), ("follow", "false")])),
         join_errors=summary.join_errors,
         lost_address=summary.lost_address,

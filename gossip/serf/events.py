@@ -45,7 +45,7 @@ class MemberLeaving(Struct, frozen=True):
 
 
 class RejoinAbandoned(Struct, frozen=True):
-    """The agent has stopped looking for a member saved in its snapshot. `Rejoin` says when it does."""
+    """The snapshot drops a missing member, so that the next start does not look for it. `Rejoin` says when."""
 
     name: str
 

@@ -5,7 +5,7 @@ from functools import partial
 
 from moot.gossip.address import Address
 from moot.gossip.messages.member import Member, SwimStatus
-from moot.gossip.messages.swim import Ack, StreamResult
+from moot.gossip.messages.swim import Ack, Ping, StreamResult
 from moot.gossip.serf.context import SerfContext, SerfState
 from moot.gossip.serf.events import NameInUse, RejoinAbandoned
 from moot.gossip.serf.members import MemberStatus
@@ -16,10 +16,14 @@ BATCH_DELAY = 1.0
 
 
 class Rejoin:
-    """Looks for the members saved in a snapshot, until more than half are alive or the reconnect timeout expires.
+    """Looks for each member saved in a snapshot, until it appears, is forced to leave, or the search times out.
 
-    A partition still heals: at most one side has a majority of the same list, and the other sides keep looking.
-    A member counts only once it has answered a probe, because peers may not have noticed a new partition yet.
+    At first the agent joins any member at a saved address, because names can change too. But addresses get reused. So
+    once more than half of the saved members are alive, the others are dropped from the snapshot, and an address is
+    joined only if the saved member answers a ping there. That member may not look for us, if it saw us leave.
+
+    At most one side of a partition has a majority of the same list. A member counts only once it has answered a
+    probe, because peers may not have noticed a new partition yet.
 
     Deviation: Serf only tries the members that were alive, and only once, at startup. It does not store failed ones,
     so an agent that restarts during an outage must wait until another member contacts it.
@@ -32,6 +36,8 @@ class Rejoin:
         self._answered: set[str] = set()
         """Those of them that have answered a probe since then, and our own."""
         self._missing: dict[str, Address] = {}
+        self._had_majority = False
+        """Whether a majority has answered. The snapshot then no longer lists the missing members."""
         self._until = 0.0
         self._untried: list[str] = []
         self._tickets: set[Ticket] = set()
@@ -72,27 +78,33 @@ class Rejoin:
         return True
 
     def retry(self, now: float) -> None:
-        """Try a random member that has not appeared yet, or several if the agent is alone. Called periodically."""
+        """Try some of the members that have not appeared yet. Called periodically."""
         context = self._context
         if now > self._until:
             self.abandon(list(self._missing))
-        addresses = [self._missing[name] for name in self._to_contact(self._missing)]
-        if addresses and not self._tickets:
+        several = context.swim.config.join_parallel_max
+        if self._had_majority:
+            for name in self._choose_missing(several):
+                self._ping(name)
+        elif not self._tickets:
             me = context.table.get(context.name)
             is_alone = context.table.alive_count <= (me is not None and me.status is MemberStatus.ALIVE)
-            count = context.swim.config.join_parallel_max if is_alone else 1
-            self._tickets.add(context.swim.join(now, context.rng.sample(addresses, min(count, len(addresses)))))
+            if names := self._choose_missing(several if is_alone else 1):
+                self._tickets.add(context.swim.join(now, [self._missing[name] for name in names]))
 
     def on_appeared(self, name: str) -> None:
         """Leave a member to the member list, which reconnects to it if it fails."""
         self._missing.pop(name, None)
 
     def on_probe_answered(self, name: str) -> None:
-        """End the search if this member completes a majority."""
-        if self._missing and name in self._saved:
+        """Drop the missing members from the snapshot if this member completes a majority."""
+        if self._missing and not self._had_majority and name in self._saved:
             self._answered.add(name)
             if self._has_majority():
-                self.abandon(list(self._missing))
+                self._had_majority = True
+                self._untried.clear()
+                for missing in self._missing:
+                    self._context.effects.notify(RejoinAbandoned(missing))
 
     def abandon(self, names: Iterable[str]) -> None:
         """Stop looking for those of these members that are missing, and drop them from the snapshot.
@@ -101,7 +113,7 @@ class Rejoin:
         """
         if self._missing:
             for name in names:
-                if self._missing.pop(name, None) is not None:
+                if self._missing.pop(name, None) is not None and not self._had_majority:
                     self._context.effects.notify(RejoinAbandoned(name))
 
     def _has_majority(self) -> bool:
@@ -114,6 +126,21 @@ class Rejoin:
         """The missing members among these, except any at our own address: that is our previous name."""
         local = self._context.swim.me.address
         return [name for name in names if name in self._missing and self._missing[name] != local]
+
+    def _choose_missing(self, count: int) -> list[str]:
+        """Up to `count` random members to contact."""
+        names = self._to_contact(self._missing)
+        return self._context.rng.sample(names, min(count, len(names)))
+
+    def _ping(self, name: str) -> None:
+        """Ping a missing member over TCP. An agent with another name does not answer."""
+        swim = self._context.swim
+        ping = Ping(swim.rng.getrandbits(32), name)
+        swim.open_stream(self._missing[name], ping, swim.config.stream_timeout, partial(self._on_ping_end, name))
+
+    def _on_ping_end(self, name: str, now: float, reply: StreamResult) -> None:
+        if isinstance(reply, Ack) and name in self._missing and self._context.state is SerfState.ALIVE:
+            self._tickets.add(self._context.swim.join(now, [self._missing[name]]))
 
     def _try_next(self, now: float) -> None:
         count = self._context.swim.config.join_parallel_max

@@ -197,7 +197,10 @@ async def test_a_force_leave_without_effect_is_explained(
 async def test_a_force_leave_reports_each_member_once_and_by_its_full_name() -> None:
     async with serving_api(three_servers(MemberStatus.LEFT)) as live:
         _, body = await put(live, "force-leave?name=s3&name=s3.global&name=s1", None)
-    assert [(result["name"], result["done"]) for result in body["results"]] == [("s3.global", True), ("s1.global", False)]
+    assert [(result["name"], result["done"]) for result in body["results"]] == [
+        ("s3.global", True),
+        ("s1.global", False),
+    ]
 
 
 async def test_a_join_has_a_result_for_every_address(agent: FakeApiAgent, live: RunningServer) -> None:

@@ -123,6 +123,9 @@ def test_force_leave_accepts_a_member_that_only_the_snapshot_lists(tmp_path: Pat
         snapshot.write_text(f"alive: b.eu 127.0.0.1:{silent.getsockname()[1]}\n")
         with run_agent("--node", "a", "--snapshot", str(snapshot)) as agent:
             assert agent.api.agent().missing_members == ["b.eu"]
+            why = moot("why", "b", "--address", agent.url)
+            assert (why.returncode, "b.eu: missing since this agent restarted" in why.stdout) == (1, True)
+            assert "`moot members` lists all members" in ask(agent, "force-leave", "mistyped", code=1)
             assert ask(agent, "force-leave", "b") == "b.eu: missing -> gone, as a.global sees it\n"
             assert agent.lines("force-leave of an unknown member") == []
             assert "a knows no member b" in ask(agent, "force-leave", "b", code=1)
@@ -139,6 +142,7 @@ def test_force_leave_accepts_such_a_member_in_a_local_cluster() -> None:
         until(have_saved_the_second, "both snapshots")
         for operation in ("kill 2", "restart 1"):
             do(cluster, operation)
+        assert "Run: moot chaos start moot-2" in moot("why").stdout
         done = moot("force-leave", "2")
         assert done.stdout == "moot-2.global: missing -> gone, as moot-1.global sees it\n"
         assert "this agent has no peers" in done.stderr

@@ -43,6 +43,10 @@ def processes(**states: str) -> dict[str, Process]:
     return {name: Process(name, ProcessState(states.get(name, "running")), "") for name in HOSTS}
 
 
+def missing(*names: str) -> dict[str, Member]:
+    return {name: Member(Name=name, Addr="", Port=0, Status="failed", Tags={}) for name in names}
+
+
 def refused(host: str, mismatch: Literal["key", "label"]) -> Event:
     return Event(id="a.1", time=TIME, kind=EventKind.REFUSED, name=host, reason="refused", mismatch=mismatch)
 
@@ -85,6 +89,14 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
             ports=dict.fromkeys("cd", PortState.OPEN),
         ),
         [("failed", "d", "moot force-leave d")],
+    ),
+    "a member of the snapshot is missing, and another has just appeared": (
+        facts(ids="12", missing=missing("b", "c")),
+        [("missing-member", "c", "moot force-leave c")],
+    ),
+    "the supervisor knows why members of the snapshot are missing": (
+        facts(ids="1", missing=missing("b", "c", "d"), processes=processes(c="paused", d="ended")),
+        [("paused", "c", ""), ("unlisted", "b", "moot join b"), ("missing-member", "d", "moot force-leave d")],
     ),
     "a client without servers": (
         facts(ids="", unhealthy=FailedHealthCheck("x", "no known servers")),
@@ -203,7 +215,7 @@ def test_commands_quote_names_and_go_to_the_agent_that_was_asked() -> None:
     assert accusing.command(local) == "moot why --address http://127.0.0.1:5000"
 
 
-@pytest.mark.parametrize("situation", ["alone", "failed", "key", "label", "id"])
+@pytest.mark.parametrize("situation", ["alone", "failed", "missing-member", "key", "label", "id"])
 def test_advice_that_cannot_be_undone_says_what_to_check_unless_the_supervisor_knows(situation: str) -> None:
     problem = Problem(Situation(situation), ["b"], "")
     assert "First check" in problem.advice(facts())

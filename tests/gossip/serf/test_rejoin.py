@@ -118,7 +118,7 @@ def answer_probes(node: SerfDriver, *names: str) -> None:
         node.serf.on_rtt(node.now, member(name), 0.01, b"")
 
 
-def test_the_search_ends_once_more_than_half_of_the_saved_members_have_answered(node: SerfDriver) -> None:
+def test_the_snapshot_drops_the_missing_members_once_more_than_half_have_answered(node: SerfDriver) -> None:
     node.serf.rejoin(0.0, known("b", "c", "d"), known("e", "f"))
     node.fail(*tried(node))
     node.alive("b", "c", "d", "e", "new")
@@ -126,7 +126,56 @@ def test_the_search_ends_once_more_than_half_of_the_saved_members_have_answered(
     assert reconnect(node) == [member("f").address]  # d and e may be behind a partition, so three of six count
     answer_probes(node, "e")
     assert abandoned(node) == ["f"]
-    assert member("f").address not in reconnect(node, 300.0)
+    answer_probes(node, "d")
+    assert abandoned(node) == []
+    assert node.serf.missing_members == {"f"}
+
+
+def ping_after_a_majority(node: SerfDriver) -> Opened:
+    """Let `b` complete a majority without `c`. Returns the agent's next attempt to reach `c`."""
+    node.serf.rejoin(0.0, known("b", "c"), {})
+    node.fail(*tried(node))
+    node.alive("b")
+    answer_probes(node, "b")
+    node.run(30.0, Timer.RECONNECT)
+    (ping,) = tried(node)
+    assert isinstance(ping.first, Ping)
+    assert (ping.to, ping.first.node) == (member("c").address, "c")
+    return ping
+
+
+def test_after_a_majority_an_address_is_joined_only_if_the_saved_member_answers(node: SerfDriver) -> None:
+    node.fail(ping_after_a_majority(node))
+    assert tried(node) == []
+    node.run(30.0, Timer.RECONNECT)
+    (ping,) = tried(node)
+    node.reply(ping, Ack(1))
+    assert [join.to for join in node.opened(PushPull)] == [member("c").address]
+
+
+@pytest.mark.parametrize("end", ["force-leave", "timeout", "own leave"])
+def test_the_pings_end_and_a_late_answer_causes_no_join(node: SerfDriver, end: str) -> None:
+    ping = ping_after_a_majority(node)
+    if end == "force-leave":
+        node.serf.force_leave(node.now, "c")
+    elif end == "timeout":
+        node.now += 25 * 3600.0
+    else:
+        node.serf.leave(node.now)
+    assert reconnect(node, 60.0) == []
+    node.reply(ping, Ack(1))
+    assert tried(node) == []
+
+
+def test_a_majority_ends_the_first_attempts_and_only_a_few_members_are_pinged_at_a_time(node: SerfDriver) -> None:
+    majority = [f"n{number}" for number in range(len(MANY))]
+    node.serf.rejoin(0.0, MANY, known(*majority))
+    first = tried(node)
+    node.alive(*majority)
+    answer_probes(node, *majority)
+    node.fail(*first)
+    assert tried(node) == []
+    assert len(reconnect(node)) == LAN.join_parallel_max
 
 
 @pytest.mark.parametrize("prune", [False, True])

@@ -7,7 +7,8 @@ import pytest
 
 from moot.gossip.join_policy import DEPARTURE_JOINERS, DEPARTURE_RETRIES, JoinPolicy
 from moot.gossip.serf.events import MemberChange, MemberEvent
-from moot.gossip.sim import VirtualPool, cluster
+from moot.gossip.serf.snapshot import replay
+from moot.gossip.sim import VirtualPool, cluster, host
 from moot.gossip.swim.events import JoinDone
 
 Stop: TypeAlias = Literal["leave", "kill", "power off"]
@@ -129,7 +130,7 @@ def test_a_removed_member_is_not_contacted_after_restarts(size: int, prune: bool
     assert pool.view("stranger") == {"stranger": "alive"}
 
 
-def test_an_agent_that_has_missed_a_prune_soon_stops_looking() -> None:
+def test_an_agent_that_has_missed_a_prune_does_not_join_a_stranger() -> None:
     pool = VirtualPool(3, seed=1, snapshots=True)
     pool.boot_converged()
     pool.crash("n1")
@@ -138,9 +139,34 @@ def test_an_agent_that_has_missed_a_prune_soon_stops_looking() -> None:
     pool.force_leave("n0", "n2", prune=True)
     pool.run_for(600)
     pool.start("n1")
-    assert "n2" in pool.serf("n1").missing_members
     pool.run_for(5)
-    assert not pool.serf("n1").missing_members
+    pool.add("stranger")
+    pool.addresses["stranger"] = pool.addresses["n2"]
+    pool.start("stranger")
+    pool.run_for(100)
+    assert pool.serf("n1").missing_members == {"n2"}
+    pool.restart("n1", [])
+    assert "n2" not in pool.serf("n1").missing_members
+    pool.run_for(5)
+    assert pool.view("stranger") == {"stranger": "alive"}
+
+
+def test_a_pool_reunites_if_the_last_member_to_leave_starts_last(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(host, "replay", lambda chunks, **_: replay(chunks, rejoin_after_leave=True))  # --rejoin
+    pool = VirtualPool(3, seed=1, snapshots=True)
+    pool.boot_converged()
+    for name in ("n0", "n1"):
+        pool.begin_leave(name)
+    pool.run_for(5)
+    for name in ("n0", "n1"):
+        pool.crash(name)
+    pool.leave("n2")
+    for name in ("n0", "n1"):
+        pool.start(name)
+    pool.run_for(60)
+    pool.start("n2")
+    assert not pool.serf("n2").missing_members
+    pool.run_until(pool.converged, 60, step=1)
 
 
 def test_a_missing_member_can_return_after_a_prune() -> None:
