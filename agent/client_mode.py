@@ -1,10 +1,11 @@
 """The client role: a list of servers, refreshed over Nomad's RPC."""
 
 import contextlib
+import math
 from collections.abc import Collection, Sequence
 from itertools import chain
-from random import shuffle
-from typing import Final
+from random import sample, shuffle
+from typing import Final, NamedTuple
 
 import trio
 
@@ -25,8 +26,10 @@ TIMEOUT: Final = 5.0
 REFRESH_MIN: Final = 1.0
 REFRESH_MAX: Final = 10.0
 """Bounds of the refresh interval in seconds. The interval doubles while the server list is unchanged."""
+KEEP_TIME: Final = 10.0
+"""How many seconds a list from the HTTP API stays as it was given."""
 CALLS_MAX: Final = 256
-"""Maximum number of configured addresses that are asked at a time."""
+"""Maximum number of addresses that are asked at a time."""
 NO_RESPONSE_YET: Final = "no server has responded yet"
 NEVER: Final = "2562047h47m16.854775807s"
 """Go's maximum duration. Nomad reports it as `last_heartbeat` until a server has responded."""
@@ -41,6 +44,14 @@ class WrongRegion(NomadRpcError):
             " Set --region to one of them"
         )
         super().__init__(self.problem)
+
+
+class Response(NamedTuple):
+    """The live servers that the server at `address` has listed. `target` is the entry that led to that address."""
+
+    target: str
+    address: str
+    servers: list[str]
 
 
 class ClientMode:
@@ -69,7 +80,9 @@ class ClientMode:
         self._rpc = rpc
         self._log = log
         self._responded_at: float | None = None
-        self._next_refresh = 0.0
+        self._kept_until = -math.inf
+        self._servers_were_set = trio.Event()
+        self._refresh_scope = trio.CancelScope()
         self._problem = NO_RESPONSE_YET if node is None else ""
 
     @property
@@ -93,38 +106,69 @@ class ClientMode:
             await self._in_pool.prepare()
 
     async def run(self) -> None:
-        """Refresh the server list periodically until cancelled."""
+        """Refresh the server list periodically, and after each call of `set_servers`, until cancelled."""
         pause = REFRESH_MIN
         while True:
-            await trio.sleep_until(self._next_refresh)
             await self.prepare()
-            if trio.current_time() < self._next_refresh:  # set_servers has postponed the refresh
-                continue
+            self._servers_were_set = trio.Event()
             before = self.servers
             await self.refresh()
-            pause = min(2 * pause, REFRESH_MAX) if self.servers is before else REFRESH_MIN
-            self._next_refresh = max(self._next_refresh, trio.current_time() + pause)
+            is_stable = self.servers is before and not self._is_list_kept
+            pause = min(2 * pause, REFRESH_MAX) if is_stable else REFRESH_MIN
+            with trio.move_on_after(pause):
+                await self._servers_were_set.wait()
 
     async def refresh(self) -> bool:
-        """Fetch the list of live servers from a known server. Returns False if none of this region responds.
+        """Ask for the live servers, and update the health and the list. Returns whether one of this region responded.
 
-        If no known server responds, the configured names are resolved again, in case their addresses have changed.
+        If `set_servers` changes the list meanwhile, the refresh ends without effect.
         """
-        asked = self.servers
-        try:
-            found = await self._ask(asked) if self._in_pool is None else asked
-        except NomadRpcError as error:
+        with trio.CancelScope() as self._refresh_scope:
             try:
-                found = await self._ask_configured(error)
+                found = await self._find_servers()
             except NomadRpcError as failure:
-                if self.servers is asked:
-                    self._report(failure)
+                self._report(failure)
                 return False
-        self._responded_at = trio.current_time()
-        self._problem = ""
-        if self.servers is asked:  # do not overwrite a list that an operator set during the call
-            self._replace(found)
-        return True
+            self._responded_at = trio.current_time()
+            self._problem = ""
+            if not self._is_list_kept:
+                self._replace(found)
+            return True
+        return False
+
+    @property
+    def _is_list_kept(self) -> bool:
+        """Whether `set_servers` was called recently. A refresh then asks only those servers, and keeps the list."""
+        return trio.current_time() < self._kept_until
+
+    async def _find_servers(self) -> list[str]:
+        """Ask the known servers, and then the configured ones, whose addresses may have changed.
+
+        Raises NomadRpcError.
+        """
+        if self._in_pool is not None:
+            return self.servers
+        try:
+            return await self._ask_known()
+        except NomadRpcError as error:
+            if self._is_list_kept:
+                raise
+            response = await self._ask_together(self._configured, error)
+            return response.servers or [response.address]
+        finally:
+            await trio.lowlevel.checkpoint_if_cancelled()  # the list may have changed just as the last call ended
+
+    async def _ask_known(self) -> list[str]:
+        """Ask the first server. If that fails, ask the others, and prefer the one that responds from now on."""
+        servers = self._servers
+        others = servers[1:]
+        try:
+            return await self._ask(servers[:1])
+        except NomadRpcError as error:
+            response = await self._ask_together(sample(others, min(len(others), CALLS_MAX)), error)
+        servers.remove(response.target)
+        servers.insert(0, response.target)
+        return response.servers
 
     def _report(self, failure: NomadRpcError) -> None:
         if isinstance(failure, WrongRegion):
@@ -154,21 +198,21 @@ class ClientMode:
         if regions and self._region not in regions:
             raise WrongRegion(self._region, regions)
 
-    async def _ask_configured(self, failure: NomadRpcError) -> list[str]:
-        """Ask every address of every configured server at once, and return the first list of servers.
+    async def _ask_together(self, targets: Sequence[str], failure: NomadRpcError) -> Response:
+        """Ask every address of these `HOST[:PORT]` targets at once, and return the first response.
 
         Raises the most telling error, or `failure` if there is no other. If the client knows no servers yet, it
         then keeps the addresses, so that the HTTP API can show them.
         """
-        lists: list[list[str]] = []
+        responses: list[Response] = []
         errors = [failure]
         tried: list[str] = []
         calls = trio.CapacityLimiter(CALLS_MAX)
 
-        async def ask(address: str) -> None:
+        async def ask(target: str, address: str) -> None:
             try:
                 async with calls:
-                    lists.append(await self._ask([address]) or [address])
+                    responses.append(Response(target, address, await self._ask([address])))
                 nursery.cancel_scope.cancel()
             except NomadRpcError as error:
                 errors.append(error)
@@ -178,16 +222,16 @@ class ClientMode:
                 for address in await self._look_up(target):
                     if address not in tried:
                         tried.append(address)
-                        nursery.start_soon(ask, address)
+                        nursery.start_soon(ask, target, address)
             except ResolveError as error:
                 errors.append(NoResponse(str(error)))
 
         try:
             async with trio.open_nursery() as nursery:
-                for target in self._configured:
+                for target in targets:
                     nursery.start_soon(look_up, target)
-            if lists:
-                return lists[0]
+            if responses:
+                return responses[0]
             if not self._servers:
                 self._servers[:] = tried
             raise next((error for error in errors if isinstance(error, WrongRegion)), errors[-1])
@@ -222,8 +266,9 @@ class ClientMode:
     # ---- for the HTTP API
 
     async def set_servers(self, addresses: Sequence[str]) -> Sequence[str]:
-        """Replace the list with all addresses of these `HOST[:PORT]` targets, without contacting them.
+        """Replace the list with all addresses of these `HOST[:PORT]` targets, whether or not they respond.
 
+        `run` asks them at once, and leaves the list unchanged for KEEP_TIME seconds.
         Returns an error message for each target that cannot be parsed or resolved. If there is any, nothing changes.
         """
         found: list[str] = []
@@ -240,14 +285,17 @@ class ClientMode:
         async with trio.open_nursery() as nursery:
             for target in addresses:
                 nursery.start_soon(look_up, target)
-        if not errors:
-            self._in_pool = None
+        if errors:
+            return errors
+        if set(found) != set(self._servers):  # a script that repeats its list must not prevent a refresh from ending
+            self._refresh_scope.cancel()
+            self._replace(found)
             if self._problem:  # its text is about the old list
                 self._problem = NO_RESPONSE_YET
-            self._next_refresh = trio.current_time() + REFRESH_MAX
-            self._servers = []  # a refresh that is under way must see a new list, even if the addresses are the same
-            self._replace(found)
-        return errors
+        self._in_pool = None
+        self._kept_until = trio.current_time() + KEEP_TIME
+        self._servers_were_set.set()
+        return []
 
     def stats(self) -> dict[str, str]:
         """The `client` block of /v1/agent/self."""

@@ -1,18 +1,26 @@
 """The client role's list of servers, with real servers of the RPC port."""
 
+import socket
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
 import pytest
 import trio
+from msgspec import to_builtins
 
 from moot.agent import client_mode
 from moot.agent.client_mode import ClientMode
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
+from moot.agent.nomad_rpc.protocol import Header
 from moot.gossip.net.node import Node
 from moot.gossip.serf.members import MemberStatus
+from moot.gossip.wire.pack import pack
 from moot.http.agent import ApiSettings
+from moot.http.handlers.agent_api import without_members
 from moot.http.nomad_schema import MembersResponse
-from tests.http.fakes import fake_member, server_tags
+from tests.http.fakes import fake_member, identity, server_tags
 from tests.http.servers import Server, serving_rpc
-from tests.support.pool import ScriptedResolver, no_threads, until
+from tests.support.pool import PATIENCE, ScriptedResolver, no_threads, until
 from tests.support.rpc import RecordingLog
 
 DEAD = "127.46.8.99:4647"
@@ -187,15 +195,70 @@ async def test_a_refresh_that_began_earlier_does_not_overwrite_a_list_that_was_s
         assert mode.servers == [first.address]
 
 
-async def test_a_list_that_was_set_stays_for_a_while(nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(client_mode, "REFRESH_MIN", 0.05)
-    monkeypatch.setattr(client_mode, "REFRESH_MAX", 1.0)
+async def test_new_servers_are_asked_at_once_and_the_list_stays_for_a_while(
+    nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("REFRESH_MIN", "REFRESH_MAX", "KEEP_TIME"):
+        monkeypatch.setattr(client_mode, name, 3600.0)
     async with serving_rpc("127.46.8.1") as first, serving_rpc("127.46.8.2", "s2") as second:
         join(first, second)
-        mode = client(first.address)
+        mode = client(DEAD)
         nursery.start_soon(mode.run)
-        await until(lambda: len(mode.servers) == 2)
+        await until(lambda: mode.problem.startswith("no server responds"))
         assert await mode.set_servers([second.address]) == []
-        await trio.sleep(0.4)
+        await until(lambda: not mode.problem)
         assert mode.servers == [second.address]
+        monkeypatch.setattr(client_mode, "KEEP_TIME", 0.0)
+        assert await mode.set_servers([second.address]) == []
         await until(lambda: len(mode.servers) == 2)
+
+
+async def test_the_configured_servers_are_not_asked_just_after_an_update(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with serving_rpc("127.46.8.1") as configured:
+        mode = client(configured.address)
+        for keep_time, is_healthy, servers in ((3600.0, False, [DEAD]), (0.0, True, [configured.address])):
+            monkeypatch.setattr(client_mode, "KEEP_TIME", keep_time)
+            await mode.set_servers([DEAD])
+            assert (await mode.refresh(), mode.servers) == (is_healthy, servers)
+
+
+@contextmanager
+def silent_servers(count: int) -> Iterator[dict[str, socket.socket]]:
+    """Listeners that never answer, by address."""
+    with ExitStack() as stack:
+        listeners = [stack.enter_context(socket.create_server(("127.46.8.9", 0))) for _ in range(count)]
+        yield {f"127.46.8.9:{listener.getsockname()[1]}": listener for listener in listeners}
+
+
+async def test_a_client_finds_its_one_live_server_among_silent_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("moot.agent.nomad_rpc.client.TIMEOUT", 1.0)
+    async with serving_rpc("127.46.8.1") as live, serving_rpc("127.46.8.2", "old") as configured:
+        with silent_servers(100) as silent, trio.fail_after(PATIENCE):
+            mode = client(configured.address)
+            await mode.set_servers([*silent, live.address])
+            mode.servers[:] = [*silent, live.address]
+            assert await mode.refresh()
+        assert mode.servers == [live.address, *silent], "the HTTP API forwards requests to the first ones"
+        assert not configured.rpc.counters.connections
+
+
+async def test_only_a_different_list_cancels_a_refresh(
+    nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("moot.agent.nomad_rpc.client.TIMEOUT", 3600.0)
+    async with serving_rpc("127.46.8.1") as live:
+        with silent_servers(1) as silent:
+            ((address, listener),) = silent.items()
+            mode = client()
+            await mode.set_servers([address])
+            nursery.start_soon(mode.run)
+            await trio.lowlevel.wait_readable(listener)
+            await mode.set_servers([address])
+            with listener.accept()[0] as connection:  # only the first call can get this response
+                connection.sendall(
+                    Header("Status.Members", 1).encode() + pack(to_builtins(without_members(identity())))
+                )
+                await until(lambda: not mode.problem)
+            await trio.lowlevel.wait_readable(listener)
+            await mode.set_servers([live.address])
+            await until(lambda: bool(live.rpc.counters.requests))
