@@ -153,9 +153,10 @@ class ApiClient:
         self.product = product
         self.timeout = timeout
         if parts.scheme == "https" and tls is None:
-            from ssl import create_default_context
+            from ssl import VERIFY_X509_PARTIAL_CHAIN, create_default_context
 
             tls = create_default_context()
+            tls.verify_flags |= VERIFY_X509_PARTIAL_CHAIN  # the default since Python 3.13
         self._tls = tls if parts.scheme == "https" else None
         self._server_name = server_name or host
         self._address = (host.encode(), port)  # bytes avoid importing `idna`

@@ -83,6 +83,7 @@ def _tls_context(variables: Mapping[str, str], product: Product) -> "ssl.SSLCont
 
     prefix = VARIABLE_PREFIXES[product]
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # trust intermediate certificates too, as Go does
     if path := variables.get(f"{prefix}_CACERT"):
         with _file_errors(f"{prefix}_CACERT", path):
             context.load_verify_locations(path)

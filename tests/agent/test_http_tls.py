@@ -13,7 +13,7 @@ import pytest
 import trio
 
 from moot.common.errors import ConfigError
-from moot.http.client.api import ApiError, Unreachable
+from moot.http.client.api import ApiClient, ApiError, Unreachable
 from moot.http.client.environment import client_of
 from moot.http.messages import Request, Response, Send, Stream
 from moot.http.routes import build_app
@@ -275,6 +275,17 @@ async def test_the_client_explains_certificate_errors(tmp_path: Path) -> None:
         live.server.tls = None
         with pytest.raises(Unreachable, match="does not speak TLS: use http://"):
             await live.hello(trusted)
+
+
+async def test_an_intermediate_authority_can_be_trusted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with serving_tls(tmp_path) as live:
+        intermediate, sibling = (Authority(tmp_path, name, live.authority) for name in ("intermediate", "sibling"))
+        live.use(intermediate.issue("server", ips=[HOST], chain=[intermediate]))
+        assert await live.hello({"NOMAD_CACERT": intermediate.ca_file})
+        with pytest.raises(Unreachable, match="not trusted"):
+            await live.hello({"NOMAD_CACERT": sibling.ca_file})
+        monkeypatch.setenv("SSL_CERT_FILE", intermediate.ca_file)
+        assert await trio.to_thread.run_sync(ApiClient(f"https://{live.address}").request, "GET", "/hello")
 
 
 async def test_all_files_of_a_folder_of_authorities_are_trusted(tmp_path: Path) -> None:
