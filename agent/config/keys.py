@@ -109,9 +109,9 @@ def _protections(config: Config) -> list[str]:
         "moot.token_file": bool(config.moot.token_file),  # a token that it has overridden would be valid again
         "tls.http": tls.http,
         "tls.rpc": tls.rpc,
-        "tls.verify_https_client": tls.http and tls.verify_https_client,
+        "tls.verify_https_client": tls.requires_client_certificates,
         "tls.verify_server_hostname": tls.rpc and tls.verify_server_hostname,
-        "mandatory TLS for RPC (tls.rpc without tls.rpc_upgrade_mode)": tls.rpc and not tls.rpc_upgrade_mode,
+        "mandatory TLS for RPC (tls.rpc without tls.rpc_upgrade_mode)": tls.is_mandatory_for_rpc,
         "mandatory TLS 1.3 (tls.tls_min_version)": (tls.http or tls.rpc) and tls.tls_min_version == "tls13",
     }
     return [name for name, is_on in in_effect.items() if is_on]

@@ -135,6 +135,16 @@ class Tls:
     rpc_upgrade_mode: bool = setting(FLAG, False, "also accept RPC connections without TLS")
     tls_min_version: TlsVersion = setting(Choice(get_args(TlsVersion)), "tls12", "minimum TLS version")
 
+    @property
+    def requires_client_certificates(self) -> bool:
+        """Whether clients of the HTTP API need a certificate."""
+        return self.http and self.verify_https_client
+
+    @property
+    def is_mandatory_for_rpc(self) -> bool:
+        """Whether RPC connections without TLS are refused."""
+        return self.rpc and not self.rpc_upgrade_mode
+
 
 @dataclass(kw_only=True, slots=True)
 class LimitsBlock:

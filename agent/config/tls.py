@@ -34,7 +34,7 @@ REQUIRES: Final = {
 
 
 class TlsContexts(Struct, frozen=True):
-    """The agent's TLS contexts, each None if disabled. A reload does not affect open connections."""
+    """The agent's TLS contexts, each None if disabled. Open connections keep the context that they began with."""
 
     http: ssl.SSLContext | None = None
     rpc_server: ssl.SSLContext | None = None

@@ -71,6 +71,8 @@ class NomadRpcServer:
         self._log = log
         self._limits = limits or RpcLimits()
         self._connections = OpenConnections()
+        self._scopes: set[trio.CancelScope] = set()
+        """One for each open connection."""
         self._forwards = trio.CapacityLimiter(FORWARDS_MAX)
         self._regions = Regions(agent)
         self._members = b""
@@ -80,6 +82,11 @@ class NomadRpcServer:
         """Serve clients until cancelled."""
         await serve_clients([self._listener], self._serve_client, self._report_bug)
 
+    def close_connections(self) -> None:
+        """Disconnect all clients, even during a request. New connections are still accepted."""
+        for scope in self._scopes:
+            scope.cancel()
+
     async def _serve_client(self, stream: trio.SocketStream, client: Address) -> None:
         ip = client.host
         is_full = self._connections.total >= connections_allowed(self._limits.connections_max)
@@ -87,14 +94,18 @@ class NomadRpcServer:
             self._refuse(ip, "too many connections")
             return
         self.counters.connections += 1
+        scope = trio.CancelScope()
+        self._scopes.add(scope)
         try:
-            with self._connections.counted(ip):
+            with scope, self._connections.counted(ip):
                 await self._serve(stream)
         except (OSError, trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError) as error:
             drop_tracebacks(error)
             self._log.debug("connection ended", client=ip, reason=type(error).__name__)
         except (WireError, HandshakeFailed) as error:
             self._refuse(ip, str(error))
+        finally:
+            self._scopes.remove(scope)
 
     def _report_bug(self, client: Address, error: Exception) -> None:
         self._log.bug(error, client=client.host)

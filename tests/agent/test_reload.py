@@ -1,6 +1,7 @@
 """SIGHUP: which settings a running agent applies, and that a mistake changes nothing."""
 
 import signal
+import socket
 import ssl
 import subprocess
 from contextlib import closing
@@ -14,6 +15,7 @@ import trio
 from moot.agent.config.files import load
 from moot.agent.config.keys import check_reload
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
+from moot.agent.nomad_rpc.protocol import EMPTY, Header, Mode, encode_request
 from moot.common.errors import ConfigError
 from moot.http.client.api import ApiClient, ApiError
 from moot.http.schema import QueryResponse
@@ -114,6 +116,54 @@ def test_a_reload_renews_certificates_and_ends_rpc_without_tls(tmp_path: Path) -
             read(old)
         with pytest.raises(NomadRpcError):
             ping(plain)
+
+
+def is_served(connection: socket.socket, request: bytes) -> bool:
+    try:
+        connection.sendall(request)
+        return bool(connection.recv(65_536))
+    except (ConnectionError, ssl.SSLError):
+        return False
+
+
+def test_a_reload_closes_the_http_connections_that_lack_a_new_protection(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    pair = authority.issue("one", ips=["127.0.0.1"])
+    context = ssl.create_default_context(cafile=authority.ca_file)
+    context.load_cert_chain(pair.cert_file, pair.key_file)
+    request = b"GET /v1/moot/product HTTP/1.1\r\nHost: localhost\r\n\r\n"
+    with run_agent() as agent:
+
+        def outlasts_reload(*, over_tls: bool, **tls: bool) -> bool:
+            plain = socket.create_connection(agent.started["http"].split(":"), TIMEOUT)
+            with context.wrap_socket(plain, server_hostname="127.0.0.1") if over_tls else plain as connection:
+                assert is_served(connection, request)
+                agent.reload({"tls": authority.block(pair, **tls)})
+                return is_served(connection, request)
+
+        assert outlasts_reload(over_tls=False, rpc=True, verify_https_client=True)
+        assert not outlasts_reload(over_tls=False, rpc=True, http=True)
+        assert outlasts_reload(over_tls=True, rpc=True, http=True)
+        assert not outlasts_reload(over_tls=True, rpc=True, http=True, verify_https_client=True)
+        assert outlasts_reload(over_tls=True, rpc=True, http=True, verify_https_client=True)
+
+
+def test_a_reload_closes_rpc_connections_once_tls_is_mandatory(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    pair = authority.issue("one", names=["server.global.nomad"])
+    ping, response = encode_request("Status.Ping", 1, {}), Header("Status.Ping", 1).encode() + EMPTY
+    with run_agent() as agent, socket.create_connection(agent.started["rpc"].split(":"), TIMEOUT) as connection:
+
+        def ask(request: bytes) -> bytes:
+            connection.sendall(request)
+            with connection.makefile("rb") as reader:
+                return reader.read(len(response))
+
+        assert ask(bytes([Mode.RPC]) + ping) == response
+        agent.reload({"tls": authority.block(pair, rpc=True, rpc_upgrade_mode=True)})
+        assert ask(ping) == response
+        agent.reload({"tls": authority.block(pair, rpc=True)})
+        assert not is_served(connection, ping)
 
 
 @pytest.mark.parametrize(
