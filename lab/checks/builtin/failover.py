@@ -1,7 +1,7 @@
 """The checker that requires a member to take over, as when the leader has crashed."""
 
 from collections.abc import Iterator, Sequence, Set
-from typing import Annotated
+from typing import Annotated, Final
 
 from msgspec import Meta
 from msgspec.structs import replace
@@ -20,13 +20,17 @@ from moot.lab.checks.verdicts import (
     inconclusive,
     not_yet_due,
     passed,
+    too_early,
     took,
 )
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.amounts import Seconds
+from moot.lab.language.goals import AnyHasValue, format_goal
 from moot.lab.world.epochs import Epoch
 from moot.lab.world.processes import Process, Span
+
+_NO_MAJORITY: Final = Exemption("a missing majority")
 
 
 class AtLeast(Checker):
@@ -36,12 +40,17 @@ class AtLeast(Checker):
     member must lead by 70 s. The time starts again at each disturbance. `name` is a key of the recipe's `[values]`.
     All programs in which some member ever had the value are counted together.
 
-    The check applies only while the cluster could work: no fault, pause or clone is active, the servers and databases
-    of the other programs run, and so do `min_members` and a majority of its own members. Replicas that share a lock
-    need no majority, so set `needs_majority = false` for them.
+    The check can fail only while the cluster could work: no fault, pause or clone is active, no member is starting,
+    the servers and databases of the other programs run, and so do `min_members` and a majority of its own members.
+    Replicas that share a lock need no majority, so set `needs_majority = false` for them.
 
-    It does not judge a takeover during a pause or a cut. To require one, wait for the goal `any role=leader` while
-    the fault lasts. A failure is inconclusive if a running member's value was unreadable meanwhile.
+    These exemptions prevent a failure, but give no pass. If too few members have the value at the end, the run waits
+    for up to `within`, and is inconclusive if none takes over. To end with an intended outage, set `off = true` in
+    the scenario, with the same `name` and `equals`. In a test, name the checks, as in `check(AtMost())`.
+
+    A member that is cut off counts as long as it reports the value. To require a takeover during a pause or a cut,
+    wait for the goal `any role=leader` while the fault lasts. A failure is inconclusive if a running member's value
+    was unreadable meanwhile.
     """
 
     name: str = "role"
@@ -68,11 +77,17 @@ class AtLeast(Checker):
         longest = max((span.seconds for span in judged), default=0.0)
         if too_long := [span for span in judged if span.seconds > self.within]:
             return replace(self._failure(context, processes, too_long), metrics={"longest": longest})
-        if exemption := self._exemption(context, programs, context.epochs.last):
-            verdict = end_not_judged(exemption.cause)
-        elif shortages and shortages[-1].ended == context.world.end:
+        exemption = self._exemption(context, programs, context.epochs.last)
+        ends_in_shortage = bool(shortages) and shortages[-1].ended == context.world.end
+        if ends_in_shortage and exemption:
+            verdict = self._awaiting_takeover(context, shortages[-1], exemption)
+        elif ends_in_shortage:
             is_counting = bool(judged) and judged[-1].ended == context.world.end
             return self._not_yet_due(context, judged[-1].began if is_counting else context.world.end)
+        elif exemption:
+            verdict = end_not_judged(
+                exemption.cause + (" (see `needs_majority`)" if exemption is _NO_MAJORITY else "")
+            )
         else:
             verdict = passed(self._summary(longest), longest=longest)
         return self._noting_longer_shortage(context, verdict, shortages, longest)
@@ -115,7 +130,7 @@ class AtLeast(Checker):
         if sum(process.agent in epoch.staying for process in own) < self.min_members:
             return Exemption("a lack of running members")
         if self.needs_majority and not _have_majority(epoch, own):
-            return Exemption("a missing majority (see `needs_majority`)")
+            return _NO_MAJORITY
         return None
 
     # verdicts
@@ -135,10 +150,23 @@ class AtLeast(Checker):
         deadline = context.epochs.last.began + self.within + context.polling
         return replace(caveat, decided_at=deadline) if context.world.end <= deadline else caveat
 
+    def _awaiting_takeover(self, context: CheckContext, shortage: Span, exemption: Exemption) -> Verdict:
+        """The verdict on a shortage that lasts until an exempt end. It is inconclusive even for a default check."""
+        summary = (
+            f"{self._problem} at the end, which may be due to {exemption.cause}. End the outage before the run ends"
+        )
+        if self.min_members == 1:
+            summary += f", or wait for `{format_goal(AnyHasValue(self.name, self.equals))}` to require the takeover"
+        if exemption is _NO_MAJORITY:
+            summary += ". Set `needs_majority = false` if one member may lead alone"
+        deadline = max(shortage.began, context.epochs.last.began) + self.within + context.polling
+        return too_early(f"{summary}.", deadline if context.world.end <= deadline else None)
+
     def _not_yet_due(self, context: CheckContext, since: float) -> Verdict:
         deadline = since + self.within
         verdict = not_yet_due(f"the run ended while {self._problem}", deadline + context.polling)
-        return replace(verdict, next_violation=Evidence(deadline, self._problem))
+        # a saved history cannot go on, and `at-most` alone must not pass it
+        return replace(verdict, is_vacuous=False, next_violation=Evidence(deadline, self._problem))
 
     def _failure(self, context: CheckContext, processes: Sequence[Process], too_long: Sequence[Span]) -> Verdict:
         """The check fails if all values could be read for more than `within` seconds of one of these shortages."""

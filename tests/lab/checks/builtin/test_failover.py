@@ -10,6 +10,7 @@ from moot.lab.history.capabilities import Observable
 from moot.lab.history.history import History
 from moot.lab.history.records import Life, LifeEvent, Overload, Record, Value
 from moot.lab.language.scenario import Expect, Scenario
+from moot.lab.language.spec import Role
 from moot.lab.runs.headlines import headline_of
 from moot.lab.search.failures import failures_of
 from moot.testing import AtLeast
@@ -54,6 +55,13 @@ def led_by_a(*records: Record, end: float = 200.0) -> History:
 
 def judged(run: History, check: str = "at-least") -> Result:
     return judge(Scenario(name="run"), run, lambda _: [Expect(check=check, lenient=True)])
+
+
+def judged_by_both(run: History, *own: Expect) -> Result:
+    """The recipe has `at-most`, which passes a run without any leader, and `at-least`. `own` are the scenario's."""
+    of_recipe = [Expect(check=check, lenient=True) for check in ("at-most", "at-least")]
+    only_values = with_capabilities(run, replace(POLLED, observables=(Observable.VALUES,)), ["a", "b", "c", "a~2"])
+    return judge(Scenario(name="run", expects=own), only_values, lambda _: of_recipe)
 
 
 @pytest.mark.parametrize(
@@ -103,23 +111,52 @@ def test_the_result_of_the_run_names_a_time_beyond_the_limit_that_was_not_judged
 
     assert "However, for `at-least`, no member had the role 'leader' for 90s" in reason(100)
     assert "However" not in reason(20)
-    lasting = led_by_a(follows(10, "a"), fault(10, 10, "cut a<>d")[0])
-    assert "no member had the role 'leader' for 190s" in verdict(lasting, "at-least").unchecked_end
 
 
-@pytest.mark.parametrize(
-    ("records", "cause"),
-    [
-        ([life(10, "a", "paused")], "a fault or a pause"),
-        ([crash(10, "d")], "the exit of d"),
-        ([crash(10, "a"), crash(10, "b")], "a missing majority (see `needs_majority`)"),
-        ([crash(10, agent) for agent in "abc"], "a lack of running members"),
-    ],
-)
-def test_the_verdict_says_why_the_end_was_not_judged(records: list[Record], cause: str) -> None:
-    found = verdict(led_by_a(*records), "at-least")
-    assert (found.outcome, found.decided_at) == ("inconclusive", None)
-    assert f"could not be judged, because of {cause}." in found.summary
+EXEMPT_ENDS: dict[str, list[Record]] = {
+    "a fault or a pause": [crash(10, "a"), fault(10, 10, "delay 2ms")[0]],
+    "a clone": [follows(10, "a"), started(10, "a~2", member="a"), follows(10.5, "a~2")],
+    "the exit of d": [crash(10, "a"), crash(10, "d")],
+    "a missing majority": [crash(10, "a"), crash(10, "c")],
+}
+
+
+@pytest.mark.parametrize("cause", EXEMPT_ENDS)
+def test_an_exemption_prevents_a_failure_but_gives_no_pass(cause: str) -> None:
+    assert dict(judged_by_both(led_by_a(*EXEMPT_ENDS[cause], end=30)).undecided)["at-least"] == 70.5
+    result = judged_by_both(led_by_a(*EXEMPT_ENDS[cause]))
+    assert (result.outcome, result.undecided) == ("inconclusive", ())
+    reason = headline_of(result).reason
+    assert reason.startswith(f"at-least: no member had the role 'leader' at the end, which may be due to {cause}.")
+    assert "End the outage before the run ends, or wait for `any role=leader`" in reason
+    assert ("Set `needs_majority = false`" in reason) == (cause == "a missing majority")
+
+
+@pytest.mark.parametrize("cause", EXEMPT_ENDS)
+def test_a_run_with_an_exempt_end_passes_once_a_member_has_taken_over(cause: str) -> None:
+    result = judged_by_both(led_by_a(*EXEMPT_ENDS[cause], leads(25, "b"), end=30))
+    assert (result.outcome, result.undecided) == ("passed", ())
+    assert f"the end of the run could not be judged, because of {cause}" in result.unchecked_end
+
+
+def test_a_paused_member_holds_no_role_but_one_that_is_cut_off_does() -> None:
+    assert judged_by_both(led_by_a(life(10, "a", "paused"))).outcome == "inconclusive"
+    assert judged_by_both(led_by_a(fault(10, 10, "cut a")[0])).outcome == "passed"
+
+
+def test_a_shortage_that_begins_long_after_the_fault_gets_its_full_time() -> None:
+    run = led_by_a(fault(10, 10, "delay 2ms")[0], follows(190, "a"))
+    assert dict(judged_by_both(run).undecided)["at-least"] == 250.5
+
+
+def test_a_scenario_can_end_with_an_intended_outage() -> None:
+    run = led_by_a(*(crash(10, agent) for agent in "abc"))
+    assert "a lack of running members" in headline_of(judged_by_both(run)).reason
+    assert judged_by_both(run, Expect(check="at-least", off=True)).outcome == "passed"
+
+
+def test_a_history_that_ends_before_the_takeover_is_due_does_not_pass() -> None:
+    assert judged_by_both(led_by_a(crash(10, "a"), end=30)).outcome == "inconclusive"
 
 
 def test_replicas_that_share_a_lock_need_no_majority() -> None:
@@ -138,6 +175,12 @@ def test_removed_members_do_not_count_towards_the_majority() -> None:
 def test_a_server_of_another_program_must_run_unless_it_was_removed(loss: list[Record], expected: str) -> None:
     run = led_by_a(*(started(0, name, peers=("x",)) for name in "xyz"), *loss, crash(10, "a"))
     assert outcome(with_capabilities(run, replace(POLLED, program="etcd"), "xyz"), "at-least") == expected
+
+
+@pytest.mark.parametrize(("role", "expected"), [("server", "inconclusive"), ("client", "failed")])
+def test_a_dead_client_of_another_program_is_no_exemption(role: Role, expected: str) -> None:
+    run = led_by_a(replace(started(0, "z"), role=role), crash(5, "z"), crash(10, "a"))
+    assert outcome(with_capabilities(run, replace(POLLED, program="other"), "z"), "at-least") == expected
 
 
 def test_holders_are_counted_together_over_programs() -> None:
@@ -168,6 +211,14 @@ def test_holders_are_counted_together_over_programs() -> None:
 )
 def test_a_failure_needs_a_whole_period_that_the_lab_has_seen(records: list[Record], expected: str) -> None:
     assert outcome(led_by_a(crash(10, "a"), *records, end=100), "at-least") == expected
+
+
+def test_a_value_that_was_unreadable_gets_a_second_period() -> None:
+    records = [crash(10, "a"), unreadable(40, "b"), follows(50, "b")]
+    found = verdict(led_by_a(*records, end=80), "at-least")
+    assert (found.outcome, found.decided_at) == ("inconclusive", 131)
+    assert outcome(led_by_a(*records, end=131), "at-least") == "failed"
+    assert verdict(led_by_a(*records[:2], end=132), "at-least").decided_at is None
 
 
 @pytest.mark.parametrize(("time_factor", "until"), [(1, 70.5), (2, 130.5)])
