@@ -241,21 +241,38 @@ class CurrentState:
         """Describe the members that an agent cannot reach, if that should cost it a role such as leader.
 
         These are all other members, its database, or a larger side of `own_programs`. A side counts only the servers
-        that could take over: they run, and reach the database. So the survivor of two replicas is not cut off.
+        that could take over: they run, and reach the database. So the survivor of two replicas is not cut off. The
+        servers of all programs break a tie, because some may watch the others, as Valkey's sentinels do.
         """
         epoch = self.epoch
         if not epoch.intact_links.has_cuts:
             return None
         side = self._side_of(agent)
-        if len(side) == 1 < len(epoch.awake):
+        if len(side) == 1 < len(epoch.awake) and not self._is_only_peer_cut_off(agent):
             return "all other members"
         if lost := self._lost_database(agent, own_programs):
             return ", ".join(sorted(lost, key=natural))
         own = (server for program in own_programs for server in self._servers_of(program))
         candidates = {server for server in own if not self._lost_database(server, own_programs)}
-        if any(len(self._side_of(other) & candidates) > len(side & candidates) for other in candidates - side):
+
+        def size(members: Set[str]) -> tuple[int, int]:
+            return len(members & candidates), sum(epoch.up[member].votes for member in members)
+
+        if any(size(self._side_of(other)) > size(side) for other in candidates - side):
             return "the larger side of the cluster"
         return None
+
+    def _is_only_peer_cut_off(self, agent: str) -> bool:
+        """Whether two members run, and the faults between them name only the other, as `cut 1` does for moot-2."""
+        pair = self.epoch.awake
+        if len(pair) != 2:
+            return False
+
+        def is_between(fault: op.Fault) -> bool:
+            return bool(Connectivity([fault], pair, {}, any_block=True).cuts(agent).either_way)
+
+        named = {name for fault in filter(is_between, self.epoch.faults) for name in op.names_in(fault)}
+        return pair - named == {agent}
 
     def _lost_database(self, agent: str, own_programs: Set[str]) -> set[str]:
         """The servers of a database that an agent cannot reach, if they are most of them.

@@ -164,6 +164,11 @@ def lasting(operation: str) -> Record:
         ("xabcde", lasting("partition x,b"), "cut off from x"),
         ("abx", lasting("cut a<>x"), "cut off from x"),
         ("abcxy", lasting("partition a,x,y"), "cut off from the larger side"),
+        ("abxyz", lasting("partition a,x"), "cut off from the larger side"),
+        ("ab", lasting("cut a"), "cut off from all other members"),
+        ("ab", lasting("cut all>a"), "cut off from all other members"),
+        ("ab", lasting("reject a"), "cut off from all other members"),
+        ("ab", lasting("partition a"), "cut off from all other members"),
     ],
 )
 def test_any_waits_for_the_successor(members: str, disturbance: Record, obstacle: str) -> None:
@@ -174,10 +179,51 @@ def test_any_waits_for_the_successor(members: str, disturbance: Record, obstacle
 
 @pytest.mark.parametrize(
     ("members", "operation"),
-    [("abc", "cut a<>b"), ("xab", "cut b"), ("xabc", "cut a<>b,c"), ("xyzab", "cut x"), ("abx", "cut x")],
+    [
+        ("abc", "cut a<>b"),
+        ("xab", "cut b"),
+        ("xabc", "cut a<>b,c"),
+        ("xyzab", "cut x"),
+        ("abx", "cut x"),
+        ("ab", "cut b"),
+        ("abcd", "partition a,b"),  # an even split
+        ("xyab", "partition a,x"),  # it keeps half of its database
+        ("abxyz", "partition b,x"),
+    ],
 )
 def test_any_accepts_a_leader_that_can_keep_its_role(members: str, operation: str) -> None:
     assert at_the_end(led_by_a(members, lasting(operation))).is_reached(ANY_LEADER)
+
+
+@pytest.mark.parametrize(
+    ("members", "operations"),
+    [
+        ("ab", ["cut a<>b"]),
+        ("ab", ["partition a b"]),
+        ("ab", ["cut a", "cut b"]),
+        ("ab", ["cut all"]),
+        ("abc", ["cut a", "cut c"]),
+    ],
+)
+def test_any_accepts_no_lone_member_unless_a_fault_singles_out_its_only_peer(
+    members: str, operations: list[str]
+) -> None:
+    run = led_by_a(members, *map(lasting, operations), Value(12, "b", "role", "leader"))
+    (found,) = at_the_end(run).obstacles(ANY_LEADER)
+    assert "b has the role 'leader', but is cut off from all other members" in found.text
+    assert "name it, as in `2 role=leader`" in found.advice
+
+
+def test_any_ignores_the_faults_that_do_not_separate_a_pair() -> None:
+    faults = map(lasting, ["cut a", "cut b<>c", "delay 2ms b"])
+    assert at_the_end(led_by_a("abc", crash(5, "c"), *faults, Value(12, "b", "role", "leader"))).is_reached(
+        ANY_LEADER
+    )
+
+
+def test_any_gives_no_advice_if_it_has_ignored_no_holder() -> None:
+    (found,) = at_the_end(led_by_a("ab", crash(10, "a"))).obstacles(ANY_LEADER)
+    assert not found.advice
 
 
 def test_any_takes_no_program_for_a_database_that_has_had_the_value() -> None:
