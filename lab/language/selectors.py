@@ -44,6 +44,11 @@ def format_selector(selector: Selector) -> str:
     return ",".join(selector)
 
 
+def is_item(text: str) -> bool:
+    """Whether a text can be written as one item of a selector. It cannot if it has a space, a comma or an arrow."""
+    return "," not in text and not _FORBIDDEN.search(text)
+
+
 def is_by_value(item: str) -> bool:
     """Whether an item of a selector depends on the values that the members report."""
     return "=" in item or item.removeprefix("!") == LEADER

@@ -8,6 +8,9 @@ switch them off.
 
 The waits suit memberlist, but most services react much sooner. So many cases on real members are short; see
 `_shortened`.
+
+If a program has no member list, every member that these cases kill returns, which would hide a failover that never
+happens. So every tenth case is a plain takeover, if the recipe requires one; see `_takeover`.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -19,6 +22,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.lab.checks.builtin.convergence import REPAIR_TIME
+from moot.lab.checks.builtin.failover import AtLeast
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.selection import is_same_check
 from moot.lab.cluster.client import Cluster
@@ -26,10 +30,12 @@ from moot.lab.cluster.discovery import Purpose
 from moot.lab.history.capabilities import Observable
 from moot.lab.language import operations as op
 from moot.lab.language.errors import Unsupported
+from moot.lab.language.goals import WITHIN, AnyHasValue
 from moot.lab.language.operations import Operation
 from moot.lab.language.program_kinds import kind_of_program
-from moot.lab.language.scenario import Expect, Scenario, Step
-from moot.lab.language.selectors import LEADER
+from moot.lab.language.scenario import AnyStep, Expect, Scenario, Step
+from moot.lab.language.scenario import Wait as WaitStep
+from moot.lab.language.selectors import LEADER, is_item
 from moot.lab.language.spec import ClusterSpec, build_spec, program_name
 from moot.lab.programs.recipe.file import has_fixed_peers, load_recipe
 from moot.lab.runs.applicability import possible_sizes
@@ -118,6 +124,9 @@ SHORT_FACTOR: Final = 0.2
 SHORT_WAIT_MAX: Final = 12.0
 SHORT_IDLE_WAIT: Final = 12.0
 """The first wait of a short case. It is just long enough for `traffic-settles` to measure the idle rate."""
+FIRST_TAKEOVER_SEED: Final = 2
+TAKEOVER_PERIOD: Final = 10
+"""The seeds 2, 12, 22 and so on give a plain takeover."""
 
 Wait: TypeAlias = tuple[int, int]
 """The minimum and the maximum, in seconds."""
@@ -233,6 +242,8 @@ def generate(target: Target, seed: int) -> Scenario:
     rng = Random(f"case/{seed}")
     size = rng.choice(target.sizes)
     cluster = target.cluster(size, snapshots=rng.choice([False, True]))
+    if seed % TAKEOVER_PERIOD == FIRST_TAKEOVER_SEED and (takeover := _takeover(target)):
+        return _with_time_limits(Scenario(name=f"case-{seed}", cluster=cluster, steps=takeover), target)
     is_about_leader = not target.has_members or (target.has_leader and rng.random() < LEADER_SHARE)
     if is_about_leader and target.keeping_voters().kinds:
         target = target.keeping_voters()
@@ -256,13 +267,35 @@ def generate(target: Target, seed: int) -> Scenario:
     scenario = Scenario(
         name=f"case-{seed}",
         settle=settle,
-        start_within=120.0 * max(1.0, target.time_factor),
         cluster=cluster,
         steps=steps,
         expects=tuple(_extra_checks(target, [*incident, *cleanup], operator.predicted)),
     )
-    scenario = replace(scenario, timeout=round(scenario.least_seconds + 1200.0 * max(1.0, target.time_factor)))
+    scenario = _with_time_limits(scenario, target)
     return renumber(scenario, {number: number for number in range(1, size + 1)})  # numbers are easier to read
+
+
+def _with_time_limits(case: Scenario, target: Target) -> Scenario:
+    factor = max(1.0, target.time_factor)
+    return replace(case, start_within=120.0 * factor, timeout=round(case.least_seconds + 1200.0 * factor))
+
+
+def _takeover(target: Target) -> tuple[AnyStep, ...]:
+    """The steps that kill the holder of a role for good. Empty unless the recipe requires one holder of one role."""
+    checkers = (checker_for(expect) for expect in target.recipe_checks if not (expect.off or expect.is_own))
+    roles = [checker.with_time_factor(target.time_factor) for checker in checkers if isinstance(checker, AtLeast)]
+    if "kill" not in target.kinds or len(roles) != 1 or roles[0].min_members != 1:
+        return ()
+    (role,) = roles
+    holder = f"{role.name}={role.equals}:1"
+    if not is_item(holder):  # a scenario file could not select it
+        return ()
+    idle = round(SHORT_IDLE_WAIT * target.time_factor, 3)
+    return (
+        WaitStep(until=AnyHasValue(role.name, role.equals), within=max(role.within, WITHIN)),
+        # without a holder, the wait has already failed, and that says more than a refused `kill`
+        Step(do=(op.Kill((holder,)),), after=idle, allow_failure=True),
+    )
 
 
 class _Operator:

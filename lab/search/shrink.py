@@ -128,14 +128,17 @@ def _is_valid(scenario: Scenario) -> bool:
 def _keeping(scenario: Scenario, indexes: Sequence[int]) -> Scenario:
     """Keep the steps with these indexes. The time of a removed step is added to the next one that is kept.
 
-    If steps run at 10 s, 15 s and 30 s, and the second is removed, the third still runs at 30 s.
+    If steps run at 10 s, 15 s and 30 s, and the second is removed, the third still runs at 30 s. A new first step
+    gets only the first delay, in which the cluster settles after its start.
     """
     steps: list[AnyStep] = []
     waits = []
+    first_delay = 0.0
     for index, step in enumerate(scenario.steps):
         waits.append(step.after)
+        first_delay = first_delay or step.after
         if index in indexes:
-            wait = round(sum(waits), TIME_DIGITS) if steps else waits[0]
+            wait = round(sum(waits), TIME_DIGITS) if steps else first_delay
             steps.append(step if step.at is not None else step.with_delay(wait))
             waits = []
         else:

@@ -11,8 +11,9 @@ from moot.lab.checks.builtin.traffic import TrafficSettles
 from moot.lab.checks.context import CheckContext
 from moot.lab.language import operations as op
 from moot.lab.language.errors import Unsupported
+from moot.lab.language.goals import parse_goal
 from moot.lab.language.roster import Roster
-from moot.lab.language.scenario import Scenario, Step
+from moot.lab.language.scenario import Expect, Scenario, Step, Wait
 from moot.lab.runs.predicted_state import ISOLATE_LEADER, PredictedState
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulated import run
@@ -116,3 +117,37 @@ def test_a_short_case_differs_from_the_long_one_only_in_its_waits(factor: float)
         for step, original in zip(case.steps, long.steps, strict=True):
             assert factor <= step.after <= 12 * factor if original.after else step.after == 0
     assert shortened == [*range(1, 14), 15, 17]
+
+
+def at_least(**parameters: object) -> Expect:
+    return Expect(check="at-least", parameters=parameters)
+
+
+def test_every_tenth_case_kills_a_holder_for_good_and_the_others_stay_as_they_are() -> None:
+    plain = Target("etcd", has_leader=True, time_factor=2.0)
+    checks = (Expect(check="at-most"), at_least(name="state", equals="up"), replace(at_least(), off=True))
+    target = replace(plain, recipe_checks=checks)
+    assert [seed for seed in range(25) if generate(target, seed) != generate(plain, seed)] == [2, 12, 22]
+    case = generate(target, 12)
+    assert case.steps == (
+        Wait(until=parse_goal("any state=up"), within=120.0),
+        Step(do=(op.Kill(("state=up:1",)),), after=24.0, allow_failure=True),
+    )
+    assert not case.expects
+    assert load(dump(case)) == case
+
+
+@pytest.mark.parametrize(
+    ("checks", "kinds"),
+    [
+        ([at_least()], ("pause", "cut")),
+        ([at_least(min_members=2)], ("kill",)),
+        ([at_least(), at_least(equals="standby")], ("kill",)),
+        ([replace(at_least(), off=True)], ("kill",)),
+        ([at_least(equals="Mode: leader")], ("kill",)),
+        ([Expect(check="/checks.py:mine")], ("kill",)),
+    ],
+)
+def test_a_takeover_needs_kill_and_one_role_with_one_holder(checks: list[Expect], kinds: tuple[str, ...]) -> None:
+    plain = Target("etcd", kinds=kinds)
+    assert generate(replace(plain, recipe_checks=tuple(checks)), 2) == generate(plain, 2)

@@ -204,12 +204,33 @@ def test_the_summary_quotes_a_crash(tmp_path: Path) -> None:
     assert "    peers[name]\n" in text
 
 
-@pytest.mark.parametrize(("first", "is_needed"), [("red", True), ("blue", False)])
-def test_a_goal_needs_its_operations_unless_the_value_was_there_at_first(first: str, is_needed: bool) -> None:
+@pytest.mark.parametrize(
+    ("goal", "first", "is_needed"),
+    [
+        ("colour=blue", ("red", "red", "red"), True),
+        ("colour=blue", ("blue", "red", "red"), True),
+        ("colour=blue", ("blue", "blue", "blue"), False),
+        ("any colour=blue", ("red", "red", "red"), True),
+        ("any colour=blue", ("blue", "red", "red"), False),
+    ],
+)
+def test_a_goal_needs_its_operations_unless_the_value_was_there_at_first(
+    goal: str, first: tuple[str, ...], is_needed: bool
+) -> None:
     start: list[Record] = [Waited(3, parse_goal("agreed"), 1, True, True)]
-    start += [Value(2, name, "colour", first) for name in NAMES]
+    start += [Value(2, name, "colour", colour) for name, colour in zip(NAMES, first, strict=True)]
     obstacle = Obstacle("a has another colour", Symptom("a", "colour", Truth.CONNECTED, Claim.DIFFERENT))
-    missed = Waited(50, parse_goal("colour=blue"), 30, False, obstacles=(obstacle,))
+    missed = Waited(50, parse_goal(goal), 30, False, obstacles=(obstacle,))
     (whole,) = failures_of(result_of(history(start, Command(10, Custom("write", "blue", by=("a",))), missed)))
     (smaller,) = failures_of(result_of(history(start, missed)))
     assert whole.is_like(smaller) is not is_needed
+
+
+@pytest.mark.parametrize(("first", "name"), [("follower", "never-leader"), ("leader", "connected-as-missing")])
+def test_a_finding_says_if_no_member_ever_had_the_role(first: str, name: str) -> None:
+    obstacle = Obstacle("no running member has it", Symptom("", "role", Truth.CONNECTED, Claim.MISSING))
+    missed = Waited(50, parse_goal("any role=leader"), 30, False, obstacles=(obstacle,))
+    roles = [Value(2, "a", "role", first), Value(5, "a", "role", "follower")]
+    (failure,) = failures_of(result_of(history(roles, missed)))
+    assert failure.name == name
+    assert (failure.summary == "no member ever had the role 'leader'") == (first == "follower")

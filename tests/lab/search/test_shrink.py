@@ -203,8 +203,9 @@ def test_removing_a_member_keeps_clients_and_goals() -> None:
     assert fewer.steps == (do("add 1", "kill 4,moot-client-1"), wait("2 mode=fast"))
 
 
-def test_shrinking_keeps_the_members_if_an_argument_may_name_one() -> None:
-    scenario = scenario_of(do("call failover 4 by 1"), size=4, program="etcd")
+@pytest.mark.parametrize("step", [do("call failover 4 by 1"), wait("any leader=moot-4")])
+def test_shrinking_keeps_the_members_if_a_text_may_name_one(step: Step | Wait) -> None:
+    scenario = scenario_of(step, size=4, program="etcd")
     assert {each.cluster.size for each in reductions(scenario, thorough=True)} == {4}
 
 
@@ -243,6 +244,11 @@ def test_a_variation_keeps_the_order_of_steps_and_undos(timed: list[Step | Wait]
 def test_a_removed_step_passes_its_time_on(background: bool, after: float) -> None:
     scenario = scenario_of(do("kill 3"), replace(do("cut 1", lasts=10.0), background=background), do("start 3"))
     assert (do("kill 3"), do("start 3", after=after)) in [each.steps for each in reductions(scenario, thorough=False)]
+
+
+def test_the_first_delay_outlasts_a_wait_before_it() -> None:
+    scenario = scenario_of(wait("agreed"), do("kill 3", after=12.0))
+    assert (do("kill 3", after=12.0),) in [each.steps for each in reductions(scenario, thorough=False)]
 
 
 def test_an_expected_failure_is_not_a_finding() -> None:
