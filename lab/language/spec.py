@@ -4,7 +4,7 @@ import dataclasses
 import itertools
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import PurePath
 from typing import Annotated, Any, Final, Literal, TypeAlias
 
@@ -110,6 +110,19 @@ def clients_of(servers: Group) -> Group:
 def program_name(program: str) -> str:
     """The short name of a program: `ring` for the recipe `/src/ring.toml`."""
     return PurePath(program).stem
+
+
+def shared_name_warnings(programs: Iterable[str]) -> list[str]:
+    """A warning for each `program_name` that several of these programs have."""
+    by_name: dict[str, list[str]] = {}
+    for program in dict.fromkeys(programs):
+        by_name.setdefault(program_name(program), []).append(program)
+    return [
+        f"{' and '.join(same)} count as one program, because they have the same name, `{name}`. "
+        "Unless they are versions of one service, rename a file"
+        for name, same in by_name.items()
+        if len(same) > 1
+    ]
 
 
 def is_recipe_file(program: str) -> bool:
@@ -288,8 +301,8 @@ class ClusterSpec(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         return swim
 
     def warnings(self) -> list[str]:
-        """Warnings about `settings` that are valid but probably a mistake."""
-        return self.swim.warnings()
+        """Warnings about `settings` and programs that are valid but probably a mistake."""
+        return [*self.swim.warnings(), *shared_name_warnings(self.programs)]
 
     def check_for_processes(self) -> None:
         """Raises ConfigError if only the simulator can run this cluster."""

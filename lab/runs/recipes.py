@@ -16,9 +16,14 @@ def recipes_of(scenario: Scenario) -> list[str]:
 
 
 def checks_of_recipes(scenario: Scenario, *, import_checkers: bool = False) -> list[Expect]:
-    """The `[[expect]]` tables of a scenario's recipes. `import_checkers` runs the user's code. Raises ConfigError."""
-    recipes = map(load_recipe, recipes_of(scenario))
-    return [expect for recipe in recipes for expect in expects_of(recipe, import_checkers=import_checkers)]
+    """The `[[expect]]` tables of a scenario's recipes. A table that several recipes have is listed once.
+
+    `import_checkers` runs the user's code. Raises ConfigError.
+    """
+    checks: list[Expect] = []
+    for recipe in map(load_recipe, recipes_of(scenario)):
+        checks += [each for each in expects_of(recipe, import_checkers=import_checkers) if each not in checks]
+    return checks
 
 
 def without_unused_settings(scenario: Scenario) -> Scenario:

@@ -580,6 +580,7 @@ class Supervisor:
                 f"list {awaited} after the groups that it needs"
             )
             await self._start_in_join_order(first)
+            self._order_advice += f". If they need each other, remove `serving` from the recipe of {awaited}"
             await self.launcher.wait_until_serving([self.agents[startup.name] for startup in first])
         self._order_advice = ""
         return startups

@@ -88,3 +88,18 @@ def test_a_mistake_names_its_line_and_key(text: str, message: str) -> None:
 def test_members_that_run_serf_instead_keep_the_tags_of_their_group() -> None:
     spec = build_spec(serf=1, groups=(Group(name="web", size=2, tags={"role": "web"}),))
     assert [group.tags for group in spec.groups] == [{"role": "web"}] * 2
+
+
+@pytest.mark.parametrize(
+    ("programs", "is_warned"),
+    [
+        (["/db/recipe.toml", "/app/recipe.toml"], True),
+        (["etcd", "/mine/etcd.toml"], True),
+        (["/db/db.toml", "/app/app.toml"], False),
+        (["/app/recipe.toml", "/app/recipe.toml"], False),
+    ],
+)
+def test_recipes_that_count_as_one_program_get_a_warning(programs: list[str], is_warned: bool) -> None:
+    spec = ClusterSpec(groups=tuple(Group(name="g", program=program) for program in programs))
+    expected = [f"{' and '.join(programs)} count as one program"] if is_warned else []
+    assert [warning.partition(",")[0] for warning in spec.warnings()] == expected

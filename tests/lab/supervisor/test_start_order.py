@@ -30,6 +30,7 @@ cluster.group = [
 ]
 """
 RUNS = 'command = "sleep 600"'
+MARKS_ITS_START = 'command = ["sh", "-c", "touch $here/$name.up; exec sleep 600"]'
 EXITS = 'command = "false"\nready.run = "false"'
 HANGS = f'{RUNS}\nsetup.run = "sleep 600"'
 
@@ -39,12 +40,16 @@ def succeeds(*arguments: str) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def start_error(folder: Path, recipes: dict[str, str], timeout: float = 60.0) -> str:
-    """The error of a cluster that has one group for each recipe."""
+def cluster_of(folder: Path, recipes: dict[str, str], timeout: float = 60.0) -> BlockingCluster:
+    """A cluster that has one group for each recipe."""
     for name, text in recipes.items():
         (folder / f"{name}.toml").write_text(text)
     groups = [Group(name=name, program=str(folder / f"{name}.toml")) for name in recipes]
-    with pytest.raises(ClusterError) as caught, BlockingCluster(group=groups, timeout=timeout):
+    return BlockingCluster(group=groups, timeout=timeout)
+
+
+def start_error(folder: Path, recipes: dict[str, str], timeout: float = 60.0) -> str:
+    with pytest.raises(ClusterError) as caught, cluster_of(folder, recipes, timeout):
         pass
     return str(caught.value)
 
@@ -73,6 +78,24 @@ def test_all_groups_of_a_database_serve_before_the_service_starts(tmp_path: Path
 def test_a_program_that_holds_up_later_groups_gets_advice_on_the_order(tmp_path: Path, recipe: str) -> None:
     error = start_error(tmp_path, {"app": recipe, "db": RUNS}, timeout=10.0)
     assert "the later groups (db) were waiting for app, and have not started; list app after" in error
+
+
+@pytest.mark.usefixtures("user_namespaces")
+def test_programs_that_serve_only_together_get_advice_that_works(tmp_path: Path) -> None:
+    def serves_with(other: str) -> str:
+        return f'{MARKS_ITS_START}\nserving.run = "ls $here/{other}-1.up"'
+
+    error = start_error(tmp_path, {"app": serves_with("db"), "db": serves_with("app")}, timeout=10.0)
+    assert "If they need each other, remove `serving` from the recipe of app" in error
+    with cluster_of(tmp_path, {"app": MARKS_ITS_START, "db": serves_with("app")}):
+        pass
+
+
+@pytest.mark.usefixtures("user_namespaces")
+def test_programs_with_member_lists_start_together(tmp_path: Path) -> None:
+    member = f'{MARKS_ITS_START}\nmembers = {{ run = ["sh", "-c", "echo old-1; echo new-1"], lines = true }}'
+    with cluster_of(tmp_path, {"old": f'{member}\nserving.run = "ls $here/new-1.up"', "new": member}):
+        pass
 
 
 @pytest.mark.usefixtures("user_namespaces")
