@@ -70,7 +70,8 @@ class MootApi:
 
     async def leave(self, request: Request) -> schema.Left:
         """Leave the pool and exit. Responds once the leave has been gossiped."""
-        await self._agent.leave(client=request.user_agent)
+        with trio.CancelScope(shield=True):  # a leave cannot be undone, so finish it even if the connection is closed
+            await self._agent.leave(client=request.user_agent)
         return schema.Left(self._agent.identity.gossip_name)
 
     async def join(self, request: Request) -> schema.JoinReport:

@@ -203,6 +203,20 @@ async def test_a_force_leave_reports_each_member_once_and_by_its_full_name() -> 
     ]
 
 
+async def test_a_leave_finishes_although_its_connection_is_closed(
+    agent: FakeApiAgent, live: RunningServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def leave_during_a_reload(*, client: str) -> None:
+        live.server.close_connections()
+        await trio.lowlevel.checkpoint()
+        agent.has_left = True
+
+    monkeypatch.setattr(agent, "leave", leave_during_a_reload)
+    async with await live.connect() as stream:
+        await stream.send_all(b"PUT /v1/moot/leave HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        await until(lambda: agent.has_left)
+
+
 async def test_a_join_has_a_result_for_every_address(agent: FakeApiAgent, live: RunningServer) -> None:
     async with open_pool(settings_of("s1")) as pool:
         agent.use(pool["s1"])
