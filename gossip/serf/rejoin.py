@@ -51,7 +51,7 @@ class Rejoin:
     @property
     def missing(self) -> Set[str]:
         """The saved members that are still looked for. None of them is in the member list."""
-        return self._missing.keys()
+        return set(self._to_contact(self._missing))
 
     def begin(self, now: float, alive: Mapping[str, Address], failed: Mapping[str, Address]) -> None:
         """Join through the members that were alive, then through the failed ones, several at a time."""

@@ -74,6 +74,7 @@ def test_members_that_had_failed_are_tried_last_and_each_once_at_its_last_addres
 def test_the_local_address_is_not_tried(node: SerfDriver) -> None:
     node.serf.rejoin(0.0, {"me": address(1), "old name": address(1)}, {"older name": address(1)})
     assert tried(node) == []
+    assert not node.serf.missing_members
     assert reconnect(node, 25 * 3600.0) == []
     assert {event.name for event in node.take(RejoinAbandoned)} == {"old name", "older name"}
 
