@@ -148,10 +148,11 @@ class ClientMode:
         """
         if self._in_pool is not None:
             return self.servers
+        was_kept = self._is_list_kept  # silent servers take longer to fail, and the health must show that first
         try:
             return await self._ask_known()
         except NomadRpcError as error:
-            if self._is_list_kept:
+            if was_kept or self._is_list_kept:
                 raise
             response = await self._ask_together(self._configured, error)
             return response.servers or [response.address]

@@ -242,6 +242,18 @@ async def test_a_client_finds_its_one_live_server_among_silent_ones(monkeypatch:
         assert not configured.rpc.counters.connections
 
 
+async def test_the_health_shows_that_new_servers_are_silent(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with serving_rpc("127.46.8.1") as configured:
+        mode = client(configured.address)
+        assert await mode.refresh()
+        monkeypatch.setattr("moot.agent.nomad_rpc.client.TIMEOUT", 1.0)
+        monkeypatch.setattr(client_mode, "KEEP_TIME", 1.0)
+        with silent_servers(1) as silent:
+            await mode.set_servers(list(silent))
+            assert not await mode.refresh()
+        assert mode.problem.endswith("i/o timeout")
+
+
 async def test_only_a_different_list_cancels_a_refresh(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
