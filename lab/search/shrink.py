@@ -9,7 +9,7 @@ from moot.common.errors import ConfigError, MootError
 from moot.lab.language import operations as op
 from moot.lab.language.operations import Operation
 from moot.lab.language.roster import Roster
-from moot.lab.language.scenario import TIME_DIGITS, AnyStep, Scenario, Step, schedule
+from moot.lab.language.scenario import TIME_DIGITS, AnyStep, Scenario, Step, Wait, schedule
 from moot.lab.language.selectors import CLONE, original_of
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs import scenario_file
@@ -128,22 +128,28 @@ def _is_valid(scenario: Scenario) -> bool:
 def _keeping(scenario: Scenario, indexes: Sequence[int]) -> Scenario:
     """Keep the steps with these indexes. The time of a removed step is added to the next one that is kept.
 
-    If steps run at 10 s, 15 s and 30 s, and the second is removed, the third still runs at 30 s. A new first step
-    gets only the first delay, in which the cluster settles after its start.
+    If steps run at 10 s, 15 s and 30 s, and the second is removed, the third still runs at 30 s. A wait for a value
+    stays if a later operation selects by that value, because `kill role=leader` tests nothing without a leader.
     """
     steps: list[AnyStep] = []
     waits = []
-    first_delay = 0.0
     for index, step in enumerate(scenario.steps):
         waits.append(step.after)
-        first_delay = first_delay or step.after
-        if index in indexes:
-            wait = round(sum(waits), TIME_DIGITS) if steps else first_delay
+        if index in indexes or _is_needed_wait(scenario, index, indexes):
+            wait = round(sum(waits), TIME_DIGITS) if steps else waits[0]
             steps.append(step if step.at is not None else step.with_delay(wait))
             waits = []
         else:
             waits.append(step.duration)
     return replace(scenario, steps=tuple(steps))
+
+
+def _is_needed_wait(scenario: Scenario, index: int, kept: Sequence[int]) -> bool:
+    """Whether a step waits for a value by which a later operation, of those that are kept, selects its members."""
+    wait = scenario.steps[index]
+    later = (scenario.steps[other] for other in kept if other > index)
+    selected = (name for step in later if isinstance(step, Step) for name in step.needed_values)
+    return isinstance(wait, Wait) and any(name in wait.needed_values for name in selected)
 
 
 # reductions: each yields simpler versions of a scenario, smallest first

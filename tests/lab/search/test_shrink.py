@@ -246,9 +246,11 @@ def test_a_removed_step_passes_its_time_on(background: bool, after: float) -> No
     assert (do("kill 3"), do("start 3", after=after)) in [each.steps for each in reductions(scenario, thorough=False)]
 
 
-def test_the_first_delay_outlasts_a_wait_before_it() -> None:
-    scenario = scenario_of(wait("agreed"), do("kill 3", after=12.0))
-    assert (do("kill 3", after=12.0),) in [each.steps for each in reductions(scenario, thorough=False)]
+def test_a_wait_for_a_value_stays_as_long_as_an_operation_selects_by_it() -> None:
+    first, kill, last = wait("any leader=x"), do("kill leader=x", after=12.0), wait("any leader=y")
+    smaller = {each.steps for each in reductions(scenario_of(first, kill, last, program="etcd"), thorough=False)}
+    assert {steps for steps in smaller if kill in steps} <= {(first, kill), (first, kill, last)}
+    assert {(first,), (first, kill)} <= smaller
 
 
 def test_an_expected_failure_is_not_a_finding() -> None:
