@@ -10,9 +10,10 @@ import click
 from moot.cli.console import echo, usage_errors
 from moot.common.system import usable_cores
 from moot.lab.language.scenario import Scenario
+from moot.lab.language.spec import shared_name_warnings
 from moot.lab.programs.builds import Executable
 from moot.lab.runs import library
-from moot.lab.runs.recipes import checks_of_recipes
+from moot.lab.runs.recipes import checks_of_recipes, recipes_of
 
 
 def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
@@ -63,7 +64,8 @@ def valid_scenario(name: str, program: str | None) -> Scenario:
     scenario = library.scenario(name, import_checkers=True, program=program)
     checks_of_recipes(scenario, import_checkers=True)
     library.check_value_names(scenario)
-    for warning in scenario.cluster.warnings():
+    about_added_programs = shared_name_warnings(recipes_of(scenario))
+    for warning in dict.fromkeys([*scenario.cluster.warnings(), *about_added_programs]):
         echo(f"warning: {warning}", err=True)
     return scenario
 

@@ -147,7 +147,7 @@ class GoalCheck:
         text = text or f"no running member has {wanted}; the values are {state.values.describe(goal.name)}"
         is_hidden = any(value is None and not why_ignored(agent) for agent, value in values.items())
         symptom = Symptom("", goal.name, Truth.CONNECTED, Claim.UNREADABLE if is_hidden else Claim.MISSING)
-        example = format_goal(HasValue(("2",), goal.name, goal.value))
+        example = format_goal(HasValue(("MEMBER",), goal.name, goal.value))
         advice = f"if you know the successor, name it, as in `{example}`" if holders else ""
         yield Obstacle(text, symptom, printable(advice))
 

@@ -46,7 +46,8 @@ class AtLeast(Checker):
 
     These exemptions prevent a failure, but give no pass. If too few members have the value at the end, the run waits
     for up to `within`, and is inconclusive if none takes over. To end with an intended outage, set `off = true` in
-    the scenario, with the same `name` and `equals`. In a test, name the checks, as in `check(AtMost())`.
+    the scenario, with the same `name` and `equals`. A test names its checks instead, as in
+    `check(AtMost(equals="leader"))`.
 
     A member that is cut off counts as long as it reports the value. To require a takeover during a pause or a cut,
     wait for the goal `any role=leader` while the fault lasts. A failure is inconclusive if a running member's value

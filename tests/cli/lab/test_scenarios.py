@@ -101,6 +101,15 @@ def test_validate_reports_mistakes_with_line_and_key() -> None:
     assert "missing.toml: No such file" in done.stderr
 
 
+def test_validate_warns_if_a_step_adds_a_recipe_with_the_name_of_another() -> None:
+    for folder in ("db", "app"):
+        Path(folder).mkdir()
+        Path(folder, "recipe.toml").write_text('command = "sleep 600"')
+    steps = 'step = [{ do = "add 1 app/recipe.toml" }]'
+    Path("two.toml").write_text(f'name = "two"\ncluster.program = "db/recipe.toml"\n{steps}')
+    assert "count as one program" in moot("lab", "validate", "two.toml").stderr
+
+
 @pytest.mark.slow
 def test_expected_results_exit_with_0() -> None:
     printed = lab_prints(0, "run", "sound.toml", "--sim", "--repeat", "2", "--seed", "3", "--verbose")

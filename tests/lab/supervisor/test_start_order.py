@@ -87,6 +87,7 @@ def test_programs_that_serve_only_together_get_advice_that_works(tmp_path: Path)
 
     error = start_error(tmp_path, {"app": serves_with("db"), "db": serves_with("app")}, timeout=10.0)
     assert "If they need each other, remove `serving` from the recipe of app" in error
+    (tmp_path / "app-1.up").unlink()
     with cluster_of(tmp_path, {"app": MARKS_ITS_START, "db": serves_with("app")}):
         pass
 

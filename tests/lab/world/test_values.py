@@ -211,7 +211,7 @@ def test_any_accepts_no_lone_member_unless_a_fault_singles_out_its_only_peer(
     run = led_by_a(members, *map(lasting, operations), Value(12, "b", "role", "leader"))
     (found,) = at_the_end(run).obstacles(ANY_LEADER)
     assert "b has the role 'leader', but is cut off from all other members" in found.text
-    assert "name it, as in `2 role=leader`" in found.advice
+    assert "name it, as in `MEMBER role=leader`" in found.advice
 
 
 def test_any_ignores_the_faults_that_do_not_separate_a_pair() -> None:
