@@ -11,7 +11,7 @@ import trio
 
 from moot.agent.keyring import key_id
 from moot.gossip.address import Address
-from moot.gossip.config import LOCAL, WireConfig
+from moot.gossip.config import LAN, WireConfig
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import SerfPushPull
 from moot.gossip.messages.swim import Alive, PushPull
@@ -103,7 +103,8 @@ async def test_a_large_mixed_pool_agrees_after_all_have_joined_at_once(pool: Ser
     names = [f"m{number}" for number in range(REGOSSIP_MAX + 4)]
     real = [pool.start("serf", name, "-profile=lan") for name in ("s0", "s1")]
     expected = dict.fromkeys((*names, "s0", "s1"), "alive")
-    async with open_pool(*(settings_of(name, swim=LOCAL) for name in names)) as nodes:
+    # All nodes share one event loop, which cannot keep up with a faster profile on a busy machine.
+    async with open_pool(*(settings_of(name, swim=LAN) for name in names)) as nodes:
         seed = str(nodes["m0"].address)
         async with trio.open_nursery() as nursery:
             for name in names[1:]:
