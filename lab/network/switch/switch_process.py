@@ -1,6 +1,7 @@
 """The supervisor's side of the switch."""
 
 import array
+import gc
 import os
 import signal
 import socket
@@ -81,6 +82,7 @@ class SwitchProcess:
 
 def _run_switch(control: socket.socket, capture: CaptureWriter | None, supervisor: int) -> NoReturn:
     try:
+        gc.freeze()  # a full collection would stall the switch while it walks the supervisor's objects
         die_with(supervisor)
         outlast_shutdown_signals()
         close_descriptors(keep=[file.fileno() for file in (control, capture) if file is not None])
