@@ -143,9 +143,10 @@ def run_once(parent: Path, variant: type[service.Member], statuses: str, scenari
 
 def run(parent: Path, variant: type[service.Member], statuses: str, *scenarios: str) -> list[Report]:
     """Run scenarios, and repeat those that an overload has spoiled."""
+    files = {library.scenario(path).name: path for path in scenarios if path.endswith(".toml")}
     reports = {report.run.scenario: report for report in run_once(parent, variant, statuses, list(scenarios))}
     for _ in range(ATTEMPTS - 1):
-        if spoiled := [name for name, report in reports.items() if report.is_spoiled()]:
+        if spoiled := [files.get(name, name) for name, report in reports.items() if report.is_spoiled()]:
             reports |= {report.run.scenario: report for report in run_once(parent, variant, statuses, spoiled)}
     return list(reports.values())
 
