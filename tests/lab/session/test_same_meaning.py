@@ -250,6 +250,7 @@ def judged_three_times(experiment: Generated, folder: Path) -> RunOutcome:
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:the check passed")  # the reason has the same text
 @pytest.mark.parametrize("seed", range(24))
 def test_a_generated_experiment_has_one_outcome_and_one_reason(seed: int, tmp_path: Path) -> None:
     judged_three_times(Generated.of(seed), tmp_path)
