@@ -254,16 +254,19 @@ def test_a_leader_needs_a_majority_of_all_servers_until_a_repair(down: str, call
             "in the end a listed c as alive, although c was dead; "
             "that was not judged, because the run ended too early",
         ),
-        (
-            [life(10, "c", "leaving"), life(11, "c", "left"), *others_saw(15, "failed")],
-            "in the end a listed c as failed, although c had left; "
-            "that was not judged, because `left-stays-left` was not checked",
-        ),
     ],
 )
 def test_a_passed_run_names_a_view_that_is_wrong_in_the_end(records: list[Record], expected: str) -> None:
     headline = headline_of(judged(history(records)))
     assert (headline.outcome, headline.reason.partition(". However, ")[2]) == ("passed", expected)
+
+
+def test_a_passed_run_names_a_wrong_view_whose_check_is_switched_off() -> None:
+    run = history(life(10, "c", "leaving"), life(11, "c", "left"), others_saw(15, "failed"))
+    assert judged(run, Expect(check="left-stays-left", off=True)).unchecked_end == (
+        "in the end a listed c as failed, although c had left; "
+        "that was not judged, because `left-stays-left` was not checked"
+    )
 
 
 def test_in_a_lasting_partition_only_a_view_with_the_other_side_alive_is_wrong() -> None:

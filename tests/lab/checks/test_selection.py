@@ -11,14 +11,26 @@ from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result
 from moot.lab.history.capabilities import Capabilities
 from moot.lab.history.history import History
-from moot.lab.history.records import Life, Listing, PollFailure, Record, Timing, Value
+from moot.lab.history.records import Command, Life, Listing, PollFailure, Record, Timing, Value
+from moot.lab.language.operations import Join, Joined
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.spec import build_spec
 from moot.lab.runs import library
 from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.runs.simulated import run as simulate
 from tests.support.engine_bugs import no_probes
-from tests.support.runs import POLLED, crash, fault, history, life, saw, started, with_capabilities
+from tests.support.runs import (
+    POLLED,
+    crash,
+    fault,
+    force_leave,
+    history,
+    life,
+    prune,
+    saw,
+    started,
+    with_capabilities,
+)
 from tests.support.simulated import do, scenario_of
 
 FALSE_FAILURE = [saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive")]
@@ -71,6 +83,34 @@ def recipe(folder: Path, text: str) -> str:
 )
 def test_a_scenario_without_checks_is_judged(records: list[Record], expected: list[str]) -> None:
     assert failures(result_of(history(records, end=200))) == expected
+
+
+DETECTED = [crash(10, "c"), *(saw(12, name, "c", "failed") for name in "ab")]
+STARTED_ALONE = [started(10, "d"), saw(10.5, "d", "d", "alive")]
+JOINED = [saw(21, *pair, "alive") for name in "abc" for pair in ((name, "d"), ("d", name))]
+OPERATIONS: dict[str, tuple[list[Record], list[Record], str]] = {
+    "join": ([*STARTED_ALONE, Command(20, Join(("d",), ("a",)), reply=Joined(1, 1))], JOINED, "convergence"),
+    "leave": (
+        [life(10, "c", "leaving"), life(11, "c", "left"), *DETECTED[1:]],
+        [saw(21, name, "c", "left") for name in "ab"],
+        "left-stays-left",
+    ),
+    "force-leave": (
+        [*DETECTED, force_leave(20, "c")],
+        [saw(21, name, "c", "left") for name in "ab"],
+        "left-stays-left",
+    ),
+    "prune": ([*DETECTED, prune(20, "c")], [saw(21, name, "c", "none") for name in "ab"], "prune-removes-dead"),
+}
+"""The records of each operation, those of its effect, and the check that misses the effect."""
+
+
+@pytest.mark.parametrize("name", OPERATIONS)
+def test_the_default_checks_judge_an_operation_by_its_effect(name: str) -> None:
+    operation, effect, check = OPERATIONS[name]
+    correct = result_of(history(operation, effect, end=200))
+    assert (correct.outcome, outcomes(correct)[check], correct.unchecked_end) == ("passed", "passed", "")
+    assert failures(result_of(history(operation, end=200))) == [check]
 
 
 def test_a_default_check_whose_precondition_never_lasted_says_nothing() -> None:
@@ -174,7 +214,7 @@ def test_a_default_check_that_the_timeout_cuts_short_keeps_the_run_from_passing(
 def test_a_member_that_is_down_and_listed_as_failed_delays_a_reconnect(status: str, expected: list[str]) -> None:
     split = [*fault(5, 20, "partition a"), saw(8, "a", "b", "failed"), saw(250, "a", "b", "alive")]
     leave = [life(10, "c", "leaving"), life(11, "c", "left")]
-    views = [saw(11, "b", "c", "left"), saw(12, "a", "c", status)]
+    views = [saw(11, "b", "c", "left"), saw(12, "a", "c", status), saw(250, "a", "c", "left")]
     assert failures(result_of(history(split, leave, views, end=400))) == expected
 
 
@@ -217,6 +257,7 @@ def test_a_recipe_switches_a_check_off_in_searches_and_built_in_scenarios_but_no
     as_in_a_search = Expect(check="left-stays-left", lenient=True)
     assert failures(result_of(missed, as_in_a_search)) == ["left-stays-left"]
     assert failures(result_of(missed, as_in_a_search, program=program)) == []
+    assert failures(result_of(missed, program=program)) == []
     assert failures(result_of(missed, Expect(check="left-stays-left"), program=program)) == ["left-stays-left"]
     built_in = library.for_program(library.scenario("rolling-restart"), program, built_in=True)
     assert "left-stays-left" not in [expect.check for expect in built_in.expects]
