@@ -64,7 +64,7 @@ def _operation(route: Route, method: str, schemas: Schemas) -> dict[str, object]
         "parameters": [{"name": name, "in": "query", "schema": strings} for name in names],
         "responses": {**responses, "default": {"description": "the error as plain text"}},
     }
-    if route.needs_token:
+    if route.token_check != "none":
         operation["security"] = [{}, {"token": []}]
     if route.body is not None and method != "GET":
         operation["requestBody"] = {"required": True, "content": {JSON: {"schema": schemas[route.body]}}}

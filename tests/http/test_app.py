@@ -158,6 +158,10 @@ async def test_the_openapi_document_describes_every_route(agent: FakeApiAgent, l
     assert found == {path: set(methods) for path, methods in build_app(agent).routes.items()}
     operations = [operation for methods in document["paths"].values() for operation in methods.values()]
     assert all(operation["summary"].endswith(".") for operation in operations)
+    secured = {
+        path for path, methods in document["paths"].items() if all("security" in each for each in methods.values())
+    }
+    assert secured == found.keys() - OPEN
     body = document["paths"]["/v1/moot/event"]["put"]["requestBody"]["content"]["application/json"]["schema"]
     assert body["$ref"].rpartition("/")[2] in document["components"]["schemas"]
 
