@@ -2,12 +2,13 @@
 
 import re
 import socket
+import time
 
 import httptools
 
 READ_SIZE = 65_536
 HEAD_MAX = 262_144
-"""Maximum size of a response's headers, in bytes."""
+"""Maximum size of a response's headers, together with any interim responses, in bytes."""
 NO_RESPONSE = "connection closed without a response"
 NOT_HTTP = "the response is not HTTP"
 TIMED_OUT = "timed out"
@@ -30,11 +31,17 @@ class _Message:
     """
 
     def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
         self.phrase = ""
         self.body = bytearray()
         self.has_headers = False
         self.is_complete = False
         self.ends_with_connection = True
+
+    def on_message_begin(self) -> None:
+        self.reset()  # an interim response can arrive together with the next one
 
     def on_status(self, phrase: bytes) -> None:
         self.phrase += phrase.decode("latin-1")
@@ -54,7 +61,7 @@ class _Message:
 
 
 class ClientResponse:
-    """The response to one request. Raises OSError."""
+    """The response to one request. Interim responses, such as 103 Early Hints, are skipped. Raises OSError."""
 
     def __init__(self, connection: socket.socket, request: bytes) -> None:
         self._socket = connection
@@ -62,8 +69,7 @@ class ClientResponse:
         self._parser = httptools.HttpResponseParser(self._message)
         self._received = 0
         connection.sendall(request)
-        while not self._message.has_headers:
-            self._receive()
+        self._receive_head()
         self.status = self._parser.get_status_code()
         self.phrase = self._message.phrase
 
@@ -80,6 +86,19 @@ class ClientResponse:
         del body[:size]
         return part
 
+    def _receive_head(self) -> None:
+        """Wait for the headers of the final response. Interim responses do not extend the socket's timeout."""
+        timeout = self._socket.gettimeout()
+        began = time.monotonic()
+        while not self._message.has_headers:
+            if timeout is not None:
+                remaining = began + timeout - time.monotonic()
+                if remaining <= 0:
+                    raise TimeoutError
+                self._socket.settimeout(remaining)
+            self._receive()
+        self._socket.settimeout(timeout)
+
     def _receive(self) -> None:
         data = self._socket.recv(READ_SIZE)
         if not data:
@@ -90,10 +109,16 @@ class ClientResponse:
         self._received += len(data)
         try:
             self._parser.feed_data(data)
-        except httptools.HttpParserError:
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
             raise ConnectionError(NOT_HTTP) from None
+        if self._message.has_headers and _is_interim(self._parser.get_status_code()):
+            self._message.reset()
         if self._received > HEAD_MAX and not self._message.has_headers:
             raise ConnectionError(NOT_HTTP)
+
+
+def _is_interim(status: int) -> bool:
+    return 100 <= status < 200 and status != 101  # no response follows 101 Switching Protocols
 
 
 def explain_failure(error: OSError, prefix: str) -> str:

@@ -4,6 +4,7 @@ import itertools
 import re
 from base64 import b64encode
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TypeVar
 
 import pytest
@@ -18,6 +19,7 @@ from tests.support.rpc import answering
 
 T = TypeVar("T")
 OK = b"HTTP/1.0 200 OK\r\n\r\n"
+EARLY_HINTS = b"HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\n"
 
 
 async def in_thread(live: RunningServer, call: Callable[[ApiClient], T]) -> T:
@@ -112,6 +114,8 @@ async def test_a_password_in_the_address_is_sent_as_nomad_sends_it(login: str, s
         (b"", r"connection closed without a response.*Is that the agent's HTTP port\?"),
         (b"SSH-2.0-x\r\n", "the response is not HTTP"),
         (b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n{", "the response is incomplete"),
+        (EARLY_HINTS, "the response is incomplete"),
+        (b"HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: h2c\r\n\r\n", "is not HTTP"),
     ],
 )
 def test_a_service_without_http_is_an_error_that_says_what_happened(response: bytes | None, reason: str) -> None:
@@ -120,6 +124,41 @@ def test_a_service_without_http_is_an_error_that_says_what_happened(response: by
         pytest.raises(Unreachable, match=reason),
     ):
         ApiClient(address, timeout=0.3 if response is None else 30).agent()
+
+
+@pytest.mark.parametrize("read_size", [1, 7, 65_536])
+def test_interim_responses_are_skipped(read_size: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("moot.http.client.response.READ_SIZE", read_size)
+    interim = b"HTTP/1.1 100 Continue\r\nContent-Length: 0\r\n\r\n" + EARLY_HINTS
+    with answering(interim, OK, b"body") as (address, _):
+        assert ApiClient(address).request("GET", "/") == b"body"
+    with (
+        answering(interim, b"HTTP/1.0 502 Bad Gateway\r\n\r\n") as (address, _),
+        pytest.raises(ApiError, match=r"^Bad Gateway \(HTTP 502\)$"),
+    ):
+        ApiClient(address).request("GET", "/")
+
+
+def test_interim_responses_count_towards_the_size_limit() -> None:
+    with (
+        answering(EARLY_HINTS * 10_000, OK, silent=True) as (address, _),
+        pytest.raises(Unreachable, match="the response is not HTTP"),
+    ):
+        ApiClient(address).request("GET", "/")
+
+
+async def test_interim_responses_do_not_extend_the_timeout(nursery: trio.Nursery) -> None:
+    async def stall(stream: trio.SocketStream) -> None:
+        with suppress(trio.BrokenResourceError):
+            for _ in range(100):
+                await stream.send_all(EARLY_HINTS)
+                await trio.sleep(0.05)
+
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    nursery.start_soon(trio.serve_listeners, stall, [listener])
+    api = ApiClient(f"127.0.0.1:{listener.socket.getsockname()[1]}", timeout=0.3)
+    with pytest.raises(Unreachable, match="timed out"):
+        await trio.to_thread.run_sync(api.agent)
 
 
 @pytest.mark.parametrize(
