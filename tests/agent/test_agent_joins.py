@@ -96,6 +96,8 @@ async def test_retries_are_unlimited_if_the_agent_itself_is_listed(nursery: trio
     second = InProcessAgent(nursery, hosts[1])
     await first.wait_for("join completed")
     await all_see(first, second)
+    assert [line["target"] for line in first.lines("joined")] == [hosts[1]]
+    assert [line["@level"] for line in first.lines("the join reached only this agent itself")] == ["info"]
 
 
 async def test_an_agent_that_lost_its_only_peer_joins_another_listed_address(nursery: trio.Nursery) -> None:
