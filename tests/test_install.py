@@ -87,7 +87,7 @@ def test_an_installed_wheel_runs_clusters_and_serves_the_live_page(source: Path,
     assert Path(run(f"{home}/bin/python", "-c", "import moot; print(moot.__file__)")).is_relative_to(home)
     assert run("moot", "--version") == f"moot {__version__}\n"
     assert "partition-heals" in run("moot", "lab", "list")
-    assert "sees 2 alive" in run("moot", "cluster", "run", "2", "--", "moot", "members")
+    assert run("moot", "cluster", "run", "2", "--", "moot", "members").count("alive") == 2
 
     url = json.loads(run("moot", "cluster", "up", "2", "--detach", "--json"))["page"]
     loaded: dict[str, str] = {}

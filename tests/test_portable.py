@@ -145,7 +145,7 @@ def test_an_encrypted_cluster_is_used_by_names_and_starts_again_at_its_addresses
         assert moot("cluster", "up", "2", "--detach", "--encrypt").returncode == 0
     cluster = find()
     first, second = cluster.status().agents
-    assert moot("members", "--address", "2").stdout.startswith(f"moot-2 ({second.url}) sees 2 alive")
+    assert moot("members", "--address", "2").stderr.startswith(f"moot-2 ({second.url}) sees 2 alive")
     assert moot("keys", "list", "--address", second.url).returncode == 0
     assert cluster.token_for(first.http) not in ps(first.pid, "args")
 

@@ -86,13 +86,13 @@ def test_consul_with_a_token_from_a_healthy_cluster_to_a_lost_leader(
         policy = {"Name": "nodes", "Rules": 'node_prefix "" { policy = "read" }'}
         until(lambda: leader.request("PUT", "/v1/acl/policy", policy, admin).status == 200, "a policy")
         reader = leader.request("PUT", "/v1/acl/token", {"Policies": [{"Name": "nodes"}]}, admin).json()["SecretID"]
-        until(lambda: moot("members", CONSUL_HTTP_TOKEN=reader).stdout.startswith(f"{observer.name} ("), "a list")
+        until(lambda: moot("members", CONSUL_HTTP_TOKEN=reader).stderr.startswith(f"{observer.name} ("), "a list")
 
         with only_reads(observer):
             assert "set CONSUL_HTTP_TOKEN" in moot("members").stderr
             monkeypatch.setenv("CONSUL_HTTP_TOKEN", CONSUL_TOKEN)
             assert problems() == {}
-            rows = [line.split() for line in moot("members").stdout.splitlines()[2:]]
+            rows = [line.split() for line in moot("members").stdout.splitlines()[1:]]
             assert sorted(row[3] for row in rows) == ["client", "server", "server", "server"]
             assert "real Consul" in moot("force-leave", "c4").stderr
 
