@@ -118,8 +118,25 @@ def test_output_fits_80_columns_and_operations_say_how_to_undo_them(own_state_fo
     assert screen("chaos", "cut", "1>2") == ["faults: cut moot-1>moot-2", "undo: moot chaos heal cut '1>2'"]
     for command in ("members", "members --detailed", "view", "cluster status", "cluster views", "lab list"):
         lines = screen(*command.split())
-        assert max(map(len, lines)) <= 80, command
+        assert max(len(line) for line in lines if not re.fullmatch(r" +id=\S+", line)) <= 80, command  # one long word
         assert any(re.match(r"(12 )?moot-12|partition-heals", line) for line in lines), command
+
+
+def test_a_terminal_shows_the_same_words_as_a_pipe(own_state_folder: Path) -> None:
+    assert moot("cluster", "up", "5", "--detach").returncode == 0
+    assert moot("chaos", "partition", "1,2,3", "4,5").returncode == 0
+
+    def screen(*arguments: str) -> str:
+        with on_terminal(*arguments, COLUMNS="30", NO_COLOR="1") as terminal:
+            terminal.finish()
+        return terminal.screen
+
+    for output in (moot("why").stdout, screen("why")):
+        faults = output.partition("Active faults:")[2].split()
+        assert faults[:3] == ["partition", "moot-1,moot-2,moot-3", "moot-4,moot-5"]
+    command = ("members", "--detailed", "--name", "1")
+    piped = moot(*command)
+    assert screen(*command).split() == (piped.stderr + piped.stdout).split()
 
 
 def test_the_shell_completes_commands_options_and_names(own_state_folder: Path) -> None:
