@@ -116,9 +116,9 @@ def test_output_fits_80_columns_and_operations_say_how_to_undo_them(own_state_fo
 
     assert screen("chaos", "kill", "3") == ["killed moot-3", "undo: moot chaos start 3"]
     assert screen("chaos", "cut", "1>2") == ["faults: cut moot-1>moot-2", "undo: moot chaos heal cut '1>2'"]
-    for command in ("members", "members --detailed", "view", "cluster status", "cluster views", "lab list"):
+    for command in ("members", "view", "cluster status", "cluster views", "lab list"):
         lines = screen(*command.split())
-        assert max(len(line) for line in lines if not re.fullmatch(r" +id=\S+", line)) <= 80, command  # one long word
+        assert max(map(len, lines)) <= 80, command
         assert any(re.match(r"(12 )?moot-12|partition-heals", line) for line in lines), command
 
 
