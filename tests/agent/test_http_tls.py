@@ -221,8 +221,8 @@ async def test_mutual_tls_admits_only_certificates_of_the_authority(tmp_path: Pa
         ):
             with pytest.raises(Unreachable, match=message):
                 await hello(pair)
-        assert live.server.counters.requests == 1
-        assert live.server.counters.handshakes_failed == 3
+        await until(lambda: live.server.counters.handshakes_failed >= 3)  # a client can see the alert first
+        assert (live.server.counters.requests, live.server.counters.handshakes_failed) == (1, 3)
         assert {str(error) for _, error in live.bugs} == {
             "PEER_DID_NOT_RETURN_A_CERTIFICATE",
             "CERTIFICATE_VERIFY_FAILED",
