@@ -229,6 +229,16 @@ def test_a_late_answer_from_another_address_does_not_move_a_member_that_has_retu
     assert (node.status("b"), node.member("b").address) == (FAILED, HERE)
 
 
+def test_the_other_addresses_of_a_member_that_has_returned_are_not_pinged_again() -> None:
+    node = after_prune()
+    node.receive(alive("b", 2, at=HERE), alive("b", 1, at=OTHER))
+    node.answers("b", HERE)
+    node.run(1.0, *SERF_TIMERS)
+    node.fail(*pings(node))
+    node.run(60.0, *SERF_TIMERS)
+    assert (node.status("b"), pinged(node)) == (ALIVE, [OTHER])
+
+
 def test_a_forged_ack_brings_no_member_back() -> None:
     node = after_prune()
     node.receive(alive("b", 4))

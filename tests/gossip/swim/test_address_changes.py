@@ -195,6 +195,12 @@ def test_a_member_that_left_moves_without_an_answer(node: Pool, first: Address, 
     assert node.member("b") == member("b", 6, at=NEW)
 
 
+def test_a_member_that_left_but_still_answers_does_not_move_to_a_silent_address(node: Pool) -> None:
+    node.receive(Dead(5, "b", "b"), alive("b", 6, at=NEW))
+    node.wait(30.0, {OLD: "udp"})
+    assert (node.status("b"), node.address()) == (SwimStatus.LEFT, OLD)
+
+
 @pytest.mark.parametrize("is_running", [False, True])
 @pytest.mark.parametrize(
     "messages",

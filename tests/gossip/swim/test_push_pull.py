@@ -163,6 +163,14 @@ def test_a_single_join_causes_no_extra_push_pull_in_a_large_pool() -> None:
     assert node.streams == []
 
 
+@pytest.mark.parametrize(("joined", "introductions"), [(4, 0), (5, 5)])
+def test_newcomers_are_introduced_only_if_they_are_an_eighth_of_a_large_pool(joined: int, introductions: int) -> None:
+    peers = [str(number) for number in range(39)]
+    node = SwimDriver(*peers)
+    node.swim.push_pulls.introduce(node.now, peers[:joined])
+    assert len(node.opened(PushPull)) == introductions
+
+
 def test_extra_push_pulls_are_rate_limited() -> None:
     assert after_joins("b", extra_push_pulls_max=0).streams == []
     node, minutes = after_joins("b", extra_push_pulls_max=3), 5

@@ -33,6 +33,14 @@ def test_groups_name_their_members_and_their_paths_are_relative_to_the_file() ->
 
 
 @pytest.mark.parametrize(
+    ("pool", "given", "used"), [("nomad", "", "moot"), ("nomad", "east", "east"), ("serf", "", "")]
+)
+def test_members_have_the_label_that_their_pool_uses(pool: str, given: str, used: str) -> None:
+    spec = load_cluster(f'[cluster]\npool = "{pool}"\nlabel = "{given}"', "c.toml", build_spec)
+    assert {agent.label for agent in Roster(spec).agents.values()} == {used}
+
+
+@pytest.mark.parametrize(
     ("text", "expected"),
     [
         ("[cluster]", (3, "nomad", False, True)),
