@@ -101,6 +101,24 @@ async def test_keys_join_separate_agents_and_a_running_member_refutes_a_force_le
         assert browser.events(ERROR_EVENTS) == []
 
 
+async def test_the_page_brings_back_a_member_that_was_forced_out_across_a_partition(
+    browser: Chromium, cluster: Cluster
+) -> None:
+    await browser.open(cluster.page())
+    await trio.to_thread.run_sync(cluster.do, parse_operation("partition 3"))
+    await shows(browser, ".verdict", "Split into 2 pools")
+    await trio.to_thread.run_sync(cluster.do, parse_operation("force-leave 3 by 1"))
+    await browser.key("3")
+    await shows(browser, "#member", "dash-1 and dash-2 list it as left")
+    await shows(browser, "#member", "A partition separates it from dash-1 and dash-2.")
+    assert await text(browser, "#member .offers") == "Heal the partition"
+    await browser.run("document.querySelector('#member .offers button').click()")
+    await until(browser, "!document.querySelector('.fault')")
+    await browser.run("document.querySelector('#member .offers button')?.click()")  # unless it has reconnected
+    await shows(browser, ".verdict", "All 3 members agree")
+    assert browser.events(ERROR_EVENTS) == []
+
+
 async def test_the_address_with_the_token_works_in_a_tab_that_was_refused(
     browser: Chromium, cluster: Cluster
 ) -> None:

@@ -1,5 +1,7 @@
 // Actions: each button and shortcut key runs an operation, as a step of a scenario does.
+import { isPartition, joinBlocker } from "moot/model/faults.js";
 import { DOWN, NONE, RUNNING, PAUSED, isAlive } from "moot/model/state.js";
+import { allNames, shortText } from "moot/format.js";
 
 // `size` is the number of agents that the operation needs.
 export const QUESTIONS = [
@@ -43,7 +45,7 @@ export function actionsFor(model, selected) {
     any(DOWN)
       ? { key: "r", label: "Start", operation: `start ${targets}`, enabled: true }
       : { key: "r", label: "Restart", operation: `restart ${targets}`, enabled: true },
-    { key: "j", label: "Join", isFirstRequest: true, ...joinFor(model, selected) },
+    { key: "j", label: "Join", isFirstRequest: true, ...joinFor(model, model.now, selected) },
     { key: "l", label: "Leave", operation: `leave ${targets}`, enabled: any(RUNNING) },
     { key: "f", label: "Force-leave", ...removalOf(model, "force-leave", selected) },
     { key: "n", label: "Prune", ...removalOf(model, "prune", selected) },
@@ -51,20 +53,39 @@ export function actionsFor(model, selected) {
 }
 
 // A single agent joins the largest pool that it is not connected to. If several are selected, they join the last one.
-export function joinFor(model, selected) {
-  const state = model.now;
-  const [agent] = selected;
-  const isApart = (other) => !isAlive(state.status(agent, other)) || !isAlive(state.status(other, agent));
-  const others = state.observersByView().flat().filter((other) => other !== agent);
-  const target = selected.length > 1 ? selected.at(-1) : others.find(isApart);
-  const joining = selected.filter((other) => other !== target);
-  if (!joining.every((other) => state.processes[other] === RUNNING)) {
+export function joinFor(model, state, selected) {
+  const joining = selected.length > 1 ? selected.slice(0, -1) : selected;
+  if (!joining.every((agent) => state.processes[agent] === RUNNING)) {
     return { operation: "join", enabled: false, hint: "Only a running member can join." };
   }
-  if (target === undefined) {
+  if (selected.length > 1) return joinOf(model, joining, selected.at(-1));
+  const [agent] = selected;
+  const isApart = (other) => !isAlive(state.status(agent, other)) || !isAlive(state.status(other, agent));
+  const apart = state.observersByView().flat().filter((other) => other !== agent && isApart(other));
+  if (!apart.length) {
     return { operation: "join", enabled: false, hint: "It is already in one pool with all running members." };
   }
+  return joinAny(model, state, agent, apart);
+}
+
+// A join of the first of `targets` that the agent can reach. If there is none, `fault` is one that is in the way.
+export function joinAny(model, state, agent, targets) {
+  const blocker = joinBlocker(model, state);
+  const target = targets.find((other) => !blocker(agent, other));
+  if (target !== undefined) return joinOf(model, [agent], target);
+  const fault = blocker(agent, targets[0]);
+  const blocked = allNames(model, targets.filter((other) => blocker(agent, other) === fault));
+  const cause = isPartition(fault) ? "A partition" : `The fault "${shortText(model, fault.display)}"`;
+  return { operation: "join", enabled: false, hint: `${cause} separates it from ${blocked}.`, fault };
+}
+
+export function joinOf(model, joining, target) {
   return { operation: `join ${model.selector(joining)} ${model.selector([target])}`, enabled: true };
+}
+
+// The button that ends a fault.
+export function repairOf(fault) {
+  return { label: isPartition(fault) ? "Heal the partition" : "Clear the fault", operation: fault.display.undo };
 }
 
 // A force-leave or a prune. The request goes to another agent that lists the member.

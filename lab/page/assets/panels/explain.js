@@ -1,5 +1,5 @@
 // Explains the state of one member at a given time. Pure functions of the model.
-import { joinFor, removalOf } from "moot/input/actions.js";
+import { joinAny, joinFor, removalOf, repairOf } from "moot/input/actions.js";
 import { isPartition } from "moot/model/faults.js";
 import { FRESH } from "moot/model/news.js";
 import {
@@ -92,7 +92,7 @@ function explainPaused({ model, state, member, name, now, others, life }) {
   return { sentences, offers: [{ label: "Resume", operation: `resume ${name}` }] };
 }
 
-function explainAccused({ model, state, member, name, now, counts, others }, faults) {
+function explainAccused({ model, state, member, now, counts, others }, faults) {
   const isAccusing = (agent) =>
     agent !== member && state.processes[agent] === RUNNING && [SUSPECT, FAILED].includes(state.status(agent, member));
   const accusing = model.agents.filter(isAccusing);
@@ -107,8 +107,9 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
   const healed = model.faults.findLast((fault) => isPartition(fault) && fault.ended <= now);
   if (counts[FAILED] && healed && now - healed.ended < RECENT) {
     sentences.push(`The partition was healed ${ago(now - healed.ended)}.`);
-    const join = `join ${name} ${model.selector(accusing.slice(0, 1))}`;
-    return { sentences, offers: [{ label: "Join now", operation: join }] };
+    const join = joinAny(model, state, member, accusing);
+    if (join.fault) sentences.push(join.hint);
+    return { sentences, offers: [joinOrRepair(join)] };
   }
 
   const suspicion = model.news.last(now, (item) => item.subject === member && item.code === SUSPECT);
@@ -126,39 +127,43 @@ function explainAccused({ model, state, member, name, now, counts, others }, fau
     sentences.push(`It refuted ${refuted.length} suspicions in the last minute.`);
     sentences.push(SITUATIONS.refuting.advice);
   }
-  const offers = faults.slice(0, 1).map(({ display }) => ({ label: "Clear the fault", operation: display.undo }));
-  return { sentences, offers };
+  return { sentences, offers: faults.slice(0, 1).map(repairOf) };
 }
 
-function explainRunning({ model, state, member, name, now, counts, others, life }) {
+function explainRunning({ model, state, member, now, counts, others, life }) {
   const sentences = [];
-  const offers = [];
+  let join;
   const departed = counts[LEFT] + counts[LEAVING];
   if (life.what === "leaving") sentences.push("It was asked to leave, and is still running.");
   else if (departed) {
     sentences.push(`It is running, but ${describeStatuses(model, state, member, NOT_ALIVE)}.`);
     const news = model.news.last(now, (item) => item.subject === member && item.code === LEFT);
     const listsAsLeft = (agent) => state.processes[agent] === RUNNING && state.status(agent, member) === LEFT;
-    const other = model.agents.filter(listsAsLeft).slice(0, 1);
-    if (other.length && now - news?.last > FRESH) {
-      sentences.push(adviceFor(model, "split"));
-      offers.push({ label: "Join now", operation: `join ${name} ${model.selector(other)}` });
+    const targets = model.agents.filter(listsAsLeft);
+    if (targets.length && now - news?.last > FRESH) {
+      join = joinAny(model, state, member, targets);
+      if (!join.fault) sentences.push(adviceFor(model, "split"));
     }
   } else if (!others) sentences.push("No other member with a member list is running.");
   else if (counts[ALIVE] < others) {
     if (counts[NONE] === others) sentences.push("It is running, but no other member lists it.");
     else sentences.push(`It is running, but ${describeStatuses(model, state, member, NOT_ALIVE)}.`);
-    if (!state.viewless[member]) offers.push({ label: "Join now", ...joinFor(model, [member]) });
+    if (!state.viewless[member]) join = joinFor(model, state, [member]);
   } else if (model.heartbeatClients.has(member)) sentences.push("It is running, and its servers list it as alive.");
   else if (others === 1) sentences.push("It is running, and the other member lists it as alive.");
   else sentences.push(`It is running, and all ${others} others list it as alive.`);
+  if (join?.fault) sentences.push(join.hint);
 
   const refuted = refutations(model, member, now).at(-1);
   const isReturn = ({ subject, before, code }) => subject === member && before === LEAVING && code === ALIVE;
   const stayed = model.news.between(Math.max(life.at, now - RECENT), now).findLast(isReturn);
   if (stayed && !(refuted?.at > stayed.at + FRESH)) sentences.push(`It ${explain("forced")}`);
   else if (refuted) sentences.push(`It refuted a suspicion ${ago(now - refuted.at)}.`);
-  return { sentences, offers };
+  return { sentences, offers: join ? [joinOrRepair(join)] : [] };
+}
+
+function joinOrRepair(join) {
+  return join.fault ? repairOf(join.fault) : { label: "Join now", ...join };
 }
 
 // How the other running agents list a member, such as "a and b list it as failed; c does not list it".

@@ -1,4 +1,6 @@
 // The status line: whether the pool has agreed at a given time. Pure functions of the model.
+import { joinOf, repairOf } from "moot/input/actions.js";
+import { joinBlocker } from "moot/model/faults.js";
 import { FRESH } from "moot/model/news.js";
 import {
   DOWN,
@@ -43,7 +45,7 @@ export function explainPool(model, state, now) {
   if (pools === 1) return explainAgreement(model, state, byView.flat());
   if (byView.length === 1) return explainSameView(model, state, now, byView[0]);
   const arePools = pools === byView.length;
-  if (arePools && areSeparate(state, byView)) return explainSeparate(model, byView);
+  if (arePools && areSeparate(state, byView)) return explainSeparate(model, state, byView);
   if (arePools && areSides(model, state, byView)) return explainSplit(model, state, byView);
   return explainSpreading(model, state, now, byView.flat()) ?? explainDisagreement(model, now, byView);
 }
@@ -99,16 +101,35 @@ function areSeparate(state, pools) {
   return pools.every((pool) => pools.every((other) => other === pool || !lists(pool, other)));
 }
 
-function explainSeparate(model, pools) {
-  const [[target], ...others] = pools;
-  const joining = model.selector(others.map(([agent]) => agent));
-  const offer = { label: "Join all", operation: `join ${joining} ${model.selector([target])}` };
+function explainSeparate(model, state, pools) {
+  const { offer, fault } = joinAll(model, state, pools);
+  const cause = fault && `"${shortText(model, fault.display)}" keeps them apart`;
   if (pools[0].length === 1) {
-    return { mark: "open", summary: `${pools.length} separate members`, details: "none lists another", offer };
+    const details = cause ?? "none lists another";
+    return { mark: "open", summary: `${pools.length} separate members`, details, offer };
   }
   const members = pools.toSorted(([a], [b]) => a - b).map((pool) => ranges(model, pool));
-  const details = `${members.join(" | ")}: they do not list each other`;
+  const details = `${members.join(" | ")}: ${cause ?? "they do not list each other"}`;
   return { mark: "open", summary: `${pools.length} separate pools`, details, offer };
+}
+
+// Offers a join of an agent that every other pool can reach. If there is none, offers to end a `fault` in the way.
+function joinAll(model, state, pools) {
+  const blocker = joinBlocker(model, state);
+  for (const pool of pools) {
+    const others = pools.filter((other) => other !== pool);
+    for (const target of pool) {
+      const reaches = (agent) => !blocker(agent, target);
+      if (others.every((other) => other.some(reaches))) {
+        const joining = others.map((other) => other.find(reaches));
+        return { offer: { label: "Join all", ...joinOf(model, joining, target) } };
+      }
+    }
+  }
+  const [[target], ...others] = pools;
+  const [agent] = others.find((pool) => pool.every((other) => blocker(other, target)));
+  const fault = blocker(agent, target);
+  return { offer: repairOf(fault), fault };
 }
 
 function explainSplit(model, state, pools) {
