@@ -86,8 +86,8 @@ def test_a_scenario_without_checks_is_judged(records: list[Record], expected: li
 
 
 DETECTED = [crash(10, "c"), *(saw(12, name, "c", "failed") for name in "ab")]
-STARTED_ALONE = [started(10, "d"), saw(10.5, "d", "d", "alive")]
-JOINED = [saw(21, *pair, "alive") for name in "abc" for pair in ((name, "d"), ("d", name))]
+STARTED_ALONE: list[Record] = [started(10, "d"), saw(10.5, "d", "d", "alive")]
+JOINED: list[Record] = [saw(21, *pair, "alive") for name in "abc" for pair in ((name, "d"), ("d", name))]
 OPERATIONS: dict[str, tuple[list[Record], list[Record], str]] = {
     "join": ([*STARTED_ALONE, Command(20, Join(("d",), ("a",)), reply=Joined(1, 1))], JOINED, "convergence"),
     "leave": (
