@@ -67,6 +67,8 @@ class ClientResponse:
         self._socket = connection
         self._message = _Message()
         self._parser = httptools.HttpResponseParser(self._message)
+        # the final response must still be read if an interim one has the version 1.0, or `Connection: close`
+        self._parser.set_dangerous_leniencies(lenient_keep_alive=True)
         self._received = 0
         connection.sendall(request)
         self._receive_head()

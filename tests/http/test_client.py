@@ -129,7 +129,7 @@ def test_a_service_without_http_is_an_error_that_says_what_happened(response: by
 @pytest.mark.parametrize("read_size", [1, 7, 65_536])
 def test_interim_responses_are_skipped(read_size: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("moot.http.client.response.READ_SIZE", read_size)
-    interim = b"HTTP/1.1 100 Continue\r\nContent-Length: 0\r\n\r\n" + EARLY_HINTS
+    interim = b"HTTP/1.0 100 Continue\r\nContent-Length: 0\r\n\r\n" + EARLY_HINTS
     with answering(interim, OK, b"body") as (address, _):
         assert ApiClient(address).request("GET", "/") == b"body"
     with (
