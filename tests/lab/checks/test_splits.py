@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from moot.gossip.serf.membership import Membership
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.history.capabilities import MOOT
-from moot.lab.history.records import Command
+from moot.lab.history.records import Command, Life
 from moot.lab.language.operations import Start
 from moot.lab.language.scenario import Expect, Step
 from moot.lab.runs.simulated import run
@@ -65,6 +65,31 @@ def test_a_new_process_cannot_join_while_all_of_its_peers_are_down(peers: tuple[
     noticed = saw(8, "a", "c", "failed"), saw(18, "a", "b", "failed")
     alone = history(crash(5, "c"), *start, crash(11.5, "b"), *noticed)
     assert verdict(alone, "convergence", lenient=True).outcome is outcome
+
+
+@pytest.mark.parametrize(
+    ("has_only_snapshot", "last_status", "outcome"),
+    [(True, "left", Outcome.PASSED), (True, "failed", Outcome.FAILED), (False, "left", Outcome.FAILED)],
+)
+def test_a_snapshot_does_not_lead_to_a_member_that_had_left(
+    has_only_snapshot: bool, last_status: str, outcome: Outcome
+) -> None:
+    a_is_away = (
+        crash(5, "a"),
+        saw(7, "c", "a", last_status),
+        crash(8, "c"),
+        started(9, "a"),
+        saw(9, "a", "a", "alive"),
+    )
+    a_rejoins = saw(9.5, "a", "b", "alive"), crash(10, "b"), saw(13, "a", "b", "failed")
+    restart = started(20, "c", peers=("a",), has_only_snapshot=has_only_snapshot), saw(20, "c", "c", "alive")
+    assert verdict(history(a_is_away, a_rejoins, restart), "convergence", lenient=True).outcome is outcome
+
+
+def test_only_a_restart_without_addresses_depends_on_its_snapshot() -> None:
+    steps = do("restart 1"), do("restart 2 via 1"), do("restart 3 fresh")
+    starts = run(scenario_of(*steps, snapshots=True), 1).history.of(Life)
+    assert [start.agent for start in starts if start.has_only_snapshot] == ["moot-1"]
 
 
 def test_a_new_process_cannot_join_while_it_is_cut_off_from_its_peers() -> None:
