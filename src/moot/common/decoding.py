@@ -23,8 +23,11 @@ def convert(value: object, kind: type[T], *, strict: bool = True, dec_hook: _Hoo
 def convert(value: object, kind: object, *, strict: bool = True, dec_hook: _Hook | None = None) -> Any: ...  # noqa: ANN401  # a union
 def convert(value: object, kind: object, *, strict: bool = True, dec_hook: _Hook | None = None) -> Any:
     """Like `msgspec.convert`. Raises msgspec.ValidationError."""
-    with _LOCK:
-        return msgspec.convert(value, kind, strict=strict, dec_hook=dec_hook)
+    try:
+        with _LOCK:
+            return msgspec.convert(value, kind, strict=strict, dec_hook=dec_hook)
+    except UnicodeEncodeError as error:  # msgspec encodes keys and tags, and JSON allows lone surrogates in them
+        raise msgspec.ValidationError(f"{error.object!a} is not valid Unicode") from None
 
 
 @overload
