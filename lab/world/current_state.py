@@ -7,6 +7,7 @@ Goals, `moot cluster views` and the page all use this module. It tells right ent
 from collections.abc import Collection, Iterator, Mapping, Set
 from functools import cached_property
 from itertools import takewhile
+from math import inf
 from typing import NamedTuple
 
 from moot.common.text import natural
@@ -76,6 +77,31 @@ class CurrentState:
                 each for each in observers if world.capabilities[each].program == world.capabilities[member].program
             ]
         return [each for each in observers if not world.needs_majority(each, member) or self.epoch.has_quorum(each)]
+
+    def able_to_show_loss(self, member: str) -> list[str]:
+        """The observers that a goal such as `3 failed` asks. It is empty only if `able_to_change` is.
+
+        After `cut 3`, these are all but moot-3. After `cut 4`, the answer of moot-4 is not enough: it lists all
+        others as failed, although most of the pool can hear them.
+        """
+        epoch = self.epoch
+        observers = self.able_to_change(member)
+        pool = [each for each in observers if member in epoch.pool_of(each)]
+        cut_off = [each for each in pool if member in epoch.unheard_by(each)]
+        if cut_off and 2 * len(cut_off) >= len(pool):
+            observers = cut_off
+        # a member lists itself as alive unless it is leaving
+        others = [each for each in observers if epoch.up[each].member != member or each not in epoch.staying]
+        with_entry = [each for each in others if self.world.has_listed(epoch.up[each], member, inf)]
+        return with_entry or others or observers
+
+    def are_apart(self, some: Collection[str], others: Set[str]) -> bool:
+        """Whether faults, or separate pools, keep two sets of running agents from exchanging gossip."""
+        epoch = self.epoch
+        return all(
+            others.isdisjoint(epoch.links.connected_to(pool.intersection(some), pool & epoch.awake))
+            for pool in set(map(epoch.pool_of, some))
+        )
 
     def _status(self, observer: str, member: str) -> Status:
         return self.views[observer].get(member, Status.NONE)

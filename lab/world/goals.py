@@ -27,7 +27,7 @@ from moot.lab.language.goals import (
     value_name_of,
 )
 from moot.lab.language.selectors import ALL, LEADER, format_selector, select, select_with_external, with_agent_names
-from moot.lab.language.views import Status, Views
+from moot.lab.language.views import GONE, Status, Views
 from moot.lab.world.current_state import CurrentState
 from moot.lab.world.values import no_values
 
@@ -60,10 +60,25 @@ class GoalCheck:
         found = [replace(obstacle, text=printable(obstacle.text)) for obstacle in self._obstacles(goal)]
         if len(found) > LINES_MAX:
             found[LINES_MAX - 1 :] = [replace(found[LINES_MAX - 1], text=f"and {len(found) - LINES_MAX + 1} more")]
-        if found and isinstance(goal, HasValue) and self._may_mean_any(goal):
-            advice = f"if one member is enough, wait for `{format_goal(AnyHasValue(goal.name, goal.value))}`"
+        if found and (advice := self._advise_other_goal(goal, found[0].symptom)):
             found[0] = replace(found[0], advice=printable(advice))
         return found
+
+    def _advise_other_goal(self, goal: Goal, symptom: Symptom) -> str:
+        """Suggest the goal that the user may have meant. Empty if there is none."""
+        if isinstance(goal, HasValue) and self._may_mean_any(goal):
+            return f"if one member is enough, wait for `{format_goal(AnyHasValue(goal.name, goal.value))}`"
+        if isinstance(goal, HasStatus) and symptom.observer and self._is_due_to_split(symptom.subject, goal.status):
+            pools = PoolCount(len(self.state.apparent_pools))
+            return f"if the members are meant to be apart, wait for `{format_goal(pools)}`"
+        return ""
+
+    def _is_due_to_split(self, name: str, status: Status) -> bool:
+        """Whether some observers give a member this status, and the others cannot hear from them."""
+        state = self.state
+        asked = set(self._asked_about(name, status))
+        right = {observer for observer in asked if state.shows(observer, name, status)}
+        return bool(right) and len(state.apparent_pools) > 1 and state.are_apart(right, asked - right)
 
     def _may_mean_any(self, goal: HasValue) -> bool:
         return goal.members == ALL and goal.value in self.state.values.of(goal.name).values()
@@ -188,9 +203,12 @@ class GoalCheck:
             text = f"{name} is not a member of this cluster, and no view has ever listed it"
             yield Obstacle(text, Symptom("", name, Truth.NONEXISTENT, Claim.UNLISTED))
             return
-        observers = state.able_to_change(name)
+        observers = self._asked_about(name, status)
         if wrong := [observer for observer in observers or state.views if not state.shows(observer, name, status)]:
             yield self._obstacle(name, "and" if observers else "there is no connected majority, and", wrong)
+
+    def _asked_about(self, name: str, status: Status) -> list[str]:
+        return self.state.able_to_show_loss(name) if status in GONE else self.state.able_to_change(name)
 
     # wording
 

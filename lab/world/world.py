@@ -400,6 +400,12 @@ class World:
         so_far = Span(process.began, until)
         return any(self.claims.first_time(process.agent, each, [Status.ALIVE], so_far) < until for each in others)
 
+    def has_listed(self, observer: Process, member: str, until: float) -> bool:
+        """Whether a process has had an entry for a member by a time. One that starts after a crash may get none."""
+        # a live cluster keeps only the last change of an entry, which may be its removal
+        has_changed = any(observer.began < seen.at <= until for seen in self.claims.changes(observer.agent, member))
+        return has_changed or self.claims.at(observer.agent, member, until).status is not Status.NONE
+
     def is_turned_away(self, process: Process, until: float) -> bool:
         """Whether a process is alone because it must be added to the pool by a peer, and its start has failed."""
         if not process.start.capabilities.needs_admission:

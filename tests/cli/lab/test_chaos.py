@@ -35,13 +35,13 @@ def test_a_partition_is_noticed_by_both_kinds_of_agents_and_healed(mixed: Cluste
     assert moot("chaos", "partition", "3").stdout.startswith("faults: partition moot-3\n")
     assert "faults: partition moot-3" in moot("cluster", "status").stdout
 
-    def seen(observer: str) -> str:
-        return mixed.status().views[observer]["moot-3"]
-
-    until(lambda: seen("moot-1") == seen("moot-4") == "failed", "the failure of the agent behind the partition")
+    assert moot("cluster", "wait", "3 failed").returncode == 0
+    views = mixed.status().views
+    assert views["moot-1"]["moot-3"] == views["moot-4"]["moot-3"] == "failed"
     late = moot("cluster", "wait", "3 alive", "--timeout", "100ms")
     assert late.returncode == 1
     assert "moot-3 is running, and moot-1" in late.stderr
+    assert "wait for `pools " in late.stderr
     do(mixed, "heal")
     assert moot("cluster", "wait", "agreed", "--timeout", "20s").returncode == 0
 

@@ -15,9 +15,12 @@ from moot.lab.language.goals import Agreed, Goal, PoolCount, format_goal, parse_
 from moot.lab.language.operations import Partition
 from moot.lab.language.selectors import original_of
 from moot.lab.language.views import Status, View, Views, observers_by_view
+from moot.lab.world.current_state import CurrentState
+from moot.lab.world.epochs import Epochs
 from moot.lab.world.goals import GoalCheck
+from moot.lab.world.world import World
 from tests.lab.language.strategies import goals
-from tests.support.runs import at_the_end, crash, history, saw, started
+from tests.support.runs import at_the_end, crash, fault, history, life, saw, started
 
 
 def view(alive: str, **others: str) -> View:
@@ -43,11 +46,11 @@ def test_an_invalid_goal_is_refused(text: str) -> None:
         ({"a": view("abc"), "b": view("abc"), "c": view("abc")}, ["agreed", "pools 1", "c alive"]),
         ({"a": view("abc"), "b": view("abc")}, ["c alive"]),
         ({"a": view("ab", c="failed"), "b": view("ab", c="failed")}, ["agreed", "pools 1", "c failed"]),
-        ({"a": view("ab", c="failed"), "b": view("ab")}, ["agreed", "pools 1"]),
+        ({"a": view("ab", c="failed"), "b": view("ab", c="left")}, ["agreed", "pools 1"]),
         ({"a": view("ab"), "b": view("ab")}, ["agreed", "pools 1", "c unlisted"]),
         ({"a": view("a", b="leaving"), "b": view("ab")}, ["c unlisted"]),
         ({"a": view("ab", c="leaving"), "b": view("ab", c="left")}, []),
-        ({"a": view("ab"), "b": view("ab"), "c": view("c")}, ["pools 2"]),
+        ({"a": view("ab"), "b": view("ab"), "c": view("c")}, ["pools 2", "c unlisted"]),
         ({"a": view("a"), "a~2": view("a")}, ["agreed", "pools 1", "c unlisted"]),
     ],
 )
@@ -199,3 +202,58 @@ def test_an_outdated_entry_does_not_count_as_alive(records: list[Record], obstac
     state = at_the_end(history(records, names="ab"))
     assert [obstacle.text for obstacle in state.obstacles(Agreed())] == obstacles
     assert state.is_reached(parse_goal("b alive")) == (not obstacles)
+
+
+def live_state(*records: Record) -> GoalCheck:
+    """Four members in a world that keeps no past, like that of a running cluster."""
+    run = history(records, names="abcd")
+    world = World(run.names, keeps_past=False)
+    for record in run.records:
+        world.apply(record)
+    return GoalCheck(CurrentState(world, Epochs(world).last, world.end), run.names)
+
+
+def lasting(text: str) -> Record:
+    return fault(5, 0, text)[0]
+
+
+def listed(observers: str, members: str, status: str) -> list[Record]:
+    return [saw(20, observer, member, status) for observer in observers for member in members]
+
+
+RESTARTED = [crash(5, "c"), crash(6, "d"), started(7, "d")]
+APART = "if the members are meant to be apart, wait for `pools 2`"
+
+
+@pytest.mark.parametrize(
+    ("records", "is_reached"),
+    [
+        pytest.param([lasting("cut c"), *listed("abd", "c", "failed")], True, id="it lists itself as alive"),
+        pytest.param([lasting("cut c"), *listed("ab", "c", "failed")], False, id="one view is late"),
+        pytest.param([lasting("partition c,d"), *listed("ab", "c", "failed")], True, id="half cannot hear it"),
+        pytest.param([lasting("cut d"), *listed("d", "abc", "failed")], False, id="most can hear it"),
+        pytest.param([lasting("cut a,b,d>c"), *listed("abd", "c", "failed")], True, id="it is deaf"),
+        pytest.param([life(5, "c", "leaving"), *listed("abd", "c", "failed")], False, id="it is leaving"),
+        pytest.param([*RESTARTED, *listed("ab", "c", "failed")], True, id="a new process never listed it"),
+        pytest.param(
+            [*RESTARTED, saw(8, "d", "c", "alive"), *listed("ab", "c", "failed"), *listed("d", "c", "none")],
+            False,
+            id="a new process has dropped it",
+        ),
+        pytest.param([*RESTARTED, crash(8, "a"), crash(8, "b")], False, id="no process has listed it"),
+    ],
+)
+def test_a_loss_must_show_in_the_views_that_can_know_of_it(records: list[Record], is_reached: bool) -> None:
+    assert live_state(*records).is_reached(parse_goal("c failed")) == is_reached
+
+
+@pytest.mark.parametrize(
+    ("goal", "records", "advice"),
+    [
+        ("c alive", [*listed("abd", "c", "failed"), *listed("c", "abd", "failed")], APART),
+        ("a left", [*listed("abd", "c", "failed"), *listed("c", "abd", "failed")], ""),  # no view has it so
+        ("c failed", [*listed("ab", "c", "failed"), *listed("c", "abd", "failed")], ""),  # d is merely late
+    ],
+)
+def test_pools_are_suggested_only_if_a_split_is_in_the_way(goal: str, records: list[Record], advice: str) -> None:
+    assert live_state(lasting("cut c"), *records).obstacles(parse_goal(goal))[0].advice == advice

@@ -345,6 +345,14 @@ def test_different_views_of_members_that_are_gone_count_only_on_request() -> Non
     assert outcome(run, "convergence", within=10.0, same_status=True) is FAILED
 
 
+@pytest.mark.parametrize(("has_listed", "expected"), [(False, PASSED), (True, FAILED)])
+def test_a_process_that_never_heard_of_a_member_need_not_list_it(has_listed: bool, expected: Outcome) -> None:
+    restart = [crash(11, "b"), life(12, "b", "started"), saw(12.1, "b", "a", "alive"), saw(12.1, "b", "b", "alive")]
+    dropped = [saw(13, "b", "c", "alive"), saw(15, "b", "c", "none")] if has_listed else []
+    run = history(crash(10, "c"), restart, dropped, saw(15, "a", "c", "failed"))
+    assert outcome(run, "convergence", within=10.0, same_status=True) is expected
+
+
 # prune-removes-dead, no-resurrection, left-stays-left
 
 
