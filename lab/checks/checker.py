@@ -118,7 +118,8 @@ class Checker:
             return violation
         cause = max(delays, key=delays.__getitem__)
         slack = sum(delays.values())
-        lenient = self._with_durations({name: seconds + slack for name, seconds in limits.items()}).judge(context)
+        extended = self._with_durations({name: seconds + slack for name, seconds in limits.items()})
+        lenient = extended.judge(context.with_slack(slack))
         if lenient.outcome is Outcome.FAILED:
             return violation
         advice = "Lower the recipe's `poll_interval`, or raise the limit." if cause == polling else RETRY

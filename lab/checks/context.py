@@ -37,6 +37,11 @@ class CheckContext:
         """Whether noise can be an excuse at all. This is only unset to see if a run passes in spite of it."""
         self.excuses_overloads = False
         """Whether overloads count as excuses. This is only set to see if a failure becomes inconclusive."""
+        self.slack = 0.0
+        """The seconds by which the lab may have seen a change late. This too is only set to judge a failure again.
+
+        A checker's `within` and `grace` then include it. A checker adds it to any other limit itself.
+        """
         self.shortest = self.world.shortest
         """A pause, fault or stall that lasts fewer seconds than this excuses nothing."""
         self.overloads = _merged(self.world.overloads)
@@ -89,6 +94,11 @@ class CheckContext:
     def with_overloads_excused(self) -> "CheckContext":
         changed = copy(self)
         changed.excuses_overloads = True
+        return changed
+
+    def with_slack(self, seconds: float) -> "CheckContext":
+        changed = copy(self)
+        changed.slack = seconds
         return changed
 
     def overloads_behind(self, since: float, until: float) -> list[Overload]:

@@ -8,7 +8,7 @@ Each check gives its own verdict. `judge` adds the rules that concern the whole 
 4. `_counts`: a default check that had nothing to judge is left out.
 5. `_judge_lasting_noise`: a run that ends during noise passes only if no default check needs that excuse.
 6. `_require_effective_steps`: a step that tested nothing makes the run inconclusive.
-7. `_await_recovery`: a run with an invariant, such as `at-most`, goes on for 10 s after its last disturbance.
+7. `_await_recovery`: a run goes on for 10 s after its last disturbance if a check needs that.
 8. `_note_what_was_not_judged`: a run that passes says what it has not shown.
 
 `Result.outcome` then takes the worst verdict.
@@ -38,7 +38,7 @@ from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.world.epochs import STARTED, name_of_noise
 
 RECOVERY_TIME: Final = 10.0
-"""For how many seconds invariants are watched after the last disturbance, before `time_factor` is applied."""
+"""For how many seconds a run may have to go on after its last disturbance, before `time_factor` is applied."""
 _RECOVERY: Final = "recovery"
 """The name of that wait in `Result.undecided`."""
 _Judged: TypeAlias = tuple[Expect, Verdict]
@@ -185,12 +185,14 @@ def _require_effective_steps(result: Result, context: CheckContext) -> Result:
 
 
 def _await_recovery(result: Result, judged: Sequence[_Judged], context: CheckContext) -> Result:
-    """Ask for more time if an invariant judges a run that has only just been disturbed. This changes no outcome.
+    """Ask for more time if a run has only just been disturbed, and a check needs that. This changes no outcome.
 
     A cut heals at 20 s, and at 22 s the member that has reconnected takes a lock that another one holds. `at-most`
-    has no deadline to wait for, so it sees that only because the run goes on until 30 s.
+    has no deadline to wait for, so it sees that only because the run goes on until 30 s. Every invariant needs this
+    time. Any other checker asks for it in its verdict.
     """
-    if not any(is_invariant(expect) and verdict.outcome is not Outcome.SKIPPED for expect, verdict in judged):
+    has_invariant = any(is_invariant(expect) and each.outcome is not Outcome.SKIPPED for expect, each in judged)
+    if not (has_invariant or any(verdict.needs_recovery_time for _, verdict in judged)):
         return result
     last = context.with_shortest(0.0).epochs.last.disturbance  # even the briefest fault can break a connection
     until = last.at + RECOVERY_TIME * context.world.time_factor

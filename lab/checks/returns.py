@@ -37,6 +37,16 @@ class Absence(NamedTuple):
         span = Span(exited.ended, world.next_start(exited.member, exited.ended))
         return cls(exited, span, Truth.LEFT if exited.has_left else Truth.DEAD)
 
+    @classmethod
+    def of_silent(cls, context: CheckContext, process: Process, silence: Span) -> "Absence":
+        """The absence of a process that is paused or cut off.
+
+        It ends a moment early, because a member is heard again before the lab records a resume or a heal.
+        """
+        is_paused = context.epochs.at(silence.began).truth(process.member) is Truth.PAUSED
+        span = Span(silence.began, silence.ended - context.shortest)
+        return cls(process, span, Truth.PAUSED if is_paused else Truth.UNREACHABLE)
+
 
 def absences(context: CheckContext) -> Iterator[Absence]:
     world = context.world
@@ -54,10 +64,7 @@ def _silences(context: CheckContext, member: str) -> Iterator[Absence]:
         if is_silent:
             series[-1].append(epoch)
     for epochs in filter(None, series):
-        truth = Truth.PAUSED if epochs[0].truth(member) is Truth.PAUSED else Truth.UNREACHABLE
-        # a member is heard again a moment before the lab records the end of its pause or its fault
-        span = Span(epochs[0].began, epochs[-1].ended - context.shortest)
-        yield Absence(epochs[0].processes_of(member)[-1], span, truth)
+        yield Absence.of_silent(context, epochs[0].processes_of(member)[-1], Span(epochs[0].began, epochs[-1].ended))
 
 
 class Returns:

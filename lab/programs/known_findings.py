@@ -34,5 +34,11 @@ KNOWN_OF_SERF: Final = {
         "pruned-as-left-after-missed-prune",
         "pruned-as-leaving-after-missed-prune",
     ),
+    **_intended(
+        "a prune of a paused or cut-off member is not repeated either",
+        "pruned-as-failed-after-live-prune",
+        "pruned-as-left-after-live-prune",
+        "pruned-as-leaving-after-live-prune",
+    ),
 }
 """For Serf, and for the programs that embed it."""

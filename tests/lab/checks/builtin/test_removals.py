@@ -1,10 +1,18 @@
 """The checks that apply after a force-leave or a prune."""
 
+from collections.abc import Callable, Iterable
+
 import pytest
 from msgspec.structs import replace
 
+from moot.lab.checks.builtin.removals import LeftStaysLeft
+from moot.lab.checks.context import CheckContext
+from moot.lab.checks.judge import judge
+from moot.lab.checks.results import Result
+from moot.lab.history.capabilities import MOOT, Capabilities
 from moot.lab.history.records import Command, Life, LifeEvent, Overload, Record
 from moot.lab.language.operations import Join, Prune, Start
+from moot.lab.language.scenario import Scenario
 from tests.support.runs import (
     POLLED,
     crash,
@@ -13,8 +21,10 @@ from tests.support.runs import (
     history,
     life,
     outcome,
+    pause,
     prune,
     saw,
+    started,
     symptoms,
     with_capabilities,
 )
@@ -168,3 +178,143 @@ def test_the_gossip_about_a_leave_may_go_only_to_those_that_are_cut_off(cut_off:
     leave = leave_seen_as_failure("abd")
     run = history(fault(9, 15, f"partition {cut_off}"), leave, names="abcd")
     assert symptoms(run, "left-stays-left")[:1] == expected
+
+
+# the removal of a member that is paused or cut off
+
+FOR_GOOD = 9999
+NOTICED = [saw(10, "a", "c", "failed"), saw(10, "b", "c", "failed")]
+ONLY_SENDER = [prune(20, "c"), saw(20.1, "a", "c", "none")]
+PRUNED = [*ONLY_SENDER, saw(20.2, "b", "c", "none")]
+
+
+def judged(*parts: Record | Iterable[Record], program: Capabilities = MOOT, end: float = 400) -> Result:
+    """Four members, judged by the default checks. Events at `FOR_GOOD` never happen."""
+    run = with_capabilities(history(*parts, names="abcd", end=end), program, "abcd")
+    records = [record for record in run.records if record.at <= end]
+    return judge(Scenario(name="test"), replace(run, records=records), lambda _: ())
+
+
+def violations(result: Result) -> list[str]:
+    """Those that the checks for removals have found."""
+    verdicts = (each for expect, each in result.verdicts if expect.check in ("left-stays-left", "prune-removes-dead"))
+    found = (piece.symptom for each in verdicts for piece in each.evidence)
+    return [f"{symptom.observer} {symptom.name}" for symptom in found if symptom]
+
+
+SPLIT = [*fault(5, FOR_GOOD, "partition c,d"), *NOTICED]
+HEAL = fault(5, 40, "partition c,d")[1:]
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        pytest.param([], ["b pruned-as-failed"], id="nothing changes"),
+        pytest.param([crash(30, "a"), started(31, "a")], [], id="the only process with the news exits"),
+        pytest.param([started(30, "e")], ["b pruned-as-failed"], id="a new member"),
+        pytest.param([crash(30, "d"), started(31, "d")], ["b pruned-as-failed"], id="a restart on the other side"),
+        pytest.param([crash(30, "c")], ["b pruned-as-failed"], id="the member crashes"),
+        pytest.param([crash(30, "c"), started(31, "c")], [], id="the member restarts"),
+        pytest.param(pause(30, 35, "b"), ["b pruned-as-failed"], id="a pause on the sender's side"),
+        pytest.param(HEAL, [], id="a heal"),
+        pytest.param([crash(30, "c"), *HEAL], [], id="a peer may have its last news"),
+        pytest.param([crash(30, "d"), started(31, "d"), crash(35, "c"), *HEAL], [], id="so may a new process"),
+        pytest.param([crash(30, "c"), crash(30, "d"), *HEAL], ["b pruned-as-failed"], id="no process has news"),
+    ],
+)
+def test_a_removal_stands_until_the_senders_side_can_have_news(records: list[Record], expected: list[str]) -> None:
+    assert violations(judged(SPLIT, ONLY_SENDER, records)) == expected
+
+
+@pytest.mark.parametrize("removal", [force_leave, prune])
+@pytest.mark.parametrize(
+    ("before", "is_judged"),
+    [
+        pytest.param([life(5, "c", "paused"), *NOTICED], True, id="paused"),
+        pytest.param(SPLIT, True, id="cut off"),
+        pytest.param([life(19, "c", "paused")], False, id="still listed as alive"),
+        pytest.param([*fault(5, FOR_GOOD, "cut a<>c"), *NOTICED], False, id="heard through others"),
+    ],
+)
+def test_the_removal_of_a_running_member_counts_once_the_sender_has_lost_it(
+    removal: Callable[[float, str], Record], before: list[Record], is_judged: bool
+) -> None:
+    assert bool(violations(judged(before, removal(20, "c")))) == is_judged
+
+
+def test_a_view_that_can_hear_the_member_is_not_concerned() -> None:
+    lost = [saw(10, pair[0], pair[1], "failed") for pair in ("ad", "bd", "ca", "cb", "da", "db")]
+    result = judged(SPLIT, lost, PRUNED)
+    assert (result.outcome, result.unchecked_end) == ("passed", "")
+
+
+@pytest.mark.parametrize(("back_at", "expected"), [(299.6, []), (298, ["b pruned-as-alive"])])
+def test_a_member_may_return_just_before_its_resume_is_recorded(back_at: float, expected: list[str]) -> None:
+    paused = [*pause(5, 300, "c"), *NOTICED, saw(10, "d", "c", "none")]
+    assert violations(judged(paused, PRUNED, saw(back_at, "b", "c", "alive"))) == expected
+
+
+@pytest.mark.parametrize(("status", "expected"), [("alive", []), ("failed", ["b pruned-as-failed"])])
+def test_late_news_may_bring_a_paused_member_back(status: str, expected: list[str]) -> None:
+    paused = [*fault(2, 30, "delay 10s c>b"), life(15, "c", "paused"), *NOTICED, saw(10, "d", "c", "none")]
+    assert violations(judged(paused, PRUNED, saw(22, "b", "c", status), saw(27, "b", "c", "none"))) == expected
+
+
+# the sender of a removal that has ended
+
+CRASHED = [crash(5, "c"), *NOTICED]
+
+
+def all_drop(at: float) -> list[Record]:
+    return [saw(at, observer, "c", "none") for observer in "abd"]
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        pytest.param([*CRASHED, started(31, "c")], ["a left-as-failed"], id="a restart"),
+        pytest.param([*NOTICED, *fault(5, 31, "cut c")], ["a left-as-failed"], id="a heal"),
+        pytest.param([*CRASHED, prune(31, "c"), *all_drop(31.1)], ["a left-as-failed"], id="a prune"),
+        pytest.param([*CRASHED, crash(31, "a"), started(32, "a"), started(40, "c")], ["a left-as-failed"], id="both"),
+        pytest.param([*CRASHED, started(29, "c")], [], id="too soon"),
+        pytest.param([*CRASHED, saw(45, "a", "c", "left"), started(50, "c")], [], id="slow, but shown"),
+        pytest.param([*CRASHED, *pause(25, 40, "a"), started(45, "c")], [], id="the sender was paused"),
+        pytest.param([crash(19, "c"), started(31, "c")], [], id="it was listed as alive"),
+    ],
+)
+def test_a_return_does_not_hide_a_removal_without_effect(records: list[Record], expected: list[str]) -> None:
+    assert violations(judged(force_leave(20, "c"), records)) == expected
+
+
+@pytest.mark.parametrize(
+    ("program", "more", "back_at", "expected"),
+    [
+        pytest.param(POLLED, [], 30.3, "inconclusive", id="within one poll"),
+        pytest.param(POLLED, [], 31, "failed", id="after one poll"),
+        pytest.param(MOOT, [Overload(26, 3, "machine")], 31, "inconclusive", id="a stall"),
+        pytest.param(replace(MOOT, time_factor=2), [], 39, None, id="a slow program"),
+    ],
+)
+def test_the_senders_limit_allows_for_the_lab_and_the_program(
+    program: Capabilities, more: list[Record], back_at: float, expected: str | None
+) -> None:
+    result = judged(CRASHED, force_leave(20, "c"), more, started(back_at, "c"), program=program)
+    assert {expect.check: each.outcome for expect, each in result.verdicts}.get("left-stays-left") == expected
+
+
+def test_within_gives_a_slow_sender_more_time() -> None:
+    run = history(CRASHED, force_leave(20, "c"), started(40, "c"))
+    assert "set a higher `within`" in LeftStaysLeft().verdict(CheckContext(run)).evidence[0].text
+    assert outcome(run, "left-stays-left", within=25.0) == "inconclusive"
+
+
+@pytest.mark.parametrize(
+    ("records", "until"),
+    [
+        pytest.param([], 30, id="the member must stay out"),
+        pytest.param([started(21, "c")], None, id="it has restarted"),
+    ],
+)
+def test_a_run_watches_whether_a_removal_lasts(records: list[Record], until: float | None) -> None:
+    result = judged(CRASHED, prune(20, "c"), all_drop(20.1), records, end=22)
+    assert dict(result.undecided).get("recovery") == pytest.approx(until, abs=0.01)
