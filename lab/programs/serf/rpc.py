@@ -24,8 +24,8 @@ from moot.lab.programs.program import Report
 
 POLL_INTERVAL: Final = 0.2
 """Seconds between polls of the agent's member list."""
-POLL_TIMEOUT: Final = 2.0
-"""How long the agent may take to answer a poll, in seconds."""
+POLL_TIMEOUT: Final = 10.0
+"""How long the agent may take to answer a poll, in seconds. It locks its list for 6 s to prune a live member."""
 RPC_TIMEOUT: Final = 30.0
 
 

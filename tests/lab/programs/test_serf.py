@@ -55,3 +55,17 @@ def test_requests_reach_a_real_agent() -> None:
         cluster.until("2 failed")
         cluster.do("prune 2 by 1")
         cluster.until("2 unlisted")
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("serf_binary", "own_state_folder")
+def test_the_lock_during_a_prune_is_no_gap() -> None:
+    with BlockingCluster(2, program="serf") as cluster:
+        ready_at = cluster.now
+        cluster.do("kill 2")
+        cluster.do("prune 2 by 1")
+        cluster.until("2 unlisted")
+        (sender,) = cluster.views()
+        polls = (poll for poll in cluster.history().of(Listing) if poll.at > ready_at)
+        assert not [poll for poll in polls if poll.agent == sender and not poll.is_readable]
