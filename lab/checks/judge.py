@@ -211,6 +211,7 @@ def _note_what_was_not_judged(result: Result, judged: Sequence[_Judged], context
     unjudged = [(expect, verdict.unchecked_end) for expect, verdict in judged if verdict.unchecked_end]
     about_views = next((text for expect, text in unjudged if not is_invariant(expect)), "")
     clauses = [
+        _describe_lack_of_checks(result),
         unchecked_end(context.leniently(), {expect.check for expect, _ in judged}) or about_views,
         *(f"for `{expect.name}`, {text}" for expect, text in unjudged if is_invariant(expect)),
         _describe_missed_recovery(result, context),
@@ -219,6 +220,11 @@ def _note_what_was_not_judged(result: Result, judged: Sequence[_Judged], context
         describe_overloads(_suspensions(context)),
     ]
     return replace(result, unchecked_end="; ".join(filter(None, clauses)))
+
+
+def _describe_lack_of_checks(result: Result) -> str:
+    has_only_operations = all(expect.check == "operations-succeed" for expect, verdict in result.verdicts if verdict)
+    return "no check judged the members' views or values" if has_only_operations else ""
 
 
 def _describe_missed_recovery(result: Result, context: CheckContext) -> str:

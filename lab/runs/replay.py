@@ -16,7 +16,7 @@ from moot.lab.language.operations import (
     Operation,
     names_in,
 )
-from moot.lab.language.scenario import Expect, Scenario, Step, Wait
+from moot.lab.language.scenario import Expect, Scenario, Step
 from moot.lab.language.syntax import format_operation
 from moot.lab.runs.recipes import without_unused_settings
 
@@ -47,12 +47,11 @@ def scenario_of(status: ClusterStatus, commands: Sequence[Command]) -> Scenario:
     if status.faults:
         steps.append(Step(do=(Clear(),), after=SETTLE))
         description += " Added: clear, because faults were still active."
-    has_survivors = not all(agent.has_ended for agent in status.members)
     scenario = Scenario(
         name=status.name,
         description=description,
         cluster=replace(status.spec, clients=0) if status.spec.moot_clients else status.spec,
-        steps=(*steps, Wait(until=status.settled)) if has_survivors else tuple(steps),
+        steps=tuple(steps),
         expects=(Expect(check="operations-succeed"),),
         settle=SETTLE,
     )

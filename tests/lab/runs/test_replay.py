@@ -13,6 +13,12 @@ from tests.support.simulated import do
 NAMES = ("moot-1", "moot-2", "moot-3")
 KILL_ALL = "kill moot-1,moot-2,moot-3"
 PARTITION = "partition moot-1 moot-2,moot-3"
+SPLIT_FOR_GOOD = [
+    PARTITION,
+    *(f"force-leave moot-{member} by moot-{sender}" for member, sender in [(1, 2), (2, 1), (3, 1)]),
+    "event late",
+    "heal",
+]
 
 
 @pytest.mark.parametrize(
@@ -21,6 +27,7 @@ PARTITION = "partition moot-1 moot-2,moot-3"
         pytest.param(True, [PARTITION, "event late"], [PARTITION], [NAMES], id="a fault is still active"),
         pytest.param(False, ["restart moot-1"], [], [(name,) for name in NAMES], id="the agents never met"),
         pytest.param(False, ["join moot-2,moot-3 moot-1", "loss 60%"], ["loss 60%"], [NAMES], id="false failures"),
+        pytest.param(True, SPLIT_FOR_GOOD, [], [NAMES], id="each side has forced the other out"),
         pytest.param(True, [KILL_ALL], [], [NAMES], id="no agent is left"),
     ],
 )
