@@ -60,16 +60,34 @@ class Detection(Checker):
         metrics = {"first": 0.0, "median": 0.0, "p99": 0.0, "last": 0.0}
         for latencies in _latencies(prop, evaluation.reactions):
             metrics = {name: max(metrics[name], value) for name, value in _statistics(latencies).items()}
-        success = passed(f"detected after {took(metrics['first'])}, by all after {took(metrics['last'])}", **metrics)
-        untested = "no member crashed. Add a step such as `kill 3`, or remove this check."
-        if any(prop.subjects(observer) for observer in context.observers):
-            untested = "no view had to notice a lost member. Keep one down for longer, or remove this check."
+        summary = f"detected after {took(metrics['first'])}, by all judged views after {took(metrics['last'])}"
+        success = passed(summary, **metrics)
+        untested = _why_untested(context, prop)
         if not evaluation.reactions:  # a view that never listed the member is right, but proves nothing
             success = nothing_to_judge(untested)
         failure = (
             f"{count(len(evaluation.late), 'view')} did not show within {took(self.within)} that a member was lost"
         )
         return evaluation.verdict(success, failure=failure, subject="crash", untested=untested)
+
+
+def _why_untested(context: CheckContext, prop: "LossIsNoticed") -> str:
+    """The summary for a run in which no view had to react, with the change that would help."""
+    subjects = {observer: prop.subjects(observer) for observer in context.observers}
+    if not any(subjects.values()):
+        return "no member crashed. Add a step such as `kill 3`, or remove this check."
+    conditions = (
+        prop.condition(epoch, epoch.up[observer], member)
+        for epoch in context.epochs
+        for observer in epoch.awake.intersection(subjects)
+        for member in subjects[observer]
+    )
+    has_split = any(epoch.links.has_cuts for epoch in context.epochs)
+    if has_split and not any(isinstance(each, Disturbance) for each in conditions):
+        advice = "Only the larger side of a split has to, so leave more than half of the members connected"
+    else:
+        advice = "Keep one down for longer"
+    return f"no view had to notice a lost member. {advice}, or remove this check."
 
 
 def _probing_slowdown(world: World, epoch: Epoch) -> float:

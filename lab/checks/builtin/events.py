@@ -50,7 +50,7 @@ class Delivery(Checker):
             )
         evaluation = evaluate(context, [EventArrives(context, expected_events)], TimeLimit(self.within))
         evaluation.late += repeats
-        success = passed(f"every event was delivered within {took(self.within)}", judged=evaluation.met)
+        success = passed(f"no event was repeated, or overdue (limit: {took(self.within)})", judged=evaluation.met)
         failure = f"events were missing, late or repeated {count(len(evaluation.late), 'time')}"
         untested = "no event could be judged. Add a step such as `event deploy`, or remove this check."
         return evaluation.verdict(success, failure=failure, subject="event", untested=untested)

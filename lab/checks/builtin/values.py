@@ -61,7 +61,8 @@ class SameValue(Checker):
         subject = f"values of {self.name}"
         remark = "" if self.equals or named_by(values[-1], context.world.processes) else ", which names no member"
         success = passed(
-            f"{subject} agreed at most {took(evaluation.slowest)} after a disturbance", slowest=evaluation.slowest
+            f"the judged {subject} agreed at most {took(evaluation.slowest)} after a disturbance",
+            slowest=evaluation.slowest,
         )
         verdict = evaluation.verdict_at_end(
             success.noting(f"the last one was {abbreviated(values[-1])!r}{remark}"),

@@ -97,6 +97,18 @@ def test_an_explicit_detection_check_judges_only_the_larger_side() -> None:
     assert verdict(late, "detection", within=15, lenient=True).is_vacuous
 
 
+@pytest.mark.parametrize(
+    ("names", "split", "advice"),
+    [
+        ("abcd", "partition a,b", "more than half"),
+        ("ab", "partition a", "more than half"),
+        (FIVE, "partition a,b", "for longer"),
+    ],
+)
+def test_a_longer_split_is_suggested_only_if_one_side_is_larger(names: str, split: str, advice: str) -> None:
+    assert advice in verdict(history(fault(10, 12, split), names=names), "detection").summary
+
+
 def test_the_larger_side_gains_time_from_a_return_only_if_late_news_explains_it() -> None:
     flapping = [
         each for at in range(21, 61, 10) for each in (saw(at, "c", "a", "alive"), saw(at + 9, "c", "a", "failed"))
