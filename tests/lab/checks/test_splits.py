@@ -1,16 +1,31 @@
 """The default check `convergence` excuses a split that operations have made final, and no other."""
 
+from itertools import product
+
 import pytest
 from msgspec.structs import replace
 
 from moot.gossip.serf.membership import Membership
+from moot.lab.checks.builtin.convergence import Convergence
+from moot.lab.checks.context import CheckContext
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.history.capabilities import MOOT
-from moot.lab.history.records import Command, Life
-from moot.lab.language.operations import Start
+from moot.lab.history.records import Command, Life, Record
+from moot.lab.language.operations import Prune, Start
 from moot.lab.language.scenario import Expect, Step
 from moot.lab.runs.simulated import run
-from tests.support.runs import crash, force_leave, history, pause, saw, started, verdict, with_capabilities
+from tests.support.runs import (
+    crash,
+    fault,
+    force_leave,
+    history,
+    life,
+    pause,
+    saw,
+    started,
+    verdict,
+    with_capabilities,
+)
 from tests.support.simulated import do, scenario_of
 
 
@@ -67,15 +82,27 @@ def test_a_new_process_cannot_join_while_all_of_its_peers_are_down(peers: tuple[
     assert verdict(alone, "convergence", lenient=True).outcome is outcome
 
 
+A_LEAVES = [life(4, "a", "leaving"), life(5, "a", "left")]
+A_IS_PRUNED = [crash(5, "a"), Command(6, Prune(("a",), by=("c",)))]
+A_IS_BACK = [life(1.5, "a", "leaving"), life(2, "a", "left"), started(2.5, "a")]
+
+
 @pytest.mark.parametrize(
-    ("has_only_snapshot", "last_status", "outcome"),
-    [(True, "left", Outcome.PASSED), (True, "failed", Outcome.FAILED), (False, "left", Outcome.FAILED)],
+    ("has_only_snapshot", "loss", "last_status", "outcome"),
+    [
+        (True, A_LEAVES, "left", Outcome.PASSED),
+        (True, A_IS_PRUNED, "none", Outcome.PASSED),
+        (True, A_LEAVES, "failed", Outcome.FAILED),
+        (False, A_LEAVES, "left", Outcome.FAILED),
+        pytest.param(True, [crash(5, "a")], "left", Outcome.FAILED, id="it only crashed"),
+        pytest.param(True, [*A_IS_BACK, crash(5, "a")], "left", Outcome.FAILED, id="it had returned"),
+    ],
 )
 def test_a_snapshot_does_not_lead_to_a_member_that_had_left(
-    has_only_snapshot: bool, last_status: str, outcome: Outcome
+    has_only_snapshot: bool, loss: list[Record], last_status: str, outcome: Outcome
 ) -> None:
     a_is_away = (
-        crash(5, "a"),
+        *loss,
         saw(7, "c", "a", last_status),
         crash(8, "c"),
         started(9, "a"),
@@ -118,3 +145,21 @@ def test_a_member_that_stays_paused_connects_nobody(resumed_at: float, outcome: 
     paused = [record for record in pause(7, resumed_at, "c") if record.at < 100]
     noticed = [saw(30, each, "c", "failed") for each in "ab" if resumed_at > 30]
     assert verdict(history(removed, paused, noticed), "convergence", lenient=True).outcome is outcome
+
+
+@pytest.mark.parametrize(("seed_starts_at", "outcome"), [(10, Outcome.FAILED), (12, Outcome.PASSED)])
+def test_a_moved_seed_can_be_joined_if_it_has_started_first(seed_starts_at: float, outcome: Outcome) -> None:
+    seed = started(seed_starts_at, "a", address="a:2"), saw(13, "a", "a", "alive", address="a:2")
+    joining = started(11, "b", address="b:2", peers=("a",)), saw(13, "b", "b", "alive", address="b:2")
+    apart = history(crash(5, "a"), crash(5, "b"), seed, joining, names="ab")
+    assert verdict(apart, "convergence", lenient=True).outcome is outcome
+
+
+@pytest.mark.parametrize(("found_at", "outcome"), [(400, Outcome.PASSED), (500, Outcome.FAILED)])
+def test_members_that_are_cut_off_delay_a_reconnect(found_at: float, outcome: Outcome) -> None:
+    """Of the three members that d lists as failed, only c is within reach, so d gets three times 150 s."""
+    noticed = [saw(10, one, other, "failed") for pair in product("ab", "cd") for one, other in (pair, pair[::-1])]
+    restart = crash(15, "c"), saw(18, "d", "c", "failed"), started(20, "c"), saw(20, "c", "c", "alive")
+    found = saw(found_at, "d", "c", "alive"), saw(found_at, "c", "d", "alive")
+    run = history(fault(5, 0, "partition c,d")[0], noticed, restart, found, names="abcd", end=600)
+    assert Convergence().verdict(CheckContext(run)).outcome is outcome
