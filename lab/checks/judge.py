@@ -30,7 +30,7 @@ from moot.lab.checks.ineffective_steps import ineffective_step
 from moot.lab.checks.registry import checker_for
 from moot.lab.checks.results import Result, RunOutcome, is_invariant
 from moot.lab.checks.selection import ABOUT_STEPS, SelectedCheck, is_switched_off, select_checks
-from moot.lab.checks.unchecked_ends import excused_silence, unchecked_end, unnoticed_partition
+from moot.lab.checks.unchecked_ends import excused_silence, unchecked_end, unnoticed_join, unnoticed_partition
 from moot.lab.checks.verdicts import Outcome, Verdict, inconclusive
 from moot.lab.history.history import History
 from moot.lab.history.records import RESOLUTION, Command, Ended, Overload
@@ -216,6 +216,7 @@ def _note_what_was_not_judged(result: Result, judged: Sequence[_Judged], context
         *(f"for `{expect.name}`, {text}" for expect, text in unjudged if is_invariant(expect)),
         _describe_missed_recovery(result, context),
         excused_silence(context),
+        unnoticed_join(context),
         unnoticed_partition(context),
         describe_overloads(_suspensions(context)),
     ]

@@ -1,10 +1,10 @@
-"""Says what a passed run has not shown: wrong entries at its end, unread lists, and unnoticed partitions.
+"""Says what a passed run has not shown: wrong entries at its end, unread lists, unnoticed joins and partitions.
 
 For example, a run ends during `cut 2>3`, and moot-1 lists the running moot-3 as failed. The cut excuses that, so the
 run passes, but its result mentions the entry.
 """
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Set
 from functools import cache
 from math import inf
 
@@ -26,9 +26,9 @@ from moot.lab.checks.verdicts import took
 from moot.lab.history.records import Seen
 from moot.lab.history.symptoms import Claim, Truth
 from moot.lab.language.operations import Fault, LinkOperation
-from moot.lab.language.views import GONE
+from moot.lab.language.views import GONE, Status
 from moot.lab.world.connectivity import Connectivity, is_block
-from moot.lab.world.processes import Span
+from moot.lab.world.processes import Process, Span
 
 
 class _AliveIfWithinReach(RunningIsAlive):
@@ -84,6 +84,33 @@ def excused_silence(context: CheckContext) -> str:
         return ""
     gap, agent = max(gaps, key=lambda pair: pair[0].seconds)
     return f"{agent} was not judged while it did not answer, from {gap.began:.1f}s to {gap.ended:.1f}s"
+
+
+def unnoticed_join(context: CheckContext) -> str:
+    """A clause about a process that had time to join, but exited before a peer listed it. Empty if there is none."""
+    world = context.world
+    observers = {agent for agent in context.observers if world.capabilities[agent].has_list}
+    for process in world.processes:
+        if process.exit is None or process.agent not in observers:
+            continue
+        peers = observers - {process.agent}
+        life = Span(process.began, process.ended)
+        was_listed = any(world.claims.first_time(peer, process.member, [Status.ALIVE], life) < inf for peer in peers)
+        if not was_listed and _had_time_to_join(context, process, peers):
+            agent = process.agent
+            return f"no peer listed {agent} as alive before it exited; to test its join, wait for `{agent} alive`"
+    return ""
+
+
+def _had_time_to_join(context: CheckContext, process: Process, peers: Set[str]) -> bool:
+    """Whether a process could find one of these peers for a while, undisturbed by faults and pauses."""
+    return any(
+        process.covers(epoch.began)
+        and epoch.is_calm
+        and epoch.span.lasts(context.shortest + context.polling)
+        and not peers.isdisjoint(context.sides(epoch).of(process.agent))
+        for epoch in context.epochs.during(Span(process.began, process.ended))
+    )
 
 
 def unnoticed_partition(context: CheckContext) -> str:

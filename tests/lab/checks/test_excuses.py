@@ -276,3 +276,27 @@ def test_in_a_lasting_partition_only_a_view_with_the_other_side_alive_is_wrong()
     ]
     assert judged(history(partition, noticed, names="abcd")).unchecked_end == ""
     assert "a listed c as alive, although c was unreachable" in judged(history(partition, names="abcd")).unchecked_end
+
+
+@pytest.mark.parametrize(
+    ("records", "has_remark"),
+    [
+        pytest.param([crash(15, "d")], True, id="never listed"),
+        pytest.param([saw(11, "a", "d", "alive"), saw(15, "a", "d", "failed"), crash(15, "d")], False, id="listed"),
+        pytest.param([crash(10.5, "d")], False, id="no time"),
+        pytest.param([*fault(9, 20, "cut d"), crash(15, "d")], False, id="cut off"),
+    ],
+)
+def test_a_result_names_a_join_that_no_peer_has_shown(records: list[Record], has_remark: bool) -> None:
+    result = judged(history(started(10, "d", peers=("a",)), saw(10, "d", "d", "alive"), records))
+    assert result.outcome == "passed"
+    assert ("no peer listed d as alive before it exited" in result.unchecked_end) == has_remark
+
+
+@pytest.mark.parametrize(("observables", "has_remark"), [((), True), ((Observable.MEMBERS,), False)])
+def test_a_result_says_if_only_the_operations_were_judged(
+    observables: tuple[Observable, ...], has_remark: bool
+) -> None:
+    run = with_capabilities(history(Command(5, Custom("flush", by=("a",)))), replace(POLLED, observables=observables))
+    result = judged(run, Expect(check="operations-succeed"))
+    assert ("However, no check judged the members' views" in headline_of(result).reason) == has_remark
