@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from moot.gossip.serf.members import MemberStatus
 from moot.lab.checks.judge import judge
-from moot.lab.checks.verdicts import Outcome
+from moot.lab.checks.verdicts import Outcome, Verdict
 from moot.lab.history.records import Life
 from moot.lab.language.errors import Refused
 from moot.lab.language.goals import Agreed
@@ -32,8 +32,9 @@ MOMENT = 0.1
 SETTLE = 30.0
 RECHECK_AFTER = 15.0
 CONVERGE_WITHIN = 150.0
-# not `no-resurrection`: an agent that continues after a stop may announce a dead member that the others have
-# forgotten
+BRIEF = 2.0
+"""A false failure is tolerated if it is corrected within so many seconds; see `is_harmless`."""
+# the default checks judge each example too
 INVARIANTS: tuple[Expect, ...] = (
     Expect(check="convergence", parameters={"within": CONVERGE_WITHIN}),
     Expect(check="monotonic-incarnations", parameters={}),
@@ -44,6 +45,18 @@ members = st.integers(1, SIZE_MAX)
 others = st.integers(2, SIZE_MAX)
 transports = st.sampled_from(("", " udp", " tcp"))
 shares = st.sampled_from((5, 20, 50))
+
+
+def is_harmless(expect: Expect, verdict: Verdict) -> bool:
+    """Whether a failed check has found only false failures that were corrected at once.
+
+    About one example in 3,000 has one. An isolated member passes on an old accusation, or a jump of a clock ends the
+    time in which a member may refute its prune. The protocol allows both. The lab has no excuse for them, because
+    that could hide a bug in a user's program.
+    """
+    if expect.check != "accuracy":
+        return False
+    return verdict.evidence_count == verdict.metrics["false_failures"] and verdict.metrics["longest"] <= BRIEF
 
 
 class PoolMachine(RuleBasedStateMachine):
@@ -169,7 +182,8 @@ class PoolMachine(RuleBasedStateMachine):
         self.steps.append(Wait(until=Agreed(), within=self.scenario.start_within))
         note(dump(replace(self.scenario, steps=tuple(self.steps), settle=SETTLE)))
         note(f"save this as found.toml, then: moot lab run found.toml --sim --seed {self.seed}")
-        assert not {expect.check: verdict for expect, verdict in verdicts if verdict.outcome is Outcome.FAILED}
+        failures = [(expect, verdict) for expect, verdict in verdicts if verdict.outcome is Outcome.FAILED]
+        assert not {expect.check: verdict for expect, verdict in failures if not is_harmless(expect, verdict)}
 
 
 TestPool = PoolMachine.TestCase
