@@ -137,12 +137,14 @@ bench: env
 	$(BIN)/python -m bench --write $(BENCH_ARGS)
 	$(BIN)/python -m docs.pictures.chart
 
-# for nightly runs: every scenario with many seeds, generated cases, planted lies, a long Hypothesis search, and the fuzzers
+# for nightly runs: every scenario with many seeds, generated cases, a long Hypothesis search, all ordinary experiments,
+# planted lies, and the fuzzers
 explore: env
 	@status=0; \
 	$(BIN)/moot lab explore --all --seeds $(EXPLORE_SEEDS) --out explored || status=1; \
 	$(BIN)/moot lab explore --seeds 3000 --out explored || status=1; \
 	MOOT_EXAMPLES=$(EXPLORE_EXAMPLES) $(BIN)/python -m pytest -q --timeout 0 tests/lab/runs/test_pool_machine.py || status=1; \
+	MOOT_ALL_STORIES=1 $(BIN)/python -m pytest -q -n auto tests/lab/experiments || status=1; \
 	MOOT_CASES=300 $(BIN)/python -m pytest -q tests/lab/checks/test_lies.py || status=1; \
 	$(BIN)/python -m tests.fuzz --seconds $(FUZZ_SECONDS) || status=1; \
 	exit $$status

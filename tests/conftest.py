@@ -29,8 +29,8 @@ settings.load_profile("moot")
 # Long files start first, so that all workers finish at about the same time. Files that mostly wait alternate with
 # files that compute, to keep the cores busy.
 LONG_FIRST = """
-    lab/planted lab/runs/test_library lab/programs/test_recipe_clusters lab/runs/test_planted_bugs peers test_examples
-    interop/test_serf.py cli/lab/test_swim_page gossip/sim/test_pool http/test_contract
+    lab/experiments lab/planted lab/runs/test_library lab/programs/test_recipe_clusters lab/runs/test_planted_bugs
+    peers test_examples interop/test_serf.py cli/lab/test_swim_page gossip/sim/test_pool http/test_contract
     interop/matrix/test_gossip cli/lab/test_scenarios networks interop lab/runs gossip/serf/test_machine
     gossip/swim/test_machine gossip/library cli agent lab/page http/browsers gossip/net gossip/sim http
 """

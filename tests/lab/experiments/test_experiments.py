@@ -1,0 +1,118 @@
+"""Correct agents pass every ordinary experiment, and broken ones do not pass one in which their bug shows.
+
+By default, this plays a fixed part of the cases. `make explore` sets MOOT_ALL_STORIES=1 to play all.
+"""
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import AbstractContextManager
+from typing import NamedTuple
+from zlib import crc32
+
+import pytest
+
+from moot.lab.language.views import Status, Views
+from tests.lab.experiments.bugs import BUGS, Bug
+from tests.lab.experiments.playing import Ending, Form, Run, as_scenario, as_test
+from tests.lab.experiments.stories import STORIES, Story
+from tests.support.engine_bugs import Plant
+
+pytestmark = pytest.mark.slow
+SEED = int(os.environ.get("MOOT_FIRST_SEED", "1"))
+ONE_IN = 1 if os.environ.get("MOOT_ALL_STORIES") else 10
+LOOK_INTERVAL = 30.0
+LOOKS = 7
+"""A difference between two runs counts if it is still there after so many intervals."""
+PASSES = (Ending.PASSED, Ending.PASSED_WITH_REMARK)
+
+
+class Case(NamedTuple):
+    story: Story
+    size: int
+    form: Form
+
+    def __str__(self) -> str:
+        options = [
+            key for key in ("join", "islands", "snapshots") if getattr(self.story, key) != getattr(Story(""), key)
+        ]
+        return " ".join([f"{self.story.steps}:", str(self.size), self.form.__name__, *options])
+
+    def play(self, plant: Plant = lambda patch: None, goal: str = "") -> AbstractContextManager[Run]:
+        story = self.story._replace(steps=f"{self.story.steps}; until {goal}") if goal else self.story
+        return self.form(story, self.size, SEED, plant)
+
+    def can_show(self, bug: Bug) -> bool:
+        return re.search(bug.trigger, self.story.steps) is not None
+
+
+def all_cases() -> Iterator[Case]:
+    for story in STORIES:
+        for size in story.sizes:
+            if "look" not in story.steps:  # a scenario cannot note the views between its steps
+                yield Case(story, size, as_scenario)
+            if not story.islands:  # a test has no such option
+                yield Case(story, size, as_test)
+
+
+CASES = [case for case in all_cases() if crc32(str(case).encode()) % ONE_IN == 0]
+
+
+def difference(views: Views, correct: Views) -> str:
+    """An entry that is not as with correct agents, or an empty string.
+
+    Whether a process learns of a member that is gone depends on timing. That counts only if no view has the member.
+    """
+    for observer, view in views.items():
+        for member in sorted({*view, *correct.get(observer, ())}):
+            actual = view.get(member, Status.NONE)
+            expected = correct.get(observer, {}).get(member, Status.NONE)
+            is_in_both_runs = all(any(member in each for each in run.values()) for run in (views, correct))
+            may_be_timing = is_in_both_runs and {actual, expected} in (
+                {Status.NONE, Status.FAILED},
+                {Status.NONE, Status.LEFT},
+            )
+            if actual is not expected and not may_be_timing:
+                return f"{observer} has {member} as {actual}, not {expected}"
+    return ""
+
+
+def symptom_of(broken: Run, noted_views: Views | None, final_views: Views) -> str:
+    """How a bug has shown, given the views of correct agents. Empty if it has not."""
+    if noted_views and broken.noted_views and (found := difference(broken.noted_views, noted_views)):
+        return found
+    for _ in range(LOOKS):
+        if not (found := difference(broken.views_after(LOOK_INTERVAL), final_views)):
+            break
+    return found
+
+
+@pytest.mark.parametrize("case", CASES, ids=str)
+def test_an_experiment_gets_the_right_verdict(case: Case) -> None:
+    with case.play() as correct:
+        assert correct.ending in PASSES, correct.text
+        assert "no member can repair" not in correct.text or "agreed" not in case.story.goals
+        final_views = correct.views_after(LOOK_INTERVAL)
+    for goal in filter(None, case.story.goals.split(", ")):
+        with case.play(goal=goal) as run:
+            assert run.ending in PASSES, f"until {goal}: {run.text}"
+    for goal in filter(None, case.story.split_goals.split(", ")):
+        with case.play(goal=goal) as run:
+            assert run.ending in PASSES or "wait for `pools" in run.text, f"until {goal}: {run.text}"
+    for bug in filter(case.can_show, BUGS):
+        with case.play(bug.plant) as broken:
+            has_warned = broken.ending is Ending.PASSED_WITH_REMARK and not bug.breaks_removal
+            if broken.ending in PASSES and not has_warned:
+                symptom = symptom_of(broken, correct.noted_views if bug.breaks_removal else None, final_views)
+                assert not symptom, f"the run passed with the bug `{bug.name}`, although {symptom}"
+
+
+@pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
+def test_a_bug_fails_some_experiment(bug: Bug) -> None:
+    """Otherwise it may not have been planted at all."""
+
+    def fails(case: Case) -> bool:
+        with case.play(bug.plant) as run:
+            return run.ending is Ending.FAILED
+
+    assert any(fails(case) for case in all_cases() if case.can_show(bug))
