@@ -78,7 +78,7 @@ class CurrentState:
             ]
         return [each for each in observers if not world.needs_majority(each, member) or self.epoch.has_quorum(each)]
 
-    def able_to_show_loss(self, member: str) -> list[str]:
+    def able_to_show_loss(self, member: str, status: Status) -> list[str]:
         """The observers that a goal such as `3 failed` asks. It is empty only if `able_to_change` is.
 
         After `cut 3`, these are all but moot-3. After `cut 4`, the answer of moot-4 is not enough: it lists all
@@ -92,8 +92,9 @@ class CurrentState:
             observers = cut_off
         # a member lists itself as alive unless it is leaving
         others = [each for each in observers if epoch.up[each].member != member or each not in epoch.staying]
-        with_entry = [each for each in others if self.world.has_listed(epoch.up[each], member, inf)]
-        return with_entry or others or observers
+        if status is not Status.NONE:
+            others = [each for each in others if self.world.has_listed(epoch.up[each], member, inf)]
+        return others or observers
 
     def are_apart(self, some: Collection[str], others: Set[str]) -> bool:
         """Whether faults, or separate pools, keep two sets of running agents from exchanging gossip."""

@@ -208,7 +208,7 @@ class GoalCheck:
             yield self._obstacle(name, "and" if observers else "there is no connected majority, and", wrong)
 
     def _asked_about(self, name: str, status: Status) -> list[str]:
-        return self.state.able_to_show_loss(name) if status in GONE else self.state.able_to_change(name)
+        return self.state.able_to_show_loss(name, status) if status in GONE else self.state.able_to_change(name)
 
     # wording
 

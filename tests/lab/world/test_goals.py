@@ -156,6 +156,13 @@ def test_a_goal_accepts_the_statuses_that_mean_the_same_in_a_program(
     assert [word for word in ("failed", "left", "unlisted") if state.is_reached(parse_goal(f"c {word}"))] == reached
 
 
+def test_a_running_member_that_no_peer_has_listed_is_only_unlisted() -> None:
+    state = state_of({"b": view("b"), "c": view("c")}, capabilities=INEXACT)
+    assert [word for word in ("failed", "left", "unlisted") if state.is_reached(parse_goal(f"c {word}"))] == [
+        "unlisted"
+    ]
+
+
 def partition(name: str) -> Record:
     return FaultBegan(5, Partition(((name,),)))
 
