@@ -61,10 +61,9 @@ class Detection(Checker):
         for latencies in _latencies(prop, evaluation.reactions):
             metrics = {name: max(metrics[name], value) for name, value in _statistics(latencies).items()}
         summary = f"detected after {took(metrics['first'])}, by all judged views after {took(metrics['last'])}"
-        success = passed(summary, **metrics)
-        untested = _why_untested(context, prop)
-        if not evaluation.reactions:  # a view that never listed the member is right, but proves nothing
-            success = nothing_to_judge(untested)
+        # a view that never listed the member is right, but proves nothing
+        untested = "" if evaluation.reactions else _why_untested(context, prop)
+        success = nothing_to_judge(untested) if untested else passed(summary, **metrics)
         failure = (
             f"{count(len(evaluation.late), 'view')} did not show within {took(self.within)} that a member was lost"
         )
@@ -84,7 +83,7 @@ def _why_untested(context: CheckContext, prop: "LossIsNoticed") -> str:
     )
     has_split = any(epoch.links.has_cuts for epoch in context.epochs)
     if has_split and not any(isinstance(each, Disturbance) for each in conditions):
-        advice = "Only the larger side of a split has to, so leave more than half of the members connected"
+        advice = "Only a majority that cannot hear one has to, so cut off fewer than half of the members"
     else:
         advice = "Keep one down for longer"
     return f"no view had to notice a lost member. {advice}, or remove this check."

@@ -100,8 +100,8 @@ def test_an_explicit_detection_check_judges_only_the_larger_side() -> None:
 @pytest.mark.parametrize(
     ("names", "split", "advice"),
     [
-        ("abcd", "partition a,b", "more than half"),
-        ("ab", "partition a", "more than half"),
+        ("abcd", "partition a,b", "fewer than half"),
+        ("ab", "partition a", "fewer than half"),
         (FIVE, "partition a,b", "for longer"),
     ],
 )
