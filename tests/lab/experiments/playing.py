@@ -1,6 +1,5 @@
 """Plays the steps of a story in the simulator, either as a scenario or as a test."""
 
-import enum
 import warnings
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
@@ -28,17 +27,10 @@ WITHIN = 150.0
 """The time for a goal. The agents of a scenario try to reconnect only every 30 s."""
 
 
-class Ending(enum.Enum):
-    PASSED = enum.auto()
-    PASSED_WITH_REMARK = enum.auto()
-    INCONCLUSIVE = enum.auto()
-    FAILED = enum.auto()
-
-
 class Run(NamedTuple):
     """A run that has its verdict, but whose agents are still there. `text` is the reason or the remark."""
 
-    ending: Ending
+    outcome: RunOutcome
     text: str
     noted_views: Views | None
     """The views at the step `look`, if there was one."""
@@ -89,11 +81,8 @@ def as_scenario(story: Story, size: int, seed: int, plant: Plant) -> Iterator[Ru
         player = Player(scenario, seed, session)
         player.play()
         result = player.result(scenario.timeout, FailFast.ALWAYS)
-        if result.outcome is RunOutcome.PASSED:
-            ending = Ending.PASSED_WITH_REMARK if result.unchecked_end else Ending.PASSED
-        else:
-            ending = Ending.FAILED if result.outcome is RunOutcome.FAILED else Ending.INCONCLUSIVE
-        yield Run(ending, headline_of(result).reason, None, views_after)
+        text = result.unchecked_end if result.outcome is RunOutcome.PASSED else headline_of(result).reason
+        yield Run(result.outcome, text, None, views_after)
     session.end()
 
 
@@ -128,11 +117,10 @@ def as_test(story: Story, size: int, seed: int, plant: Plant) -> Iterator[Run]:
                         cluster.do(rest)
             cluster.check()
         except CheckFailed as error:
-            ending = Ending.FAILED if error.verdict.outcome is Outcome.FAILED else Ending.INCONCLUSIVE
+            outcome = RunOutcome.FAILED if error.verdict.outcome is Outcome.FAILED else RunOutcome.INCONCLUSIVE
             text = str(error)
         except (NotReached, MootError) as error:
-            ending, text = Ending.FAILED, str(error)
+            outcome, text = RunOutcome.FAILED, str(error)
         else:
-            ending = Ending.PASSED_WITH_REMARK if remarks else Ending.PASSED
-            text = "; ".join(str(remark.message) for remark in remarks)
-        yield Run(ending, text, noted_views, views_after)
+            outcome, text = RunOutcome.PASSED, "; ".join(str(remark.message) for remark in remarks)
+        yield Run(outcome, text, noted_views, views_after)

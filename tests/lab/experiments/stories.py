@@ -189,6 +189,7 @@ JOINS_AND_FAULTS = [
     ),
     Story("partition HALF; sleep 30; leave LAST; sleep 20; heal", "agreed, LAST left", sizes=(3, 5)),
     Story("cut LAST; sleep 30; leave LAST; sleep 20; heal", "agreed"),
+    Story("cut LAST; sleep 10; restart LAST; sleep 10; prune LAST by 1", "LAST unlisted", sizes=(3, 5)),
 ]
 
 LOSSES = {

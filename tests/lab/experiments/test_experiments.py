@@ -12,9 +12,10 @@ from zlib import crc32
 
 import pytest
 
+from moot.lab.checks.results import RunOutcome
 from moot.lab.language.views import Status, Views
 from tests.lab.experiments.bugs import BUGS, Bug
-from tests.lab.experiments.playing import Ending, Form, Run, as_scenario, as_test
+from tests.lab.experiments.playing import Form, Run, as_scenario, as_test
 from tests.lab.experiments.stories import STORIES, Story
 from tests.support.engine_bugs import Plant
 
@@ -24,7 +25,6 @@ ONE_IN = 1 if os.environ.get("MOOT_ALL_STORIES") else 10
 LOOK_INTERVAL = 30.0
 LOOKS = 7
 """A difference between two runs counts if it is still there after so many intervals."""
-PASSES = (Ending.PASSED, Ending.PASSED_WITH_REMARK)
 
 
 class Case(NamedTuple):
@@ -90,19 +90,19 @@ def symptom_of(broken: Run, noted_views: Views | None, final_views: Views) -> st
 @pytest.mark.parametrize("case", CASES, ids=str)
 def test_an_experiment_gets_the_right_verdict(case: Case) -> None:
     with case.play() as correct:
-        assert correct.ending in PASSES, correct.text
+        assert correct.outcome is RunOutcome.PASSED, correct.text
         assert "no member can repair" not in correct.text or "agreed" not in case.story.goals
         final_views = correct.views_after(LOOK_INTERVAL)
     for goal in filter(None, case.story.goals.split(", ")):
         with case.play(goal=goal) as run:
-            assert run.ending in PASSES, f"until {goal}: {run.text}"
+            assert run.outcome is RunOutcome.PASSED, f"until {goal}: {run.text}"
     for goal in filter(None, case.story.split_goals.split(", ")):
         with case.play(goal=goal) as run:
-            assert run.ending in PASSES or "wait for `pools" in run.text, f"until {goal}: {run.text}"
+            assert run.outcome is RunOutcome.PASSED or "wait for `pools" in run.text, f"until {goal}: {run.text}"
     for bug in filter(case.can_show, BUGS):
         with case.play(bug.plant) as broken:
-            has_warned = broken.ending is Ending.PASSED_WITH_REMARK and not bug.breaks_removal
-            if broken.ending in PASSES and not has_warned:
+            has_warned = broken.text not in ("", correct.text) and not bug.breaks_removal
+            if broken.outcome is RunOutcome.PASSED and not has_warned:
                 symptom = symptom_of(broken, correct.noted_views if bug.breaks_removal else None, final_views)
                 assert not symptom, f"the run passed with the bug `{bug.name}`, although {symptom}"
 
@@ -113,6 +113,6 @@ def test_a_bug_fails_some_experiment(bug: Bug) -> None:
 
     def fails(case: Case) -> bool:
         with case.play(bug.plant) as run:
-            return run.ending is Ending.FAILED
+            return run.outcome is RunOutcome.FAILED
 
     assert any(fails(case) for case in all_cases() if case.can_show(bug))
