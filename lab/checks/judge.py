@@ -189,13 +189,14 @@ def _await_recovery(result: Result, judged: Sequence[_Judged], context: CheckCon
 
     A cut heals at 20 s, and at 22 s the member that has reconnected takes a lock that another one holds. `at-most`
     has no deadline to wait for, so it sees that only because the run goes on until 30 s. Every invariant needs this
-    time. Any other checker asks for it in its verdict.
+    time. Any other checker asks for it with `Verdict.recovery_from`.
     """
     has_invariant = any(is_invariant(expect) and each.outcome is not Outcome.SKIPPED for expect, each in judged)
-    if not (has_invariant or any(verdict.needs_recovery_time for _, verdict in judged)):
+    changes = [verdict.recovery_from for _, verdict in judged if verdict.recovery_from is not None]
+    if not (has_invariant or changes):
         return result
     last = context.with_shortest(0.0).epochs.last.disturbance  # even the briefest fault can break a connection
-    until = last.at + RECOVERY_TIME * context.world.time_factor
+    until = max([last.at, *changes]) + RECOVERY_TIME * context.world.time_factor
     if last.text == STARTED or context.world.end + RESOLUTION >= until:
         return result
     return replace(result, undecided=(*result.undecided, (_RECOVERY, until)))

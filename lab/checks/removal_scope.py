@@ -7,6 +7,8 @@ A member refutes its removal as soon as it can, so a removal stands only while t
 | is down                                          | in all views, until the member starts again            |
 | is paused or cut off, and the sender has noticed | on the sender's side, until news can reach that side   |
 | can be heard, or the sender lists it as running  | nowhere                                                |
+
+The checkers also ignore a removal whose sender has missed the member's last restart.
 """
 
 from collections.abc import Set

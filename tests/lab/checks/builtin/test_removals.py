@@ -232,6 +232,7 @@ def test_a_removal_stands_until_the_senders_side_can_have_news(records: list[Rec
     [
         pytest.param([life(5, "c", "paused"), *NOTICED], True, id="paused"),
         pytest.param(SPLIT, True, id="cut off"),
+        pytest.param([*SPLIT, crash(12, "c"), started(13, "c")], True, id="restarted on the other side"),
         pytest.param([life(19, "c", "paused")], False, id="still listed as alive"),
         pytest.param([*fault(5, FOR_GOOD, "cut a<>c"), *NOTICED], False, id="heard through others"),
     ],
@@ -304,17 +305,18 @@ def test_the_senders_limit_allows_for_the_lab_and_the_program(
 
 def test_within_gives_a_slow_sender_more_time() -> None:
     run = history(CRASHED, force_leave(20, "c"), started(40, "c"))
-    assert "set a higher `within`" in LeftStaysLeft().verdict(CheckContext(run)).evidence[0].text
+    assert "set `within`" in LeftStaysLeft().verdict(CheckContext(run)).evidence[0].text
     assert outcome(run, "left-stays-left", within=25.0) == "inconclusive"
 
 
 @pytest.mark.parametrize(
     ("records", "until"),
     [
-        pytest.param([], 30, id="the member must stay out"),
-        pytest.param([started(21, "c")], None, id="it has restarted"),
+        pytest.param(all_drop(20.1), 30.1, id="the member must stay out"),
+        pytest.param(all_drop(35), 45, id="the prune shows late"),
+        pytest.param([*all_drop(20.1), started(21, "c")], None, id="it has restarted"),
     ],
 )
 def test_a_run_watches_whether_a_removal_lasts(records: list[Record], until: float | None) -> None:
-    result = judged(CRASHED, prune(20, "c"), all_drop(20.1), records, end=22)
+    result = judged(CRASHED, prune(20, "c"), records, end=records[-1].at + 1)
     assert dict(result.undecided).get("recovery") == pytest.approx(until, abs=0.01)
