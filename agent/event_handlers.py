@@ -5,8 +5,11 @@ A handler is written as `SCRIPT` or `FILTER=SCRIPT`. A filter is a comma-separat
 A script gets the event in environment variables and on stdin, never on the command line, so that no shell
 interprets data from peers.
 
-Deviation: Serf runs one script at a time. Here each handler has its own queue, so a slow handler does not delay the
-others. A handler runs once per event, even if several terms of its filter match.
+As in Serf, one script runs at a time, because one handler often undoes the work of another. Scripts run in the order
+of the events, and those of one event in the order of the configuration.
+
+Deviation: a handler that is only for queries has its own queue, because queries have a deadline. A handler runs once
+per event, even if several terms of its filter match.
 """
 
 import contextlib
@@ -16,10 +19,11 @@ import re
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 import trio
 from msgspec import Struct
@@ -32,12 +36,12 @@ from moot.gossip.errors import CommandError
 from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node
 from moot.gossip.net.threads import thread_errors_as_os_errors
-from moot.gossip.serf.events import Coalescer, MemberEvents, QueryReceived, UserEventReceived
+from moot.gossip.serf.events import Coalescer, MemberChange, MemberEvents, QueryReceived, UserEventReceived
 from moot.gossip.serf.members import SerfMember
 
 KINDS: Final = {"member-join", "member-leave", "member-failed", "member-update", "member-reap", "user", "query"}
 BUFFER: Final = 512
-"""Maximum number of events queued for one subscriber, as in Serf."""
+"""Maximum number of events queued for one handler or subscriber, as in Serf."""
 TIMEOUT: Final = 60.0
 """Time limit for a script, in seconds. Deviation: Serf has no limit."""
 LOGGED_MAX: Final = 400
@@ -100,6 +104,10 @@ class Handler(Struct, frozen=True):
     wanted: EventFilter
     script: str
 
+    @property
+    def is_only_for_queries(self) -> bool:
+        return all(kind == "query" for kind, _ in self.wanted.terms)
+
     def __str__(self) -> str:
         """The form that `parse_handler` reads."""
         terms = ",".join(f"{kind}:{name}" if name else kind for kind, name in sorted(self.wanted.terms))
@@ -136,7 +144,7 @@ class _Subscriber:
 
 
 class Delivery:
-    """Coalesces the events of a node, and passes them to subscribers.
+    """Coalesces the events of a node, and passes them to listeners and subscribers.
 
     Call `publish` for each node event, and start `run` as a task. A subscriber that is too slow loses events.
     """
@@ -144,6 +152,7 @@ class Delivery:
     def __init__(self, coalescer: Coalescer, log: Log) -> None:
         self._coalescer = coalescer
         self._log = log
+        self._listeners: list[Callable[[Event], None]] = []
         self._subscribers: list[_Subscriber] = []
         self._is_open = True
         self._added = trio.Event()
@@ -173,6 +182,10 @@ class Delivery:
         for subscriber in self._subscribers:
             subscriber.channel.close()
 
+    def listen(self, listener: Callable[[Event], None]) -> None:
+        """Call `listener` for every event. It must not block."""
+        self._listeners.append(listener)
+
     @contextlib.contextmanager
     def subscribe(
         self, name: str, wanted: EventFilter, buffer: int = BUFFER
@@ -193,6 +206,8 @@ class Delivery:
     def _deliver(self, events: Iterable[object]) -> None:
         for event in events:
             if self._is_open and isinstance(event, Event):
+                for listener in self._listeners:
+                    listener(event)
                 kind, name = kind_and_name(event)
                 for subscriber in self._subscribers:
                     if subscriber.wanted.matches(kind, name):
@@ -203,10 +218,15 @@ class Delivery:
             subscriber.channel.send_nowait(event)
         except trio.WouldBlock:
             subscriber.lost_count += 1
-            if subscriber.lost_count % BUFFER == 1:
-                self._log.warn("slow reader, dropping events", reader=subscriber.name, dropped=subscriber.lost_count)
+            _report_loss(self._log, subscriber.name, subscriber.lost_count)
         except trio.BrokenResourceError:
             return  # the reader has closed the channel, and will end the subscription
+
+
+def _report_loss(log: Log, reader: str, lost_count: int) -> None:
+    """Warn about the first event that a reader loses, and again after every BUFFER more."""
+    if lost_count % BUFFER == 1:
+        log.warn("slow reader, dropping events", reader=reader, dropped=lost_count)
 
 
 # ---- script input
@@ -356,21 +376,49 @@ async def _terminate(process: trio.Process) -> None:
         await process.wait()
 
 
-class _Worker:
-    """A handler and its event queue."""
+# ---- queues
 
-    def __init__(self, handler: Handler, delivery: Delivery) -> None:
-        self.handler = handler
-        self._subscription = contextlib.ExitStack()
-        name = f"event handler {handler.script}"
-        self.events = self._subscription.enter_context(delivery.subscribe(name, handler.wanted))
 
-    def stop(self) -> None:
-        """Drop the queued events and accept no more. A running script is allowed to finish."""
-        self._subscription.close()
+class _Call(NamedTuple):
+    """A handler, and the event that it is to run for."""
+
+    handler: Handler
+    event: Event
+
+
+class _Queue:
+    """Runs calls one at a time, in order. It has a task only while there is work to do."""
+
+    def __init__(self, handle: Callable[[str, Event], Awaitable[None]]) -> None:
+        self._handle = handle
+        self._calls = deque[_Call]()
+        self.counts = Counter[Handler]()
+        """The number of calls that are waiting for each handler."""
+        self.is_busy = False
+
+    def add(self, call: _Call, nursery: trio.Nursery) -> None:
+        self._calls.append(call)
+        self.counts[call.handler] += 1
+        if not self.is_busy:
+            self.is_busy = True
+            nursery.start_soon(self._work)
+
+    def keep_only(self, is_kept: Callable[[_Call], bool]) -> None:
+        """Drop the other waiting calls. A running script is allowed to finish."""
+        self._calls = deque(filter(is_kept, self._calls))
+        self.counts = Counter(call.handler for call in self._calls)
+
+    async def _work(self) -> None:
+        while self._calls:
+            handler, event = self._calls.popleft()
+            self.counts[handler] -= 1
+            await self._handle(handler.script, event)
+        self.is_busy = False
 
 
 class Handlers:
+    """Queues the events for an agent's handlers, and runs their scripts."""
+
     def __init__(
         self,
         node: Node,
@@ -388,7 +436,9 @@ class Handlers:
         self._delivery = delivery
         self._log = log
         self._timeout = timeout or math.inf
-        self._workers: list[_Worker] = []
+        self._shared_queue = _Queue(self._handle)
+        self._query_queues: dict[Handler, _Queue] = {}
+        self._lost_counts = Counter[Handler]()
         self._nursery: trio.Nursery | None = None
         self._stopped = trio.Event()
 
@@ -396,36 +446,25 @@ class Handlers:
         """Run until `stop` is called and all scripts have exited. Cancellation terminates the scripts."""
         async with trio.open_nursery() as self._nursery:
             try:
-                self.replace(self.handlers)
+                self._delivery.listen(self._enqueue)
                 task_status.started()
                 await self._stopped.wait()
             finally:
                 self.stop()
 
     def stop(self) -> None:
-        """Stop all handlers and drop their queued events. An event that a handler has already received still runs."""
+        """Accept no more events, and drop the queued ones, except for the agent's own leave."""
         self._nursery = None
-        for worker in self._workers:
-            worker.stop()
+        for queue in self._queues:
+            queue.keep_only(lambda call: self._is_own_leave(call.event))
         self._stopped.set()
 
     def replace(self, handlers: Sequence[Handler]) -> None:
         """Replace the handlers. Unchanged handlers keep their queued events."""
         self.handlers = tuple(handlers)
-        if self._nursery is None:
-            return
-        before = self._workers
-        self._workers = []
-        for handler in handlers:
-            worker = next((old for old in before if old.handler == handler), None)
-            if worker is not None:
-                before.remove(worker)
-            else:
-                worker = _Worker(handler, self._delivery)
-                self._nursery.start_soon(self._work, worker)
-            self._workers.append(worker)
-        for worker in before:
-            worker.stop()
+        for queue in self._queues:
+            queue.keep_only(lambda call: call.handler in handlers)
+        self._query_queues = {handler: queue for handler, queue in self._query_queues.items() if handler in handlers}
 
     def listing(self) -> dict[str, str]:
         """Scripts by `EVENT:NAME`, as in Serf's statistics. If several share a filter, the last one wins."""
@@ -435,10 +474,35 @@ class Handlers:
             for kind, name in sorted(handler.wanted.terms)
         }
 
-    async def _work(self, worker: _Worker) -> None:
-        with contextlib.suppress(trio.ClosedResourceError):  # the worker has been stopped
-            async for event in worker.events:
-                await self._handle(worker.handler.script, event)
+    @property
+    def _queues(self) -> list[_Queue]:
+        return [self._shared_queue, *self._query_queues.values()]
+
+    def _queue_of(self, handler: Handler) -> _Queue:
+        if handler.is_only_for_queries:
+            return self._query_queues.setdefault(handler, _Queue(self._handle))
+        return self._shared_queue
+
+    def _enqueue(self, event: Event) -> None:
+        if self._nursery is None:
+            return
+        kind, name = kind_and_name(event)
+        for handler in self.handlers:
+            if not handler.wanted.matches(kind, name):
+                continue
+            queue = self._queue_of(handler)
+            if queue.counts[handler] < BUFFER:
+                queue.add(_Call(handler, event), self._nursery)
+            else:
+                self._lost_counts[handler] += 1
+                _report_loss(self._log, f"event handler {handler.script}", self._lost_counts[handler])
+
+    def _is_own_leave(self, event: Event) -> bool:
+        return (
+            isinstance(event, MemberEvents)
+            and event.change is MemberChange.LEAVE
+            and any(member.name == self._node.settings.name for member in event.members)
+        )
 
     async def _handle(self, script: str, event: Event) -> None:
         kind, name = kind_and_name(event)

@@ -225,7 +225,7 @@ class PoolMember:
         self._handlers.replace(self._settings.moot.event_handlers)
 
     def stop(self) -> None:
-        """Stop without leaving the pool. Event handlers that are already running are allowed to finish."""
+        """Stop without leaving the pool. Running event handlers may finish, and those for our own leave still run."""
         self._node_scope.cancel()
         self._delivery.close()
         self._handlers.stop()

@@ -12,6 +12,7 @@ from typing import cast
 
 import pytest
 import trio
+from msgspec.structs import replace
 from trio.testing import wait_all_tasks_blocked
 
 from moot.agent.event_handlers import (
@@ -36,7 +37,7 @@ from moot.gossip.serf.events import (
     MemberEvent,
     MemberEvents,
 )
-from moot.gossip.serf.members import SerfMember
+from moot.gossip.serf.members import MemberStatus, SerfMember
 from tests.interop.pools import SerfPool
 from tests.support.agents import run_agent
 from tests.support.pool import no_threads, until
@@ -175,8 +176,7 @@ class Harness:
 
     async def wait_for_view(self) -> None:
         await wait_all_tasks_blocked()
-        waiting = [worker.events.statistics for worker in self.handlers._workers]
-        await until(lambda: all(statistics().tasks_waiting_receive for statistics in waiting))
+        await until(lambda: not any(queue.is_busy for queue in self.handlers._queues))
 
     def read(self, name: str) -> str:
         """A file that scripts have written, or nothing."""
@@ -221,22 +221,35 @@ async def test_no_shell_reads_what_peers_send(harness: Harness, monkeypatch: pyt
     assert harness.read("joined").count(evil.replace("\n", r"\n")) == 3
 
 
+async def test_scripts_take_turns_in_the_order_of_the_events_and_then_of_the_handlers(harness: Harness) -> None:
+    await harness.start(
+        "user:stop=sleep 0.05; echo stop >>$D/out",
+        "user,user:start=echo user >>$D/out",
+        *["user:start=echo start >>$D/out"] * 2,
+        "member-join,query=echo $SERF_EVENT >>$D/out",
+    )
+    joined = MemberEvent(MemberChange.JOIN, member("a"))
+    await harness.handle(user_event("stop"), joined, query_event("q"), user_event("start"))
+    assert harness.read("out").split() == ["stop", "user", "member-join", "query", "user", "start", "start"]
+
+
 @pytest.mark.slow
-async def test_each_handler_runs_once_per_event_in_order(harness: Harness) -> None:
-    same = 'echo "$SERF_USER_EVENT" >>$D/'
-    await harness.start(f"{same}one", f"user,user:e1=sleep 0.01; {same}two", *[f"{same}three"] * 2)
-    harness.handlers.replace(harness.handlers.handlers)
-    names = [f"e{number}\n" for number in range(10)]
-    await harness.handle(*(user_event(name.strip()) for name in names))
-    assert harness.read("one") == harness.read("two") == "".join(names)
-    assert sorted(harness.read("three").split()) == sorted("".join(names * 2).split())
-
-
-async def test_a_slow_handler_delays_no_other_and_is_reported(harness: Harness) -> None:
-    await harness.start("user:a=sleep 600", "user:b=echo ran >$D/out")
-    harness.publish(user_event("a"), user_event("b"))
-    await until(lambda: harness.read("out") == "ran\n")
+async def test_a_slow_script_is_reported_and_delays_no_handler_that_is_only_for_queries(harness: Harness) -> None:
+    await harness.start("user:a=sleep 600", "query:slow=sleep 600", "query:load,query:uptime=echo 1", limit=0)
+    harness.publish(user_event("a"), query_event("slow"), query_event("load"))
+    await until(lambda: harness.responses == [("load", b"1\n")])
     await until(lambda: harness.logged('[WARN]  handlers: event handler is slow: script="sleep 600" on=user:a'))
+
+
+async def test_a_handler_with_too_many_events_loses_only_its_own(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("moot.agent.event_handlers.BUFFER", 2)
+    await harness.start("user:a=cat >>$D/out", "user:b=cat >>$D/out")
+    await harness.handle(*(user_event("a", payload) for payload in (b"1", b"2", b"3")), user_event("b", b"4"))
+    await harness.handle(user_event("a", b"5"))
+    assert harness.read("out").split() == ["1", "2", "4", "5"]
+    assert harness.logged('slow reader, dropping events: reader="event handler cat >>$D/out" dropped=1')
 
 
 @pytest.mark.slow
@@ -325,18 +338,19 @@ async def test_a_script_has_a_session_of_its_own_and_none_of_the_agents_files(ha
 # ---- replacing and ending
 
 
-async def test_handlers_that_are_not_replaced_keep_their_queue(harness: Harness) -> None:
-    stays = f"user:a=echo stays >>$D/begun; {WAIT}; echo stays >>$D/out"
-    goes = f"user:a=echo goes >>$D/begun; {WAIT}; echo goes >>$D/out2"
-    await harness.start(stays, goes)
-    harness.publish(user_event("a"), user_event("a"))
-    await until(lambda: sorted(harness.read("begun").split()) == ["goes", "stays"])
-    harness.handlers.replace([parse_handler(stays), parse_handler("user:b=echo new >>$D/out3")])
-    harness.publish(user_event("b"))
+@pytest.mark.parametrize("kind", ["user", "query"])
+async def test_a_reload_drops_only_the_queued_events_of_removed_handlers(harness: Harness, kind: str) -> None:
+    event = user_event if kind == "user" else query_event
+    goes = f"{kind}:a=echo begun >>$D/goes; {WAIT}; echo finished >>$D/goes"
+    stays = f"{kind}:a={WAIT}; echo stays >>$D/out"
+    await harness.start(goes, stays)
+    harness.publish(event("a"), event("a"))
+    await until(lambda: harness.read("goes") == "begun\n")
+    harness.handlers.replace([parse_handler(f"{kind}=echo new >>$D/new"), parse_handler(stays)])
     (harness.folder / "go").touch()
-    await harness.wait_for_view()
-    assert (harness.read("out"), harness.read("out3")) == ("stays\nstays\n", "new\n")
-    await until(lambda: harness.read("out2") == "goes\n")  # the script that ran ends by itself, its queue is gone
+    await harness.handle(event("b"))
+    assert (harness.read("out"), harness.read("new")) == ("stays\nstays\n", "new\n")
+    await until(lambda: harness.read("goes") == "begun\nfinished\n")
 
 
 @pytest.mark.parametrize("is_cancelled", [True, False])
@@ -347,8 +361,8 @@ async def test_running_scripts_finish_after_a_stop_unless_they_are_cancelled(
     async with trio.open_nursery() as nursery:
         harness = Harness(nursery, tmp_path)
         script = f"echo $$ >>$D/pids; {WAIT}; echo y >>$D/out"
-        await harness.start(*(f"{script} #{number}" for number in range(2)))
-        harness.publish(user_event("a"), user_event("b"))
+        await harness.start(f"user={script}", f"query={script}")
+        harness.publish(user_event("a"), user_event("b"), query_event("a"), query_event("b"))
         await until(lambda: bool(harness.pids(2)))
         if is_cancelled:
             nursery.cancel_scope.cancel()
@@ -359,6 +373,23 @@ async def test_running_scripts_finish_after_a_stop_unless_they_are_cancelled(
     assert not any(map(is_running, harness.pids(2)))
     assert harness.read("out") == "y\n" * (0 if is_cancelled else 2)
     assert harness.logged("event handler was terminated at shutdown") is is_cancelled
+
+
+async def test_a_stop_drops_all_queued_events_but_the_agents_own_leave(harness: Harness) -> None:
+    await harness.start(
+        f"user=echo user >>$D/out; {WAIT}",
+        "member-join,member-leave=cut -f1 >>$D/out",
+        "member-leave=echo bye >>$D/out",
+    )
+    harness.publish(user_event("a"), user_event("b"), MemberEvent(MemberChange.JOIN, member("me")))
+    for name in ("other", "me"):
+        harness.publish(MemberEvent(MemberChange.LEAVE, replace(member(name), status=MemberStatus.LEFT)))
+        await wait_all_tasks_blocked()  # the two leaves are not to be coalesced
+    await until(lambda: bool(harness.read("out")))
+    harness.handlers.stop()
+    (harness.folder / "go").touch()
+    await harness.handle(user_event("c"))
+    assert harness.read("out").split() == ["user", "me", "bye"]
 
 
 def test_handlers_are_listed_as_in_serfs_statistics() -> None:
