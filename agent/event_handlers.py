@@ -16,6 +16,7 @@ import contextlib
 import math
 import os
 import re
+import resource
 import signal
 import subprocess
 import sys
@@ -53,10 +54,14 @@ END_TIMEOUT: Final = 2.0
 """Seconds between SIGTERM and SIGKILL."""
 END_POLL_INTERVAL: Final = 0.02
 LATE_OUTPUT: Final = 0.2
-"""How many seconds to keep reading after a script exits, in case its children still write output.
+"""How many seconds to keep collecting output after a script exits, in case its children still write some.
 Deviation: Serf waits until they all close the pipe, so a script that starts a daemon blocks every handler."""
 READ_DELAY: Final = 0.001
 """Seconds to pause between reads once the output exceeds OUTPUT_MAX, so that a script cannot keep the agent busy."""
+BACKGROUND_PIPES_MAX: Final = 128
+"""For how many scripts the agent keeps reading the output of background jobs."""
+DESCRIPTORS_PER_PIPE: Final = 16
+"""The agent keeps at most one such pipe for this many of its file descriptors."""
 SERF_VARIABLE_PREFIXES: Final = ("SERF_EVENT", "SERF_SELF_", "SERF_TAG_", "SERF_USER_", "SERF_QUERY_")
 """Prefixes of variables that scripts do not inherit. If another agent's handler started this agent,
 these variables still describe that agent and its event."""
@@ -296,12 +301,18 @@ class ScriptResult(Struct, frozen=True):
 
 
 async def run_script(
-    script: str, variables: Mapping[str, str], data: bytes, limit: float, on_slow: Callable[[], None]
+    script: str,
+    variables: Mapping[str, str],
+    data: bytes,
+    limit: float,
+    *,
+    on_slow: Callable[[], None],
+    on_open_pipe: Callable[[trio.abc.ReceiveStream], Awaitable[None]],
 ) -> ScriptResult:
     """Run `/bin/sh -c SCRIPT` with `data` as its input. Raises OSError when it cannot be started.
 
     After `limit` seconds, or when cancelled, the script and its process group are terminated. If the script exits by
-    itself, its children keep running.
+    itself, its children keep running. If they still hold its output pipe, `on_open_pipe` takes that over.
     """
     with thread_errors_as_os_errors():
         process = await trio.lowlevel.open_process(
@@ -353,8 +364,12 @@ async def run_script(
         with trio.CancelScope(shield=True):
             if process.returncode is None:
                 await _terminate(process)
+                await stdout.aclose()
+            elif output_ended.is_set():
+                await stdout.aclose()
+            else:
+                await on_open_pipe(stdout)
             await stdin.aclose()
-            await stdout.aclose()
     return ScriptResult(await process.wait(), bytes(output), written_count, scope.cancelled_caught)
 
 
@@ -374,6 +389,29 @@ async def _terminate(process: trio.Process) -> None:
     signal_group(process.pid, signal.SIGKILL)
     with trio.move_on_after(END_TIMEOUT):  # even SIGKILL does not end a process that waits for a frozen disk
         await process.wait()
+
+
+class _BackgroundOutput:
+    """Reads and discards the output of scripts' background jobs. A closed pipe would kill them with SIGPIPE."""
+
+    def __init__(self, nursery: trio.Nursery) -> None:
+        self._nursery = nursery
+        self._pause = trio.Lock()
+
+    async def discard(self, pipe: trio.abc.ReceiveStream, on_full: Callable[[], None]) -> None:
+        """Read the pipe in a task, until its end. If too many are open, close it instead, and call `on_full`."""
+        descriptors, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        if len(self._nursery.child_tasks) < min(BACKGROUND_PIPES_MAX, descriptors // DESCRIPTORS_PER_PIPE):
+            self._nursery.start_soon(self._read, pipe)
+        else:
+            await pipe.aclose()
+            on_full()
+
+    async def _read(self, pipe: trio.abc.ReceiveStream) -> None:
+        async with pipe:
+            async for _ in pipe:
+                async with self._pause:  # in turn, so that many jobs keep the agent no busier than one
+                    await trio.sleep(READ_DELAY)
 
 
 # ---- queues
@@ -440,17 +478,21 @@ class Handlers:
         self._query_queues: dict[Handler, _Queue] = {}
         self._lost_counts = Counter[Handler]()
         self._nursery: trio.Nursery | None = None
+        self._background_output: _BackgroundOutput
         self._stopped = trio.Event()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run until `stop` is called and all scripts have exited. Cancellation terminates the scripts."""
-        async with trio.open_nursery() as self._nursery:
-            try:
-                self._delivery.listen(self._enqueue)
-                task_status.started()
-                await self._stopped.wait()
-            finally:
-                self.stop()
+        async with trio.open_nursery() as readers:
+            self._background_output = _BackgroundOutput(readers)
+            async with trio.open_nursery() as self._nursery:
+                try:
+                    self._delivery.listen(self._enqueue)
+                    task_status.started()
+                    await self._stopped.wait()
+                finally:
+                    self.stop()
+            readers.cancel_scope.cancel()  # the agent does not wait for background jobs
 
     def stop(self) -> None:
         """Accept no more events, and drop the queued ones, except for the agent's own leave."""
@@ -511,9 +553,16 @@ class Handlers:
             self._node.settings.name, self._node.tags, event, self._first_secrets | self._secrets()
         )
         on_slow = partial(self._log.warn, "event handler is slow", **fields)
+        hint = "its next output may kill it; redirect that, as in `job >/dev/null 2>&1 &`"
+        on_full = partial(
+            self._log.warn, "too many background jobs, closing the output of this one", **fields, hint=hint
+        )
+        on_open_pipe = partial(self._background_output.discard, on_full=on_full)
         try:
             try:
-                outcome = await run_script(script, variables, payload(event), self._timeout, on_slow)
+                outcome = await run_script(
+                    script, variables, payload(event), self._timeout, on_slow=on_slow, on_open_pipe=on_open_pipe
+                )
             except* trio.Cancelled:
                 self._log.warn("event handler was terminated at shutdown", **fields)
                 raise

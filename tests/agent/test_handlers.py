@@ -324,6 +324,39 @@ async def test_a_daemon_that_keeps_the_pipe_does_not_delay_the_agent_and_lives_o
     os.kill(pid, 9)
 
 
+async def test_a_background_job_survives_its_output(harness: Harness) -> None:
+    await harness.start(f"user=({WAIT}; head -c 1000000 /dev/zero && echo finished >$D/out) &")
+    await harness.handle(user_event("a"))
+    (harness.folder / "go").touch()
+    await until(lambda: harness.read("out") == "finished\n")
+
+
+async def test_the_agent_keeps_the_pipes_of_only_so_many_background_jobs(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("moot.agent.event_handlers.BACKGROUND_PIPES_MAX", 1)
+    report = "echo text && result=open || result=closed; echo $result >$D/$SERF_USER_EVENT"
+    await harness.start(f"user=(trap '' PIPE; {WAIT}; {report}) &")
+    await harness.handle(user_event("first"), user_event("second"))
+    (harness.folder / "go").touch()
+    await until(lambda: (harness.read("first"), harness.read("second")) == ("open\n", "closed\n"))
+    assert harness.stream.getvalue().count("[WARN]  handlers: too many background jobs") == 1
+
+
+async def test_a_stop_does_not_wait_for_a_background_job(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("D", str(tmp_path))
+    with trio.move_on_after(SOON) as deadline:
+        async with trio.open_nursery() as nursery:
+            harness = Harness(nursery, tmp_path)
+            await harness.start("user=sleep 600 & echo $! >$D/pids")
+            await harness.handle(user_event("a"))
+            harness.delivery.close()
+            harness.handlers.stop()
+    (pid,) = harness.pids(1)
+    os.kill(pid, 9)
+    assert not deadline.cancelled_caught
+
+
 @pytest.mark.linux
 async def test_a_script_has_a_session_of_its_own_and_none_of_the_agents_files(harness: Harness) -> None:
     listing = "import os; print(os.getpid() == os.getsid(0), sorted(os.listdir('/proc/self/fd')))"
