@@ -17,6 +17,7 @@ from moot.cli.console import (
     exit_on_signal,
     inconclusive_errors,
     json_option,
+    outliving_readers,
     print_json,
     usage_errors,
 )
@@ -155,6 +156,7 @@ def _real_programs(scenarios: Sequence[Scenario], program: str | None) -> list[s
 @dask_option
 @json_option
 @inconclusive_errors()
+@outliving_readers()
 def explore(
     names: tuple[str, ...],
     everything: bool,
@@ -374,6 +376,7 @@ def _conclude(
 @jobs_option
 @dask_option
 @json_option
+@outliving_readers()
 def shrink(
     name: str,
     program: str | None,

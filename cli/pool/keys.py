@@ -9,7 +9,7 @@ from functools import partial
 import click
 from msgspec import Struct
 
-from moot.cli.console import client_options, echo, input_of, print_json, print_table, print_wrapped
+from moot.cli.console import client_options, echo, input_of, outliving_readers, print_json, print_table, print_wrapped
 from moot.common.text import count, printable
 from moot.http.client.api import ApiClient, ApiError, KeyChangeRefused
 from moot.http.schema import KeyHolder, KeyListing, KeyOperation
@@ -171,6 +171,7 @@ def _print_left(names: Sequence[str]) -> None:
 @click.option("--keep-old", is_flag=True, help="Do not remove the old keys.")
 @click.option("--force", is_flag=True, help="Skip failed members. They will lack the new key if they return.")
 @client_options(changes=True)
+@outliving_readers()
 def rotate_command(new: str | None, keep_old: bool, force: bool, client: ApiClient, as_json: bool) -> None:
     """Install a new key, make it primary, and remove the old keys. Each step waits for all members.
 

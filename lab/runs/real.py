@@ -4,7 +4,7 @@ import platform
 import threading
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
@@ -34,6 +34,7 @@ from moot.lab.runs.library import run_names
 from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.play import Player
 from moot.lab.runs.recipes import checks_of_recipes
+from moot.lab.runs.workers import wait_interruptibly
 from moot.lab.session.real import ProcessSession
 from moot.lab.session.session import LongWait
 
@@ -270,7 +271,7 @@ def run_on_agents(
             futures = {index: threads.submit(run, trials[index], names[index]) for index in longest_first}
             pending.extend(futures[index] for index in range(len(trials)))
             while pending:
-                wait([pending[0]])
+                wait_interruptibly(pending[0])
                 yield pending.popleft().result()
         except KeyboardInterrupt:
             stop.set()

@@ -4,7 +4,7 @@ import importlib
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
-from concurrent.futures import BrokenExecutor, Executor, Future
+from concurrent.futures import BrokenExecutor, Executor, Future, wait
 from contextlib import contextmanager
 from math import ceil
 from typing import Any, Final, TypeVar
@@ -18,6 +18,8 @@ from moot.lab.runs.process_pool import process_pool
 R = TypeVar("R")
 PROGRESS_INTERVAL: Final = 10.0
 """Seconds between the lines of progress if stderr is not a terminal."""
+SIGNAL_INTERVAL: Final = 0.1
+"""The longest that `wait_interruptibly` delays a signal's handler, in seconds."""
 
 
 @contextmanager
@@ -39,6 +41,14 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
                 yield executor
         except BrokenExecutor:
             raise MootError("a worker process died; if memory ran out, try fewer --jobs") from None
+
+
+def wait_interruptibly(future: Future[R]) -> None:
+    """Wait until a future is done, and let signal handlers run meanwhile."""
+    # Only the main thread runs handlers, and it is not woken if another thread receives the signal. That often
+    # happens to the SIGHUP of a closed terminal.
+    while not future.done():
+        wait([future], SIGNAL_INTERVAL)
 
 
 def with_progress(results: Iterator[R], total: int, title: str) -> Iterator[R]:

@@ -1,20 +1,23 @@
-"""Output on a terminal: colours, width, Ctrl-C."""
+"""Output on a terminal: colours, width and Ctrl-C, and the cleanup after the output has been closed."""
 
 import contextlib
 import os
 import pty
 import re
 import select
+import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import TypeAlias
 
 import pytest
 
-from moot.lab.cluster.discovery import Phase, clusters_in
+from moot.lab.cluster.client import find
+from moot.lab.cluster.discovery import Phase, clusters_in, running_clusters
 from tests.cli.commands import complete, moot
-from tests.support.processes import MOOT, is_running, until
+from tests.support.processes import MOOT, TIMEOUT, is_running, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.live]
 GREEN = "\x1b[32m"
@@ -41,6 +44,11 @@ class Terminal:
 
     def press(self, key: bytes) -> None:
         os.write(self._fd, key)
+
+    def hang_up(self) -> None:
+        """Close the terminal, as by closing its window."""
+        with open(os.devnull) as nothing:
+            os.dup2(nothing.fileno(), self._fd)  # the descriptor stays valid for its owner
 
     def _read(self) -> str:
         if select.select([self._fd], [], [], 0.1)[0]:
@@ -150,3 +158,105 @@ def test_the_shell_completes_commands_options_and_names(own_state_folder: Path) 
     assert complete("moot force-leave moot-1") == complete("moot query load --node moot-1") == ["moot-1.global"]
     assert complete("moot rtt m") == ["moot-1.global", "moot-2.global"]
     assert complete("moot rtt m", MOOT_ADDR="http://127.0.0.1:9") == []
+
+
+# ---- cleanup without a reader
+
+
+def close_terminal_after(text: str, *arguments: str) -> int:
+    """Close a command's terminal once it has printed this text. Returns the exit code."""
+    with on_terminal(*arguments) as terminal:
+        terminal.read_until(text)
+        terminal.hang_up()
+        return terminal.process.wait(TIMEOUT)
+
+
+def interrupt_pipeline_after(text: str, *arguments: str) -> int:
+    """Imitate Ctrl-C on `moot ... 2>&1 | tee`, which also ends the reader. Returns the exit code."""
+    with subprocess.Popen(
+        [*MOOT, *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as process:
+        try:
+            assert process.stdout is not None
+            assert any(text in line for line in process.stdout)
+            process.stdout.close()
+            process.send_signal(signal.SIGINT)
+            return process.wait(TIMEOUT)
+        finally:
+            process.kill()
+
+
+def without_reader(*arguments: str) -> int:
+    """Run a command whose output is closed from the start. Returns the exit code."""
+    read_end, write_end = os.pipe()
+    os.close(read_end)
+    with open(write_end) as closed:
+        return subprocess.run([*MOOT, *arguments], stdout=closed, stderr=closed, timeout=TIMEOUT).returncode
+
+
+Interruption: TypeAlias = Callable[..., int]
+each_interruption = pytest.mark.parametrize(
+    ("interrupt", "code"),
+    [(close_terminal_after, 128 + signal.SIGHUP), (interrupt_pipeline_after, 128 + signal.SIGINT)],
+    ids=["closed terminal", "broken pipe"],
+)
+
+
+@each_interruption
+def test_random_faults_are_undone_without_a_reader(
+    interrupt: Interruption, code: int, own_state_folder: Path
+) -> None:
+    assert moot("cluster", "up", "3", "--detach").returncode == 0
+    assert interrupt("kill", "chaos", "random", "--faults", "kill", "--every", "8s", "--for", "300s") == code
+    assert all(agent.is_running for agent in find().status().agents)
+
+
+@each_interruption
+def test_an_interrupted_run_writes_its_report_without_a_reader(
+    interrupt: Interruption, code: int, tmp_path: Path, own_state_folder: Path
+) -> None:
+    file = tmp_path / "long.toml"
+    file.write_text('name = "long"\nsettle = "300s"\n[cluster]\nsize = 2\n')
+    assert interrupt("observing", "lab", "run", str(file), "--report", str(tmp_path)) == code
+    assert (tmp_path / "long-real-1.jsonl").exists()
+
+
+@each_interruption
+def test_a_command_and_its_cluster_end_without_a_reader(
+    interrupt: Interruption, code: int, own_state_folder: Path
+) -> None:
+    assert interrupt("waiting", "cluster", "run", "1", "--", "sh", "-c", "echo waiting; exec sleep 600") == code
+    assert running_clusters() == []
+
+
+def test_a_search_saves_its_finding_without_a_reader(tmp_path: Path) -> None:
+    file = tmp_path / "strict.toml"
+    file.write_text(
+        'name = "strict"\n[cluster]\nsize = 3\n[[step]]\ndo = "kill 3"\n'
+        '[[expect]]\ncheck = "detection"\nwithin = "10ms"\n'
+    )
+    assert without_reader("lab", "shrink", str(file), "--jobs=1", f"--out={tmp_path}/small.toml") == 0
+    assert without_reader("lab", "explore", str(file), "--jobs=1", "--seeds=1", f"--out={tmp_path}/found") == 1
+    assert (tmp_path / "small-report/summary.md").exists()
+    assert list(tmp_path.glob("found/*-report/summary.md"))
+
+
+def test_commands_with_several_steps_finish_without_a_reader(own_state_folder: Path) -> None:
+    assert without_reader("cluster", "run", "1", "--", "sh", "-c", "exit 7") == 7
+    for name in "ab":
+        assert moot("cluster", "up", "1", "--name", name, "--encrypt", "--detach").returncode == 0
+    assert without_reader("keys", "rotate", "--address", "a-1") == 0
+    assert without_reader("cluster", "down", "--all") == 0
+    assert running_clusters() == []
+
+
+def test_a_full_disk_is_reported_after_the_cleanup(own_state_folder: Path) -> None:
+    assert moot("cluster", "up", "3", "--detach").returncode == 0
+    before = find().status().agents
+    command = [*MOOT, "chaos", "random", "--faults", "kill", "--every", "1s", "--for", "2s"]
+    with open("/dev/full", "w") as full:
+        done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True, timeout=TIMEOUT)
+    assert (done.returncode, done.stderr) == (1, "moot: No space left on device\n")
+    after = find().status().agents
+    assert all(agent.is_running for agent in after)
+    assert {agent.pid for agent in after} != {agent.pid for agent in before}

@@ -87,13 +87,13 @@ def signal_group(leader: int, number: int) -> None:
 
 
 def wait_for_signal(watched: set[signal.Signals]) -> tuple[int, bool]:
-    """Wait for one of these blocked signals. Returns its number, and whether the terminal or the kernel sent it.
+    """Wait for one of these blocked signals. Returns its number, and whether it is the terminal's Ctrl-C.
 
     macOS does not name the sender. There, SIGINT counts as Ctrl-C while the process is in a terminal's foreground.
     """
     if sys.platform == "linux":
         received = signal.sigwaitinfo(watched)
-        return received.si_signo, received.si_code > 0
+        return received.si_signo, received.si_signo == signal.SIGINT and received.si_code > 0
     else:
         number = signal.sigwait(watched)
         return number, number == signal.SIGINT and _is_in_foreground()

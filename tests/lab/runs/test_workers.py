@@ -1,16 +1,21 @@
 """A worker process returns its result or its error, and its death never leaves the caller waiting."""
 
 import os
+import signal
 import struct
 import threading
 import time
+from concurrent.futures import Future
 from multiprocessing.connection import Connection
 from unittest.mock import patch
 
+import click
 import pytest
 
+from moot.cli.console import exit_on_signal
 from moot.common.errors import MootError
-from moot.lab.runs.workers import workers
+from moot.lab.runs.workers import wait_interruptibly, workers
+from tests.support.processes import TIMEOUT
 
 pytestmark = pytest.mark.slow
 
@@ -49,3 +54,15 @@ def test_a_thread_that_is_stuck_does_not_keep_the_pool_from_ending() -> None:
         future.result()
     assert not has_ended.is_set()
     released.set()
+
+
+def test_a_signal_interrupts_a_wait_even_if_another_thread_receives_it() -> None:
+    future: Future[None] = Future()
+    sender = threading.Timer(0.1, lambda: signal.pthread_kill(threading.get_ident(), signal.SIGTERM))
+    deadline = threading.Timer(TIMEOUT, future.set_result, [None])
+    with pytest.raises(click.exceptions.Exit), exit_on_signal("it has ended"):  # noqa: PT012 - the signal can come at any line
+        sender.start()
+        deadline.start()
+        wait_interruptibly(future)
+    deadline.cancel()
+    assert not future.done()
