@@ -133,7 +133,7 @@ def _may_be_exported(target: Target, cluster: str, agent: ClusterAgent) -> bool:
     """Whether the address can be from `moot cluster env`. That sets MOOT_ADDR, and the program's own variable."""
     if target.source != "MOOT_ADDR" or cluster != selected_cluster():
         return False
-    return not agent.address_variable or os.environ.get(agent.address_variable) == agent.preferred_url
+    return not agent.address_variable or os.environ.get(agent.address_variable) == agent.command_address
 
 
 def _default_agent(status: ClusterStatus) -> ClusterAgent:

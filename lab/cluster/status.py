@@ -185,6 +185,11 @@ class ClusterAgent(Struct):
             return self.url
         return f"https://{self.host}:{self.moved_ports.get('https', self.https.number)}"
 
+    @property
+    def command_address(self) -> str:
+        """The value of `address_variable`: `preferred_url`, or else the RPC address. Empty if there is neither."""
+        return self.preferred_url or (self.rpc if self.rpc_port else "")
+
     def access_variables(self, token: str) -> dict[str, str]:
         """The environment variables that let clients in, given the agent's token, which may be empty."""
         names = [self.token_variable] if self.token_variable else ["NOMAD_TOKEN", "MOOT_TOKEN", "SERF_RPC_AUTH"]

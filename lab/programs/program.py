@@ -21,7 +21,7 @@ class Traits(NamedTuple):
     role: Role | None = None
     """None if the program does not tell servers from clients."""
     address_variable: str = ""
-    """The environment variable from which the program's own commands take an agent's URL."""
+    """The environment variable from which the program's own commands take an agent's address."""
     same: Sequence[Literal["region", "datacenter"]] = ()
     """The keys in which the program's members in a cluster with such an agent must not differ."""
     token_variable: str = ""

@@ -44,7 +44,7 @@ class SerfProgram:
     joins_peers = True
     speaks_memberlist = True
     speaks_serf = True
-    traits = Traits()
+    traits = Traits(address_variable="SERF_RPC_ADDR")
     host_needs = HostNeeds()
 
     def __init__(
