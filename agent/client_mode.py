@@ -13,9 +13,10 @@ from moot.agent.logs import Log
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError, NoResponse
 from moot.common.durations import go_duration
 from moot.gossip.address import Address
+from moot.gossip.join_target import PortError, ResolveError
 from moot.gossip.net.node import Node
 from moot.gossip.net.per_member import PerMember
-from moot.gossip.net.targets import PortError, ResolveError, resolve_target
+from moot.gossip.net.targets import resolve_target
 from moot.gossip.serf.members import SerfMember
 from moot.gossip.serf.pools import is_nomad_server
 from moot.http.nomad_schema import MemberInfo, MembersResponse

@@ -13,7 +13,7 @@ from moot.common.credentials import redacted
 from moot.common.errors import ConfigError
 from moot.common.lab_host import LAB_HOST_VARIABLE
 from moot.gossip.config import PROFILES
-from moot.gossip.net.targets import ResolveError, parse_target
+from moot.gossip.join_target import ResolveError, parse_target
 from moot.gossip.serf.members import encode_tags
 from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS, PoolKind, check_own_tags
 from moot.gossip.wire.keyring import decode_key

@@ -1,4 +1,4 @@
-"""Parses, resolves and joins targets in the form `[name/]host[:port]`."""
+"""Resolves and joins targets in the form `[name/]host[:port]`."""
 
 import socket
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -6,29 +6,19 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 import trio
 from msgspec import Struct
 
-from moot.common.credentials import UNSUPPORTED, may_hold_credentials
 from moot.gossip.address import Address
 from moot.gossip.errors import CommandError
 from moot.gossip.join_failure import FailureKind, JoinFailure
+from moot.gossip.join_target import ResolveError, parse_target
 from moot.gossip.net.sockets import Zones, interface_index
 from moot.gossip.net.threads import thread_errors_as_os_errors
 from moot.gossip.swim.events import JoinDone
-
-
-class ResolveError(ValueError):
-    """A join target cannot be resolved. The message gives the cause, but not the target."""
-
-    kind = FailureKind.INVALID_TARGET
 
 
 class LookupFailed(ResolveError):
     """The host name of a join target has no address."""
 
     kind = FailureKind.UNRESOLVED
-
-
-class PortError(ResolveError):
-    """A join target has an invalid port."""
 
 
 class JoinOutcome(Struct, frozen=True):
@@ -62,39 +52,6 @@ class JoinOutcome(Struct, frozen=True):
         if self.failure is None:
             return None
         return JoinFailure(self.failure.kind, str(self.error))
-
-
-def parse_target(text: str, default_port: int) -> tuple[str, int]:
-    """Parse a join target into host and port. An IPv6 address without a port needs no brackets.
-
-    A `name/` prefix is ignored. Raises ResolveError.
-    """
-    if may_hold_credentials(text):
-        raise ResolveError(UNSUPPORTED)
-    name, slash, rest = text.rpartition("/")
-    if slash and not name:
-        raise ResolveError("empty node name provided")
-    if rest.startswith("["):
-        host, bracket, tail = rest[1:].partition("]")
-        if not bracket or (tail and not tail.startswith(":")):
-            raise ResolveError("the brackets of an IPv6 address do not match")
-        port = tail[1:]
-    elif rest.count(":") == 1:
-        host, _, port = rest.partition(":")
-    else:
-        host = rest
-        port = ""
-    if not host:
-        raise ResolveError("no host given")
-    return host, _port(port) if port else default_port
-
-
-def _port(text: str) -> int:
-    if not (text.isascii() and text.isdecimal()):
-        raise PortError(f'port "{text}" is not a number')
-    if len(text) > 5 or not 0 < int(text) < 65_536:
-        raise PortError(f'strconv.ParseUint: parsing "{text}": value out of range')
-    return int(text)
 
 
 async def resolve_target(text: str, default_port: int, within: float, zones: Zones) -> Sequence[Address]:

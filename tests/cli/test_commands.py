@@ -25,7 +25,7 @@ from moot.http.schema import Change, Clocks, Contact, Event, EventKind, QueryRes
 from moot.testing import BlockingCluster
 from tests.cli.commands import moot
 from tests.cli.responses import member_view
-from tests.support.agents import run_agent
+from tests.support.agents import KEY, run_agent, run_cluster, run_pool
 from tests.support.processes import MOOT
 from tests.support.rpc import answering
 
@@ -88,6 +88,34 @@ def test_commands_that_ask_an_agent_load_neither_the_engine_nor_large_libraries(
     with BlockingCluster(1) as local:
         selected = os.environ | {"MOOT_CLUSTER": local.cluster.name}
         assert subprocess.check_output([sys.executable, "-c", code], text=True, env=selected).endswith("\n[]\n")
+
+
+def loads_trio(arguments: str, **environment: str) -> bool:
+    """Whether a successful command imports trio."""
+    code = "import sys\nfrom moot.cli.main import run\nassert run(sys.argv[1:]) == 0\nprint('trio' in sys.modules)"
+    command = [sys.executable, "-c", code, *arguments.split()]
+    return subprocess.check_output(command, text=True, env=os.environ | environment).split()[-1] == "True"
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("own_state_folder", "without_coverage")
+def test_commands_that_only_send_a_request_do_not_load_trio() -> None:
+    with run_pool(2, "--encrypt", KEY) as (first, second):
+        commands = [
+            *("members", "info", "view", "tags --set a=b", "event a", "query a", "events --no-follow", "keys list"),
+            *("why", "keygen", f"join {second.started['gossip']}", f"leave --address {second.url}", "force-leave n2"),
+        ]
+        assert [command for command in commands if loads_trio(command, MOOT_ADDR=first.url)] == []
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("own_state_folder", "without_coverage")
+def test_commands_for_a_running_cluster_do_not_load_trio() -> None:
+    commands = ["cluster status", "cluster env", "chaos clear", "join 2", "leave 2", "force-leave --prune --force 2"]
+    with run_cluster(size=2):
+        assert [command for command in commands if loads_trio(command)] == []
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 import pytest
 
 from moot.gossip.address import Address, OwnAddresses
-from moot.gossip.net.targets import parse_target
+from moot.gossip.join_target import parse_target
 
 
 def address(text: str) -> Address:

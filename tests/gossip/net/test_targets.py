@@ -8,8 +8,9 @@ import trio
 from trio.testing import MockClock
 
 from moot.gossip.address import Address
+from moot.gossip.join_target import ResolveError, parse_target
 from moot.gossip.net.sockets import Zones
-from moot.gossip.net.targets import ResolveError, join_targets, parse_target, resolve_target
+from moot.gossip.net.targets import join_targets, resolve_target
 from moot.gossip.swim.events import JoinDone, Ticket
 from tests.support.pool import ScriptedResolver
 from tests.support.swim import REFUSED
