@@ -96,6 +96,8 @@ class JoinResult(Struct, kw_only=True):
     error: str
     kind: FailureKind | None
     """The kind of the error, or null after a success."""
+    name_conflict: str = ""
+    """Another address at which the joined pool lists the agent's name as alive, or else empty."""
 
 
 class JoinReport(Struct):

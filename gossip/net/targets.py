@@ -31,6 +31,8 @@ class JoinOutcome(Struct, frozen=True):
     target: str
     address: Address | None
     failure: JoinFailure | None
+    name_conflict: Address | None = None
+    """Another address at which the peer lists the local member's name as live."""
 
     @property
     def ip(self) -> str:
@@ -126,6 +128,7 @@ async def join_targets(
     """
     resolved: dict[str, Sequence[Address] | ResolveError] = {}
     causes: dict[Address, JoinFailure | None] = dict.fromkeys(skip)
+    name_conflicts: dict[Address, Address] = {}
     failures: list[CommandError] = []
 
     async def join_group(group: Sequence[str]) -> None:
@@ -144,6 +147,7 @@ async def join_targets(
             nursery.cancel_scope.cancel()
         else:
             causes.update(done.results)
+            name_conflicts.update(done.name_conflicts)
 
     names = [target for target in dict.fromkeys(targets) if _needs_lookup(target)]
     async with trio.open_nursery() as nursery:
@@ -158,7 +162,9 @@ async def join_targets(
         if isinstance(entry, ResolveError):
             outcomes.append(JoinOutcome(target, None, JoinFailure(entry.kind, str(entry))))
         else:
-            outcomes += [JoinOutcome(target, address, causes[address]) for address in entry]
+            outcomes += [
+                JoinOutcome(target, address, causes[address], name_conflicts.get(address)) for address in entry
+            ]
     return outcomes
 
 

@@ -1,5 +1,6 @@
 """Events that Swim passes to the layer above."""
 
+from collections.abc import Mapping
 from typing import NewType, TypeAlias
 
 from msgspec import Struct
@@ -131,6 +132,8 @@ class JoinDone(Struct, frozen=True):
 
     ticket: Ticket
     results: tuple[tuple[Address, JoinFailure | None], ...]
+    name_conflicts: Mapping[Address, Address] = {}
+    """For each joined peer that lists the local member's name as live at another address, that address."""
 
     @property
     def has_joined(self) -> bool:

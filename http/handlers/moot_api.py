@@ -85,6 +85,7 @@ class MootApi:
                 status="failed" if outcome.failure else "joined",
                 error=outcome.failure.detail if outcome.failure else "",
                 kind=outcome.failure.kind if outcome.failure else None,
+                name_conflict=str(outcome.name_conflict or ""),
             )
             for outcome in outcomes
         ]

@@ -223,7 +223,8 @@ async def test_a_join_has_a_result_for_every_address(agent: FakeApiAgent, live: 
         own = str(pool["s1"].address)
         _, body = await put(live, f"join?address={own}&address=/x&address=/y", None)
     assert (body["joined"], [result["status"] for result in body["results"]]) == (1, ["joined", "failed", "failed"])
-    assert body["results"][0] == {"address": own, "ip": "127.41.0.1", "status": "joined", "error": "", "kind": None}
+    success = {"status": "joined", "error": "", "kind": None, "name_conflict": ""}
+    assert body["results"][0] == {"address": own, "ip": "127.41.0.1", **success}
 
 
 async def test_keys_are_shown_only_on_request_and_unsafe_changes_need_force(

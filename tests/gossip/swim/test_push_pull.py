@@ -3,7 +3,9 @@
 from collections.abc import Collection
 
 import pytest
+from msgspec.structs import replace
 
+from moot.gossip.address import Address
 from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
@@ -81,6 +83,22 @@ def test_a_peer_gets_the_queued_gossip_only_if_its_table_was_merged(name: str, g
     node.reply(node.streams[0], PushPull(True, [member(name, at=peer)]))
     node.run(LAN.gossip_interval)
     assert any(packet.to == peer for packet in node.packets) is gets_gossip
+
+
+@pytest.mark.parametrize(
+    ("listed", "conflicts"),
+    [
+        (replace(ME, address=address(30)), {PEER: address(30)}),
+        (replace(ME, address=address(30), status=SwimStatus.DEAD), {}),
+        (replace(ME, incarnation=7), {}),
+    ],
+    ids=["alive elsewhere", "dead elsewhere", "same address"],
+)
+def test_a_join_reports_a_live_member_with_the_same_name(listed: Member, conflicts: dict[Address, Address]) -> None:
+    node = SwimDriver()
+    ticket = node.swim.join(0.0, [PEER])
+    node.reply(node.streams[0], PushPull(True, [member("b"), listed]))
+    assert node.take(JoinDone) == [JoinDone(ticket, ((PEER, None),), conflicts)]
 
 
 def test_a_join_reports_the_result_of_each_address_in_order() -> None:
