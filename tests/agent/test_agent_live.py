@@ -168,6 +168,14 @@ def test_a_wrong_port_is_named_together_with_the_right_one(security: tuple[str, 
 # ---- signals
 
 
+def test_an_agent_survives_the_user_signals() -> None:
+    with run_agent("--node", "a") as agent:
+        for count, number in enumerate((signal.SIGUSR1, signal.SIGUSR2), 1):
+            agent.process.send_signal(number)
+            assert agent.wait_for("signal ignored", count)["signal"] == number.name
+        assert agent.statuses() == {"a.global": "alive"}
+
+
 @pytest.mark.parametrize(("number", "code"), [(INT, 1), (TERM, 0)])
 def test_a_signal_ends_an_agent_which_leaves_only_if_that_is_configured(number: signal.Signals, code: int) -> None:
     with run_pool(2, "--leave-on-terminate") as (first, second):
