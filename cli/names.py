@@ -225,11 +225,16 @@ def full_name(asked: str, observer: str, members: Collection[Member], name: str,
     raise click.ClickException(printable(f"{observer} knows no member {name}; {_hint(name, members, to_remove)}"))
 
 
+def _addresses_of(member: Member) -> list[str]:
+    """The ways to write a member's address, with and without its port."""
+    host, port = member["Addr"], member["Port"]
+    return [host, f"{host}:{port}", f"[{host}]:{port}"] if host else []
+
+
 def _hint(name: str, members: Collection[Member], to_remove: bool) -> str:
     from difflib import get_close_matches
 
-    hosts = (name, name.rpartition(":")[0])
-    at_address = [member for member in members if member["Addr"] and member["Addr"] in hosts]
+    at_address = [member for member in members if name in _addresses_of(member)]
     if at_address:
         return "that is the address of " + ", ".join(
             f"{member['Name']} ({member['Status']})" for member in at_address
