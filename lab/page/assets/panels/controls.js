@@ -16,7 +16,8 @@ export function withCode(sentence) {
 
 // The shell command that runs an operation.
 export function commandFor(operation) {
-  const [verb, members, ...rest] = operation.split(" ");
+  const words = operation.split(" ");
+  const [verb, members, ...rest] = words.map(quoted);
   const by = rest[0] === "by" ? ` --address ${rest[1]}` : "";
   switch (verb) {
     case "add":
@@ -24,16 +25,21 @@ export function commandFor(operation) {
     case "leave":
       return `moot leave ${members}`;
     case "join":
-      return numbersOrNames(members ?? "")
-        .map((member) => `moot join ${rest[0]} --address ${member}`)
+      return numbersOrNames(words[1] ?? "")
+        .map((member) => `moot join ${rest[0]} --address ${quoted(member)}`)
         .join("; ");
     case "force-leave":
       return `moot force-leave ${members}${by}`;
     case "prune":
       return `moot force-leave --prune ${members}${by}`;
     default:
-      return `moot chaos ${operation}`;
+      return `moot chaos ${words.map(quoted).join(" ")}`;
   }
+}
+
+// A word as the shell needs it, with quotes if it has a character such as `>`.
+function quoted(word) {
+  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
 // The single members in a selector such as `1-3,5`.
