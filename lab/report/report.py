@@ -98,7 +98,7 @@ def write_report(runs: Sequence[Result], directory: Path, test_command: str = ""
             return directory / f"{names[0]}.html"
         _write(directory / "index.html", _table(runs, names))
     except OSError as error:
-        raise ConfigError(f"cannot write the report: {error.filename}: {error.strerror}") from None
+        raise ConfigError(f"cannot write the report: {error.filename or directory}: {error.strerror}") from None
     return directory / "index.html"
 
 

@@ -60,7 +60,7 @@ def _write(files: dict[Path, bytes], report: Path) -> None:
             (report / path).parent.mkdir(parents=True, exist_ok=True)
             (report / path).write_bytes(content)
     except OSError as error:
-        raise ConfigError(f"cannot write the report: {error.filename}: {error.strerror}") from None
+        raise ConfigError(f"cannot write the report: {error.filename or report}: {error.strerror}") from None
 
 
 # on a worker

@@ -10,6 +10,7 @@ from click.testing import CliRunner
 from msgspec.structs import replace
 
 from moot.cli.main import cli
+from moot.common.errors import ConfigError
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Crash, Result
 from moot.lab.checks.verdicts import Evidence, failed
@@ -206,6 +207,13 @@ def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> No
     assert '<a href="#t=40.000000">0:40.0</a> b listed c as alive for at least 90s after it crashed' in verdicts
     assert "<small>within 30s</small>" in verdicts
     assert "and &lt;b&gt;no&lt;/b&gt; `more`" in verdicts
+
+
+@pytest.mark.linux
+def test_a_full_disk_is_an_error_that_names_the_folder(tmp_path: Path) -> None:
+    (tmp_path / "junit.xml").symlink_to("/dev/full")
+    with pytest.raises(ConfigError, match=re.escape(f"cannot write the report: {tmp_path}: No space left")):
+        write_report([failed_run()], tmp_path)
 
 
 def test_advice_ends_with_one_full_stop(tmp_path: Path) -> None:
