@@ -53,8 +53,10 @@ SLOW_AFTER: Final = 1.0
 END_TIMEOUT: Final = 2.0
 """Seconds between SIGTERM and SIGKILL."""
 END_POLL_INTERVAL: Final = 0.02
-LATE_OUTPUT: Final = 0.2
-"""How many seconds to keep collecting output after a script exits, in case its children still write some.
+LATE_OUTPUT: Final = 0.01
+"""How many seconds to keep collecting output after a script exits, to get what is still in the pipe."""
+LATE_RESPONSE: Final = 0.2
+"""The same for a query, in case the script's children still write a part of the response.
 Deviation: Serf waits until they all close the pipe, so a script that starts a daemon blocks every handler."""
 READ_DELAY: Final = 0.001
 """Seconds to pause between reads once the output exceeds OUTPUT_MAX, so that a script cannot keep the agent busy."""
@@ -306,13 +308,15 @@ async def run_script(
     data: bytes,
     limit: float,
     *,
+    late_output: float,
     on_slow: Callable[[], None],
     on_open_pipe: Callable[[trio.abc.ReceiveStream], Awaitable[None]],
 ) -> ScriptResult:
     """Run `/bin/sh -c SCRIPT` with `data` as its input. Raises OSError when it cannot be started.
 
     After `limit` seconds, or when cancelled, the script and its process group are terminated. If the script exits by
-    itself, its children keep running. If they still hold its output pipe, `on_open_pipe` takes that over.
+    itself, its children keep running. If they still hold its output pipe `late_output` seconds later, `on_open_pipe`
+    takes that over.
     """
     with thread_errors_as_os_errors():
         process = await trio.lowlevel.open_process(
@@ -357,7 +361,7 @@ async def run_script(
             with trio.move_on_after(limit) as scope:
                 await process.wait()
             if not scope.cancelled_caught:
-                with trio.move_on_after(LATE_OUTPUT):
+                with trio.move_on_after(late_output):
                     await output_ended.wait()
             nursery.cancel_scope.cancel()
     finally:
@@ -533,7 +537,7 @@ class Handlers:
             if not handler.wanted.matches(kind, name):
                 continue
             queue = self._queue_of(handler)
-            if queue.counts[handler] < BUFFER:
+            if queue.counts[handler] < BUFFER or self._is_own_leave(event):
                 queue.add(_Call(handler, event), self._nursery)
             else:
                 self._lost_counts[handler] += 1
@@ -561,7 +565,13 @@ class Handlers:
         try:
             try:
                 outcome = await run_script(
-                    script, variables, payload(event), self._timeout, on_slow=on_slow, on_open_pipe=on_open_pipe
+                    script,
+                    variables,
+                    payload(event),
+                    self._timeout,
+                    late_output=LATE_RESPONSE if isinstance(event, QueryReceived) else LATE_OUTPUT,
+                    on_slow=on_slow,
+                    on_open_pipe=on_open_pipe,
                 )
             except* trio.Cancelled:
                 self._log.warn("event handler was terminated at shutdown", **fields)

@@ -287,7 +287,7 @@ async def test_events_that_a_script_ignores_or_the_system_refuses_stop_no_later_
 async def test_a_query_is_answered_with_the_output_of_a_script_that_succeeds(
     harness: Harness, monkeypatch: pytest.MonkeyPatch, script: str, responses: list[bytes], logged: str
 ) -> None:
-    monkeypatch.setattr("moot.agent.event_handlers.LATE_OUTPUT", SOON)
+    monkeypatch.setattr("moot.agent.event_handlers.LATE_RESPONSE", SOON)
     await harness.start(f"query:load={script}", limit=2.0 if "trap" in script else SOON)
     await harness.handle(query_event("load", b"pay"), query_event("other"))
     assert harness.responses == [("load", response) for response in responses]
@@ -324,7 +324,8 @@ async def test_a_daemon_that_keeps_the_pipe_does_not_delay_the_agent_and_lives_o
     os.kill(pid, 9)
 
 
-async def test_a_background_job_survives_its_output(harness: Harness) -> None:
+async def test_a_background_job_survives_its_output(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("moot.agent.event_handlers.LATE_RESPONSE", 600)  # only a query waits for a job's output
     await harness.start(f"user=({WAIT}; head -c 1000000 /dev/zero && echo finished >$D/out) &")
     await harness.handle(user_event("a"))
     (harness.folder / "go").touch()
@@ -423,6 +424,21 @@ async def test_a_stop_drops_all_queued_events_but_the_agents_own_leave(harness: 
     (harness.folder / "go").touch()
     await harness.handle(user_event("c"))
     assert harness.read("out").split() == ["user", "me", "bye"]
+
+
+async def test_a_full_queue_still_takes_the_agents_own_leave(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("moot.agent.event_handlers.BUFFER", 2)
+    await harness.start(f"echo $SERF_EVENT >>$D/out; {WAIT}")
+    harness.publish(user_event("a"))
+    await until(lambda: bool(harness.read("out")))
+    own_leave = MemberEvent(MemberChange.LEAVE, replace(member("me"), status=MemberStatus.LEFT))
+    harness.publish(user_event("b"), user_event("c"), own_leave)
+    await wait_all_tasks_blocked()
+    (harness.folder / "go").touch()
+    await harness.wait_for_view()
+    assert harness.read("out").split() == ["user", "user", "user", "member-leave"]
 
 
 def test_handlers_are_listed_as_in_serfs_statistics() -> None:
