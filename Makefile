@@ -15,7 +15,7 @@
 #   make lab-quick  run their quick versions, with two seeds each (QUICK_SEEDS)
 #   make lab-programs  run one short scenario on each of moot, Serf, Nomad, Consul and Alertmanager (PROGRAMS)
 #   make findings   run eight scenarios three times on each of them, and the examples, and write docs/background/findings.md (FINDINGS_ARGS)
-#   make explore    search for failing checks and crashes for 50 minutes (EXPLORE_SEEDS, EXPLORE_EXAMPLES, FUZZ_SECONDS)
+#   make explore    search for failing checks and crashes for one to two hours (EXPLORE_SEEDS, EXPLORE_EXAMPLES, FUZZ_SECONDS)
 #   make fuzz       run only the fuzzers, for 10 minutes (FUZZ_SECONDS for each of the FUZZ_TARGETS)
 #   make bench      compare moot with serf and write docs/background/benchmarks.md (BENCH_ARGS)
 PYTHON ?= python3
