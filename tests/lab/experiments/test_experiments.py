@@ -58,8 +58,15 @@ def all_cases() -> Iterator[Case]:
 CASES = [case for case in all_cases() if crc32(str(case).encode()) % ONE_IN == 0]
 
 
-def difference(views: Views, correct: Views) -> str:
-    """An entry that is not as with correct agents, or an empty string.
+class Difference(NamedTuple):
+    observer: str
+    member: str
+    actual: Status
+    expected: Status
+
+
+def difference(views: Views, correct: Views) -> Difference | None:
+    """An entry that is not as with correct agents, if there is one.
 
     Whether a process learns of a member that is gone depends on timing. That counts only if no view has the member.
     """
@@ -73,12 +80,12 @@ def difference(views: Views, correct: Views) -> str:
                 {Status.NONE, Status.LEFT},
             )
             if actual is not expected and not may_be_timing:
-                return f"{observer} has {member} as {actual}, not {expected}"
-    return ""
+                return Difference(observer, member, actual, expected)
+    return None
 
 
-def symptom_of(broken: Run, noted_views: Views | None, final_views: Views) -> str:
-    """How a bug has shown, given the views of correct agents. Empty if it has not."""
+def symptom_of(broken: Run, noted_views: Views | None, final_views: Views) -> Difference | None:
+    """How a bug has shown, given the views of correct agents. None if it has not."""
     if noted_views and broken.noted_views and (found := difference(broken.noted_views, noted_views)):
         return found
     for _ in range(LOOKS):
@@ -104,7 +111,9 @@ def test_an_experiment_gets_the_right_verdict(case: Case) -> None:
             has_warned = broken.text not in ("", correct.text) and not bug.breaks_removal
             if broken.outcome is RunOutcome.PASSED and not has_warned:
                 symptom = symptom_of(broken, correct.noted_views if bug.breaks_removal else None, final_views)
-                assert not symptom, f"the run passed with the bug `{bug.name}`, although {symptom}"
+                # a remark names only the first wrong entry, which a partition can cause with correct agents too
+                is_mentioned = symptom and not bug.breaks_removal and f"listed {symptom.member} as" in broken.text
+                assert symptom is None or is_mentioned, f"the run passed with the bug `{bug.name}`: {symptom}"
 
 
 @pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
