@@ -224,7 +224,10 @@ class Evaluation:
         if self.late:
             verdict = failed(failure, self.late, **success.metrics)
         elif self.decided_at is not None:
-            verdict = not_yet_due(f"the run ended too early after the last {subject}", self.decided_at)
+            reason = f"the run ended too early after the last {subject}"
+            if self.next_violation is not None:
+                reason += f", while {self.next_violation.text}"
+            verdict = not_yet_due(reason, self.decided_at)
             verdict = replace(verdict, next_violation=self.next_violation)
         elif not self.met:
             verdict = nothing_to_judge(untested)

@@ -192,7 +192,7 @@ def _values_in(scenario: Scenario) -> Iterator[tuple[str, str]]:
 
 
 def _stretched(scenario: Scenario, time_factor: float) -> Scenario:
-    """A copy in which the times of the steps, the timeouts and the checks are multiplied by `time_factor`.
+    """A copy in which the times of the start, the steps and the checks are multiplied by `time_factor`.
 
     Durations inside operations, such as that of `delay 40ms`, stay as they are.
     """
@@ -217,7 +217,6 @@ def _stretched(scenario: Scenario, time_factor: float) -> Scenario:
         scenario,
         settle=stretch(scenario.settle),
         start_within=stretch(scenario.start_within),
-        timeout=stretch(scenario.timeout),
         steps=tuple(stretch_step(step) for step in scenario.steps),
         expects=tuple(stretch_expect(expect) for expect in scenario.expects),
     )

@@ -1,7 +1,7 @@
 """Plays a scenario as calls of a session, on real agents or simulated ones."""
 
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -10,15 +10,34 @@ from moot.common.errors import MootError
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import FailFast, Result
 from moot.lab.history.history import History
+from moot.lab.history.records import Timing
 from moot.lab.language.errors import Aborted, Refused, Unsupported
 from moot.lab.language.keys import without_key
 from moot.lab.language.operations import Join, Operation, Request, inverse
 from moot.lab.language.scenario import TIME_DIGITS, Scenario, Step, Wait
 from moot.lab.language.syntax import format_operation
+from moot.lab.language.walk import final_roster
+from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.recipes import checks_of_recipes
+from moot.lab.runs.recipes import checks_of_recipes, recipes_of
 from moot.lab.session.injections import Injection
 from moot.lab.session.session import LongWait, Session
+
+TIMEOUT: Final = 600.0
+"""How many seconds a run may take by default, before `time_factor` is applied."""
+
+
+def timeout_of(scenario: Scenario) -> float:
+    """A scenario's `timeout` in seconds. The default grows with the limits of the checks. Raises ConfigError.
+
+    The factor is the one that `World.time_factor` has once all members have started.
+    """
+    if scenario.timeout is not None:
+        return scenario.timeout
+    factors = [load_recipe(program).time_factor for program in recipes_of(scenario)]
+    if not all(agent.group.program_kind.has_recipe for agent in final_roster(scenario).agents.values()):
+        factors.append(Timing.of(scenario.cluster.swim).time_factor)
+    return TIMEOUT * max([1.0, *factors])
 
 
 class _StepEnd(NamedTuple):

@@ -32,7 +32,7 @@ from moot.lab.programs.builds import Executable
 from moot.lab.programs.catalog import look_up
 from moot.lab.runs.library import run_names
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.play import Player
+from moot.lab.runs.play import Player, timeout_of
 from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.runs.workers import wait_interruptibly
 from moot.lab.session.real import ProcessSession
@@ -218,7 +218,7 @@ def run_trial_on_agents(
     try:
         pcap = _capture_path(report, name) if report and options.capture else None
         with _checked_cluster(trial, options.speed, pcap) as cluster:
-            timeout = options.timeout or scenario.timeout
+            timeout = options.timeout or timeout_of(scenario)
             session = ProcessSession(
                 cluster, lambda at, line: progress(f"{at:6.1f}s  {line}"), timeout=timeout, stop=stop
             )

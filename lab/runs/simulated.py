@@ -11,7 +11,7 @@ from moot.lab.checks.results import Crash, FailFast, Result, Trial
 from moot.lab.history.history import History
 from moot.lab.language.scenario import Scenario
 from moot.lab.runs.nemesis import expand_random_steps
-from moot.lab.runs.play import Player
+from moot.lab.runs.play import Player, timeout_of
 from moot.lab.session.simulated import SimulatedSession
 from moot.lab.session.simulator import check_scenario
 
@@ -34,7 +34,7 @@ def run_on(session: SimulatedSession, scenario: Scenario, *, trusted: bool = Tru
     player = Player(scenario, session.seed, session)
     session.start(scenario.start_within)  # if no pool forms, the protocol is at fault, and `goals-reached` fails
     player.play()
-    result = player.result(scenario.timeout, FailFast.NEVER, trusted=trusted)
+    result = player.result(timeout_of(scenario), FailFast.NEVER, trusted=trusted)
     session.end()
     return result
 

@@ -16,6 +16,7 @@ from moot.lab.language.operations import Join, Joined
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.spec import build_spec
 from moot.lab.runs import library
+from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.recipes import checks_of_recipes
 from moot.lab.runs.simulated import run as simulate
 from tests.support.engine_bugs import no_probes
@@ -207,7 +208,18 @@ def test_a_default_check_that_the_timeout_cuts_short_keeps_the_run_from_passing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     no_probes(monkeypatch)
-    assert simulate(replace(scenario_of(do("cut 3", "kill 3")), timeout=10.0), 1).exit_code == 2
+    headline = headline_of(simulate(replace(scenario_of(do("cut 3", "kill 3")), timeout=10.0), 1))
+    assert headline.outcome == "inconclusive"
+    assert headline.reason.endswith(
+        "listed moot-3 as alive, although moot-3 was dead. Increase the scenario's `timeout`."
+    )
+
+
+def test_slow_members_get_a_verdict_before_the_default_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    no_probes(monkeypatch)
+    scenario = scenario_of(do("cut 3", "kill 3"))
+    result = simulate(replace(scenario, cluster=replace(scenario.cluster, profile="wan")), 1)
+    assert "convergence" in failures(result)
 
 
 @pytest.mark.parametrize(("status", "expected"), [("failed", []), ("left", ["convergence"])])

@@ -17,7 +17,7 @@ from moot.lab.language.spec import build_spec
 from moot.lab.language.syntax import parse_operation
 from moot.lab.language.views import Views
 from moot.lab.runs.headlines import headline_of
-from moot.lab.runs.play import Player
+from moot.lab.runs.play import Player, timeout_of
 from moot.lab.session.simulated import SimulatedSession
 from moot.testing import CheckFailed, NotReached, SimulatedCluster
 from tests.lab.experiments.stories import Story, with_members
@@ -80,7 +80,7 @@ def as_scenario(story: Story, size: int, seed: int, plant: Plant) -> Iterator[Ru
         plant(patch)
         player = Player(scenario, seed, session)
         player.play()
-        result = player.result(scenario.timeout, FailFast.ALWAYS)
+        result = player.result(timeout_of(scenario), FailFast.ALWAYS)
         text = result.unchecked_end if result.outcome is RunOutcome.PASSED else headline_of(result).reason
         yield Run(result.outcome, text, None, views_after)
     session.end()

@@ -8,6 +8,7 @@ import pytest
 from moot.common.errors import ConfigError
 from moot.lab.checks.results import Result, RunOutcome
 from moot.lab.runs import library
+from moot.lab.runs.play import timeout_of
 from moot.lab.runs.scenario_file import dump, load
 from moot.lab.runs.simulated import run
 from tests.support import digests
@@ -51,7 +52,12 @@ def test_every_scenario_has_its_name_a_description_and_references_and_can_be_wri
 def test_a_recipes_time_factor_stretches_only_a_built_in_scenario() -> None:
     original = library.scenario("dark-host")
     slow = library.for_program(original, "nomad", built_in=True)
-    assert (*slow.cluster.programs, slow.settle, slow.start_within, slow.timeout) == ("nomad", 50.0, 600.0, 3000.0)
+    assert (*slow.cluster.programs, slow.settle, slow.start_within, timeout_of(slow)) == (
+        "nomad",
+        50.0,
+        600.0,
+        3000.0,
+    )
     assert [step.delay for step in slow.steps] == [65.0, 0.0]
     assert [expect.parameters for expect in slow.expects[:2]] == [{"within": 75.0}, {"within": 150.0}]
     assert load(dump(slow)) == slow
@@ -72,3 +78,17 @@ def test_a_built_in_scenario_has_three_consul_servers_in_a_pool(
     adapted = library.for_program(library.scenario(name), "consul", built_in=built_in)
     assert [agent.name for agent in adapted.cluster.agents() if not agent.is_server] == clients
     assert load(dump(adapted)) == adapted
+
+
+@pytest.mark.parametrize(
+    ("keys", "seconds"),
+    [
+        ("", 600),
+        ('cluster.profile = "wan"', 4500),
+        ('cluster.program = "nomad"', 3000),
+        ('step = [{ do = "add 1 nomad" }]', 3000),
+        ('cluster.program = "nomad"\ntimeout = "600s"', 600),
+    ],
+)
+def test_only_the_default_timeout_grows_with_the_limits_of_the_checks(keys: str, seconds: float) -> None:
+    assert timeout_of(load(dump(load(f'name = "slow"\n{keys}')))) == seconds
