@@ -1,19 +1,15 @@
 """Describes a wrong entry in a member list, with a sentence and a table."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import cached_property
 from typing import Final, Self
 
-from moot.common.text import natural
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.records import Waited
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.views import GONE, Status
-from moot.lab.world.epochs import Epoch, Epochs
 from moot.lab.world.world import World
 
-ROWS_MAX: Final = 12
 _ADDRESS_CLAIMS: Final = (Claim.OLD_ADDRESS, Claim.WRONG_ADDRESS)
 _LIST_CLAIMS: Final = (*map(Claim.of, Status), Claim.SUSPECT, *_ADDRESS_CLAIMS)
 _SUBJECTS: Final[Mapping[Truth, tuple[str, frozenset[Status]]]] = {
@@ -73,25 +69,18 @@ class WrongView:
         return f"The entry was unchanged when the run ended at {self.world.end:.1f} s."
 
     def table(self) -> list[list[str]]:
-        """A heading, and a row for each member: the wrong list beside a right one, or beside the expected entry."""
+        """A heading and one row: the wrong entry beside a right one, or else beside the expected one."""
         observer, subject = self.symptom.observer, self.symptom.subject
-        others = sorted(self.world.by_member.keys() - {subject}, key=natural)[: ROWS_MAX - 1]
-        witness = self._witness(others)
-        rows = [
-            ["Member", f"Wrong: the list of {observer}", f"Right: the list of {witness}" if witness else "Expected"]
+        witness = self._witness()
+        name = f"{subject} ({role_of(self.world, subject)})".removesuffix(" (member)")
+        right = self._entry(witness, subject, self.at) if witness else self._expected()
+        return [
+            ["Member", f"Wrong: as {observer} lists it", f"Right: as {witness} lists it" if witness else "Expected"],
+            [name, self._entry(observer, subject, self.at), right],
         ]
-        for member in sorted([subject, *others], key=natural):
-            listed = self._entry(observer, member, self.at)
-            right = self._entry(witness, member, self.at) if witness else ""
-            if member == subject:
-                listed += " (wrong)"
-                right = right or self._expected()
-            name = f"{member} ({role_of(self.world, member)})".removesuffix(" (member)")
-            rows.append([name, listed, right])
-        return rows
 
-    def _witness(self, others: Sequence[str]) -> str | None:
-        """A member whose list is right about the subject and the `others`. The subject's own is the last choice."""
+    def _witness(self) -> str | None:
+        """A member whose entry for the subject is right. The subject itself is the last choice."""
         observer, subject = self.symptom.observer, self.symptom.subject
         wrong = self._entry(observer, subject, self.at)
         for name in sorted(self.world.by_agent, key=lambda name: name == subject):
@@ -101,19 +90,9 @@ class WrongView:
             seen = self.world.view(name, subject, self.at)
             is_misplaced = self.symptom.claim in _ADDRESS_CLAIMS and self.world.misplacement(seen, self.at)
             is_right = seen.status in _SUBJECTS[self.symptom.truth][1] and not (is_misplaced or seen.suspected)
-            if is_right and self._entry(name, subject, self.at) != wrong and self._is_right_about(name, others):
+            if is_right and self._entry(name, subject, self.at) != wrong:
                 return name
         return None
-
-    def _is_right_about(self, observer: str, members: Sequence[str]) -> bool:
-        """Whether an observer lists exactly those of the members as alive that it can reach."""
-        epoch = self._epoch
-        reached = epoch.links.connected_to([observer], epoch.awake & epoch.pool_of(observer))
-        return all(self.world.is_in_touch(observer, member, self.at) == (member in reached) for member in members)
-
-    @cached_property
-    def _epoch(self) -> Epoch:
-        return Epochs(self.world).at(self.at)
 
     def _expected(self) -> str:
         if self.symptom.claim in _ADDRESS_CLAIMS:

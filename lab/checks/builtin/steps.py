@@ -72,7 +72,8 @@ class GoalsReached(Checker):
     """Every step that waits for a goal reaches it in time."""
 
     def judge(self, context: CheckContext) -> Verdict:
-        waits = context.history.of(Waited)
+        # the wait for the start is not a step, so it counts only if it has failed
+        waits = [wait for wait in context.history.of(Waited) if not (wait.is_startup and wait.reached)]
         if not waits:
             return inconclusive("no step waited for a goal. Add an `until`, or remove this check.")
         missed = [wait for wait in waits if not wait.reached]

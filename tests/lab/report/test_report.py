@@ -77,8 +77,8 @@ def test_the_summary_has_what_a_bug_report_needs_and_judge_writes_the_same(tmp_p
     assert text.startswith("# moot 1.2.3: a server lists a dead server as alive\n")
     assert "At 40.0 s: Ask every member for its member list" in text
     assert "- OS: Plan 9\n" in text
-    assert "| Member | Wrong: the list of b | Right: the list of a |\n" in text
-    assert "| c (server) | alive (wrong) | failed |\n" in text
+    assert "| Member | Wrong: as b lists it | Right: as a lists it |\n" in text
+    assert "| c (server) | alive | failed |\n" in text
     assert str(tmp_path) not in text
     assert "- Program: moot 1.2.3, at 3 times its speed" in text
     assert "- Servers: a, b, c\n" in text
@@ -104,10 +104,12 @@ def test_a_member_that_is_wrong_about_itself_is_named_once(tmp_path: Path) -> No
     assert "a lists itself as failed" in text
 
 
-def test_a_list_that_is_wrong_about_another_member_is_not_shown_as_right(tmp_path: Path) -> None:
-    estranged = history(saw(10, "a", "b", "failed"), saw(10, "b", "a", "failed"), names="ab")
-    write_report([ran(estranged, Expect(check="accuracy"))], tmp_path)
-    assert "| Member | Wrong: the list of a | Expected |\n" in (tmp_path / "summary.md").read_text()
+def test_the_table_has_only_the_entry_of_the_headline(tmp_path: Path) -> None:
+    unnoticed = history(crash(10, "b"), crash(10, "c"))
+    write_report([ran(unnoticed, Expect(check="detection", parameters={"within": 30.0}))], tmp_path)
+    heading, _, row = re.findall(r"(?m)^\|.*", (tmp_path / "summary.md").read_text())
+    assert heading == "| Member | Wrong: as a lists it | Expected |"
+    assert re.fullmatch(r"\| [bc] \| alive \| .*failed.* \|", row)
 
 
 def test_repeats_of_a_symptom_are_one_report(tmp_path: Path) -> None:

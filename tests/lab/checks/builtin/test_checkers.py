@@ -548,7 +548,9 @@ def test_http_answers_commands_and_waits_end_in_time() -> None:
         == "`join a b` failed: connection refused"
     )
     assert outcome(history(done, failed), "operations-succeed", max_failures=1) is PASSED
-    assert outcome(history(Waited(10, Agreed(), 5.0, True)), "goals-reached") is PASSED
+    start, step = Waited(9, Agreed(), 9.0, True, is_startup=True), Waited(14, Agreed(), 5.0, True)
+    assert verdict(history(start, step), "goals-reached").summary == "1 goal reached within 5s"
+    assert outcome(history(start), "goals-reached") is INCONCLUSIVE
     obstacle = Obstacle("c has exited, but a lists it as alive", Symptom("a", "c", Truth.DEAD, Claim.ALIVE))
     missed = verdict(history(Waited(70, Agreed(), 60.0, False, obstacles=(obstacle,))), "goals-reached")
     assert (missed.outcome, missed.in_full) == (FAILED, "1 goal not reached in time")
