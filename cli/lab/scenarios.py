@@ -44,7 +44,7 @@ from moot.common import text
 from moot.common.errors import ConfigError, MootError
 from moot.lab.checks.results import FailFast, Result, RunOutcome, Trial, exit_code, not_started
 from moot.lab.checks.verdicts import Evidence, Outcome
-from moot.lab.history.history import BackendKind
+from moot.lab.history.history import BackendKind, History
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.spec import SIZE_MAX, NetworkKind, with_serf
 from moot.lab.report.redaction import Redaction
@@ -66,10 +66,12 @@ from moot.lab.runs.recipes import recipes_of
 from moot.lab.runs.requests import never_succeeded, sent_requests, unproven_passes
 from moot.lab.runs.resize import resized
 from moot.lab.runs.simulated import check_in_simulator, run_trial
+from moot.lab.runs.timeline import timeline_of
 from moot.lab.runs.workers import workers
 from moot.lab.search.shrink import Size
 
 EVIDENCE_MAX = 5
+TIMELINE_MAX = 30
 COLOURS = {
     RunOutcome.PASSED: "green",
     RunOutcome.SKIPPED: None,
@@ -87,7 +89,7 @@ def _outlive_readers(ctx: click.Context, _param: click.Parameter, folder: Path |
 
 sim_option = click.option("--sim", "simulated", is_flag=True, help="Simulate the members, in virtual time.")
 verbose_option = click.option(
-    "--verbose", "-v", is_flag=True, help="Give every check a line, with its evidence and what it has excused."
+    "--verbose", "-v", is_flag=True, help="Show every check with its evidence and excuses, and whole timelines."
 )
 report_option = click.option(
     "--report",
@@ -246,7 +248,7 @@ def _follow(
                 for result in results:
                     finished.append(result)
                     if not as_json:
-                        _print_result(result, is_first=len(finished) == 1, verbose=verbose)
+                        _print_result(result, is_first=len(finished) == 1, is_only=len(trials) == 1, verbose=verbose)
             return _conclude(finished, folder, as_json=as_json)
         except KeyboardInterrupt:
             finished += [not_started(trial, backend) for trial in trials[len(finished) :]]
@@ -276,8 +278,8 @@ def _adapt(
     return replace(scenario, cluster=replace(cluster, groups=groups, network=network or cluster.network))
 
 
-def _print_result(result: Result, *, is_first: bool, verbose: bool) -> None:
-    """Print a run's outcome, and below it the reasons."""
+def _print_result(result: Result, *, is_first: bool, is_only: bool, verbose: bool) -> None:
+    """Print a run's outcome, and below it the reasons and the timeline."""
     headline = headline_of(result)
     if not is_first:
         click.echo()
@@ -295,6 +297,21 @@ def _print_result(result: Result, *, is_first: bool, verbose: bool) -> None:
     else:
         for line in other_checks(result):
             print_wrapped("  ", text.printable(line))
+    if is_only or verbose:
+        _print_timeline(result.history, verbose=verbose)
+
+
+def _print_timeline(history: History, *, verbose: bool) -> None:
+    lines = [(row.when, "" if row.is_heading else "  ", row.text) for row in timeline_of(history)]
+    if not lines:
+        return
+    if not verbose and len(lines) > TIMELINE_MAX + 1:
+        kept = TIMELINE_MAX // 2
+        lines[kept:-kept] = [("...", "", f"{len(lines) - 2 * kept} more rows; --verbose shows them")]
+    width = max(len(when) for when, _, _ in lines)
+    click.echo()
+    for when, indent, line in lines:
+        print_wrapped(f"  {when:>{width}}  {indent}", text.printable(line))
 
 
 def _print_rest_of_error(result: Result) -> None:
@@ -396,6 +413,7 @@ def _run_json(result: Result) -> dict[str, Any]:
             }
             for expect, verdict in result.verdicts
         ],
+        "timeline": [row._asdict() for row in timeline_of(result.history)],
     }
 
 
@@ -423,7 +441,7 @@ def judge(files: tuple[Path, ...], scenario: str | None, report: Path | None, ve
         results = [library.judge_file(file, scenario) for file in files]
     if not as_json:
         for result in results:
-            _print_result(result, is_first=result is results[0], verbose=verbose)
+            _print_result(result, is_first=result is results[0], is_only=len(results) == 1, verbose=verbose)
     return _conclude(results, report, as_json=as_json)
 
 

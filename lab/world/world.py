@@ -24,7 +24,7 @@ Three modules compare the claims with the facts:
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import pairwise, product
+from itertools import groupby, pairwise, product
 from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
@@ -32,6 +32,7 @@ from typing import Final, NamedTuple
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from moot.common.text import natural
 from moot.gossip.address import Transport
 from moot.gossip.config import LAN, LOCAL
 from moot.gossip.faults.model import FORGED_NAMES
@@ -58,7 +59,7 @@ from moot.lab.history.symptoms import Claim
 from moot.lab.history.values import abbreviated
 from moot.lab.language import operations as op
 from moot.lab.language.pools import Pools
-from moot.lab.language.selectors import Selector, numbered
+from moot.lab.language.selectors import CLONE, Selector, numbered
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.views import IP_ADDRESS, SUSPICION_MAX, Status, host_of
 from moot.lab.world.claims import Claims
@@ -97,10 +98,9 @@ class _Times(NamedTuple):
         time_factor, timing = start.capabilities.time_factor, start.timing
         if timing is None:
             return cls(time_factor, SHORTEST * time_factor, LOCAL.gossip_to_the_dead_time)
-        probing = timing.probe_interval / LAN.probe_interval
-        suspecting = probing * timing.suspicion_mult / LAN.suspicion_mult
         # Fast probes notice brief faults, but shorten no deadline: push/pulls and reconnects keep their times.
-        return cls(max(time_factor, suspecting), SHORTEST * min(time_factor, probing), timing.gossip_to_the_dead_time)
+        shortest = SHORTEST * min(time_factor, timing.probe_interval / LAN.probe_interval)
+        return cls(max(time_factor, timing.time_factor), shortest, timing.gossip_to_the_dead_time)
 
 
 class World:
@@ -379,12 +379,21 @@ class World:
                 self._change_pools(pools, record)
         return pools
 
+    def numbers(self) -> dict[str, int]:
+        """The number that selects a member in a step, for each member whose name ends in that number."""
+        initial = set(self.names)
+        added = [agent for agent in self.by_agent if agent not in initial and CLONE not in agent]
+        # the members of one `add` belong to one group, and start in any order
+        batches = groupby(added, key=lambda agent: agent.rpartition("-")[0])
+        members = [*self.names, *(agent for _, batch in batches for agent in sorted(batch, key=natural))]
+        return {name: number for number, name in enumerate(members, 1) if name.endswith(f"-{number}")}
+
     def name_of(self, operation: op.Operation) -> str:
         """An operation as a verdict names it. Several members are given by number, as in `partition 1-2 3-5`."""
         names = op.names_in(operation)
         if len(names) <= 1:
             return format_operation(operation)
-        numbers = {name: number for number, name in enumerate(self.names, 1) if name.endswith(f"-{number}")}
+        numbers = self.numbers()
 
         def by_number(selector: Selector) -> Selector:
             return numbered(sorted(numbers[name] for name in selector))

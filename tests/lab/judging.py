@@ -32,7 +32,7 @@ def with_figures(page: str) -> str:
         "epochs": (f"{format_span(epoch.span):<13} {epoch.disturbance.text}" for epoch in context.epochs),
         "window": windows(history, check, observer),
         "excuse": excuse(context),
-        "verdict": (line for line in done.stdout.splitlines() if "digest" not in line),
+        "verdict": (line for line in done.stdout.partition("\n\n")[0].splitlines() if "digest" not in line),
     }
     return with_parts(page, {name: "\n".join(["```text", *lines, "```"]) for name, lines in figures.items()})
 

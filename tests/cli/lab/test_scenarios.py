@@ -124,6 +124,19 @@ def test_expected_results_exit_with_0() -> None:
     assert (answer["as_expected"], answer["runs"][0]["checks"][0]["outcome"]) == (True, "passed")
 
 
+def test_a_single_run_shows_its_timeline_and_only_verbose_and_json_show_all_of_it() -> None:
+    steps = ", ".join(f'{{ after = "1s", do = "event e{number}" }}' for number in range(40))
+    Path("long.toml").write_text(f'name = "long"\ncluster.size = 2\nstep = [{steps}]')
+
+    def events(*options: str) -> list[int]:
+        return list(map(int, re.findall(r"event e(\d+)", lab_prints(0, "run", "long.toml", "--sim", *options))))
+
+    assert events("--report", "report") == [*range(15), *range(26, 40)]
+    assert re.search(r"e14 by 1\n +\.\.\.  11 more rows", lab_prints(0, "judge", "report/long-simulator-1.jsonl"))
+    assert events("--repeat", "2") == []
+    assert events("--repeat", "2", "--verbose") == events("--repeat", "2", "--json") == [*range(40), *range(40)]
+
+
 NO_CRASH = "no member crashed. Add a step such as `kill 3`, or remove this check."
 
 
@@ -131,7 +144,7 @@ NO_CRASH = "no member crashed. Add a step such as `kill 3`, or remove this check
     ("name", "code", "expected"),
     [
         ("failed", 1, r"FAILED sound \(simulator, seed 1\)\n  goals-reached: passed, although .*`must_fail`\n"),
-        ("undecided", 2, r"INCONCLUSIVE sound \(simulator, seed 1\)\n  detection: .+\n  \d other checks passed\n$"),
+        ("undecided", 2, r"INCONCLUSIVE sound \(simulator, seed 1\)\n  detection: .+\n  \d other checks passed\n\n"),
         ("idle", 2, r"INCONCLUSIVE idle \(simulator, seed 1\)\n  detection: "),
         ("hasty", 1, r"FAILED hasty \(simulator, seed 1\)\n  detection: moot-\d "),
     ],

@@ -1,0 +1,258 @@
+"""The timeline of a run: its operations, and what the member lists showed in between.
+
+         2.0s  kill 3
+     3.9-4.1s    1-2,4-5 listed 3 as failed
+         4.2s  end
+         4.2s    1-2,4-5 still listed 3 as failed
+
+It comes from the history alone, so it neither judges nor excuses anything. Nor does it name causes, because steps can
+overlap. It leaves out suspicions, values, and each member's entry for itself.
+"""
+
+from bisect import bisect_right
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from itertools import groupby
+from math import inf
+from operator import attrgetter
+from typing import Final, NamedTuple, TypeVar
+
+from moot.common.text import count, natural
+from moot.lab.history.history import History
+from moot.lab.history.records import RESOLUTION, Command, Life, LifeEvent, Seen
+from moot.lab.language.operations import map_selectors
+from moot.lab.language.selectors import Selector, format_selector, numbered
+from moot.lab.language.syntax import format_operation
+from moot.lab.language.views import Status
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.world import World
+
+GROUPS_MAX: Final = 3
+"""If the changes to one status would need more rows than this, they are counted in one. So are unreadable lists."""
+PARTS_MAX: Final = 6
+"""A set of members with more parts than this is counted. `1-3,5` has two."""
+QUIET_MIN: Final = 5.0
+"""After this many seconds between two operations, the absence of changes gets a row."""
+T = TypeVar("T")
+Key = TypeVar("Key")
+
+
+class Row(NamedTuple):
+    """Something that happened from `at` to `until`, in seconds since the run began.
+
+    A heading is an operation, an exit that no operation asked for, or the end. The other rows describe member lists.
+    """
+
+    at: float
+    until: float
+    text: str
+    is_heading: bool = False
+
+    @property
+    def when(self) -> str:
+        """A text such as `2.0s` or `3.9-4.1s`."""
+        first, last = f"{self.at:.1f}", f"{self.until:.1f}"
+        return f"{first}s" if first == last else f"{first}-{last}s"
+
+
+def timeline_of(history: History) -> list[Row]:
+    """The rows of a run's timeline, in the order of `at`. There are none unless some member has a member list."""
+    world, changes = _replay(history)
+    if not any(process.start.capabilities.has_list for process in world.processes):
+        return []
+    wording = _Wording(world)
+    headings = sorted(_headings(history, wording), key=attrgetter("at"))
+    starts = [heading.at for heading in headings]
+    starts.insert(0, min([world.ready_at, *starts]))  # the first section has no heading
+
+    def section_at(at: float) -> int:
+        return bisect_right(starts, at + RESOLUTION) - 1
+
+    gaps = list(_gaps(world, since=starts[0]))
+    gaps_in = _grouped(gaps, lambda gap: section_at(gap.span.began))
+    changes_in = _grouped(changes, lambda seen: section_at(seen.at))
+    end = Row(world.end, world.end, "end", is_heading=True)
+    rows = []
+    for section, next_heading in enumerate([*headings, end]):
+        span = Span(starts[section], next_heading.at)
+        found = [*wording.changes(changes_in[section]), *wording.gaps(gaps_in[section])]
+        if not found and span.lasts(QUIET_MIN) and not any(gap.span.overlaps(*span) for gap in gaps):
+            found.append(Row(span.began, span.ended, "no status changed"))
+        rows += [*sorted(found, key=attrgetter("at", "until")), next_heading]
+    rows += _last_rows(world, wording)
+    return [row._replace(at=round(row.at, 3), until=round(row.until, 3)) for row in rows]
+
+
+# what happened
+
+
+class _Gap(NamedTuple):
+    """A time in which the lab could not read an observer's list."""
+
+    observer: str
+    span: Span
+
+
+def _replay(history: History) -> tuple[World, list[Seen]]:
+    """The world at the end of a run, and the records that changed the status of another member in a list."""
+    world = World(history.names, keeps_past=False)
+    changes = []
+    for record in history.records:
+        if isinstance(record, Seen) and (observer := world.latest.get(record.observer)):
+            before = world.claims.at(record.observer, record.subject, inf)
+            if record.subject != observer.member and record.status is not before.status:
+                changes.append(record)
+        world.apply(record)
+    return world, changes
+
+
+def _headings(history: History, wording: "_Wording") -> Iterator[Row]:
+    for record in history.records:
+        if isinstance(record, Command):
+            yield Row(record.began, record.began, wording.operation(record), is_heading=True)
+        elif isinstance(record, Life) and (record.what is LifeEvent.ENDED or record.is_unasked):
+            yield Row(record.at, record.at, wording.exit(record), is_heading=True)
+
+
+def _gaps(world: World, since: float) -> Iterator[_Gap]:
+    for process in world.processes:
+        # a further record with the same state only has another error
+        turns = [next(alike) for _, alike in groupby(process.listings, attrgetter("is_readable"))]
+        ends = [*(turn.at for turn in turns[1:]), min(process.ended, world.end)]
+        for turn, ended in zip(turns, ends, strict=False):
+            if not turn.is_readable and ended > since:
+                yield _Gap(process.agent, Span(max(turn.at, since), ended))
+
+
+def _last_rows(world: World, wording: "_Wording") -> Iterator[Row]:
+    """The entries that are not alive at the end, and the running members that have vanished from a list.
+
+    A restart empties a list, so a member that it has not listed again counts as vanished.
+    """
+    up = [process for process in world.processes if process.exit is None]
+    running = {process.member for process in up}
+    entries = []
+    for observer in filter(_is_list_known, up):
+        for member in world.claims.changed_in(observer.agent):
+            entry = world.claims.at(observer.agent, member, inf)
+            is_notable = member in running if entry.status is Status.NONE else entry.status is not Status.ALIVE
+            if is_notable and member != observer.member:
+                entries.append(entry)
+    unreadable = [_Gap(process.agent, Span(world.end, world.end)) for process in up if not _is_list_known(process)]
+    yield from wording.last_entries(entries, world.end)
+    yield from wording.gaps(unreadable)
+
+
+def _is_list_known(process: Process) -> bool:
+    capabilities = process.start.capabilities
+    awaits_first_poll = capabilities.has_list and capabilities.interval > 0 and not process.has_answered(inf)
+    return process.is_readable and not awaits_first_poll
+
+
+def _grouped(items: Iterable[T], key: Callable[[T], Key]) -> defaultdict[Key, list[T]]:
+    groups = defaultdict(list)
+    for item in items:
+        groups[key(item)].append(item)
+    return groups
+
+
+# putting it into words
+
+
+class _Group(NamedTuple):
+    """The records of one row. Unless it `is_counted`, it has one for each observer and each of the other subjects."""
+
+    status: Status
+    records: Sequence[Seen]
+    is_counted: bool
+
+
+def _groups(records: Iterable[Seen]) -> Iterator[_Group]:
+    for status, alike in _grouped(records, attrgetter("status")).items():
+        parts = _by_subjects(alike)
+        has_repeats = len({(seen.observer, seen.subject) for seen in alike}) < len(alike)
+        if has_repeats or len(parts) > GROUPS_MAX:
+            yield _Group(status, alike, is_counted=True)
+        else:
+            yield from (_Group(status, part, is_counted=False) for part in parts)
+
+
+def _by_subjects(records: Sequence[Seen]) -> Collection[list[Seen]]:
+    """Group the entries of the observers that list the same members, or that differ only by listing each other."""
+    by_observer = _grouped(records, attrgetter("observer"))
+    subjects = {observer: frozenset(seen.subject for seen in own) for observer, own in by_observer.items()}
+    with_observer = Counter(listed | {observer} for observer, listed in subjects.items())
+    groups: defaultdict[tuple[bool, frozenset[str]], list[Seen]] = defaultdict(list)
+    for observer, listed in subjects.items():
+        is_mutual = with_observer[listed | {observer}] > 1
+        groups[is_mutual, listed | {observer} if is_mutual else listed] += by_observer[observer]
+    return groups.values()
+
+
+class _Wording:
+    """Writes the rows, in which members have the numbers that select them in a step."""
+
+    def __init__(self, world: World) -> None:
+        self._agents = world.latest.keys()
+        self._numbers = world.numbers()
+
+    def operation(self, command: Command) -> str:
+        def shortened(selector: Selector) -> Selector:
+            is_resolved = all(name in self._agents for name in selector)  # that of a refused operation may not be
+            return (self._members(selector),) if is_resolved else selector
+
+        text = format_operation(map_selectors(command.operation, shortened))
+        return f"{text} (this operation failed)" if command.error else text
+
+    def exit(self, life: Life) -> str:
+        member = self._members([life.agent])
+        if life.exit_code is None:
+            return f"{member} exited"
+        if life.exit_code < 0:
+            return f"{member} died of signal {-life.exit_code}"
+        return f"{member} exited with code {life.exit_code}"
+
+    def changes(self, changes: Iterable[Seen]) -> Iterator[Row]:
+        for group in _groups(changes):
+            text = self._sentence(group, "no longer listed" if group.status is Status.NONE else "listed")
+            times = [seen.at for seen in group.records]
+            yield Row(min(times), max(times), f"{text}, {len(times)} times" if group.is_counted else text)
+
+    def last_entries(self, entries: Iterable[Seen], end: float) -> Iterator[Row]:
+        for group in _groups(entries):
+            text = self._sentence(group, "did not list" if group.status is Status.NONE else "still listed")
+            yield Row(end, end, f"{text}, in {len(group.records)} cases" if group.is_counted else text)
+
+    def gaps(self, gaps: Sequence[_Gap]) -> Iterator[Row]:
+        simultaneous = _grouped(gaps, lambda gap: (round(gap.span.began, 1), round(gap.span.ended, 1))).values()
+        if len(simultaneous) <= GROUPS_MAX:
+            yield from map(self._unreadable, simultaneous)
+        else:
+            row = self._unreadable(gaps)
+            yield row._replace(text=f"{row.text}, {len(gaps)} times")
+
+    def _unreadable(self, gaps: Sequence[_Gap]) -> Row:
+        observers = {gap.observer for gap in gaps}
+        text = f"the {'list' if len(observers) == 1 else 'lists'} of {self._members(observers)} could not be read"
+        return Row(min(gap.span.began for gap in gaps), max(gap.span.ended for gap in gaps), text)
+
+    def _sentence(self, group: _Group, verb: str) -> str:
+        """A text such as `1-2 listed 3 as failed`."""
+        observers = {seen.observer for seen in group.records}
+        subjects = {seen.subject for seen in group.records}
+        if group.is_counted and len(subjects) > 1:
+            whom = f"some of {self._members(subjects)}"
+        elif observers == subjects:
+            whom = "each other"
+        elif observers < subjects:
+            whom = f"each other and {self._members(subjects - observers)}"
+        else:
+            whom = self._members(subjects)
+        status = "" if group.status is Status.NONE else f" as {group.status}"
+        return f"{self._members(observers)} {verb} {whom}{status}"
+
+    def _members(self, names: Collection[str]) -> str:
+        """A text such as `1-3,5,db-1`, or `25 members`."""
+        numbers = sorted(self._numbers[name] for name in names if name in self._numbers)
+        parts = (*numbered(numbers), *sorted((name for name in names if name not in self._numbers), key=natural))
+        return format_selector(parts) if len(parts) <= PARTS_MAX else count(len(names), "member")
