@@ -6,7 +6,8 @@ A script gets the event in environment variables and on stdin, never on the comm
 interprets data from peers.
 
 As in Serf, one script runs at a time, because one handler often undoes the work of another. Scripts run in the order
-of the events, and those of one event in the order of the configuration.
+of the events, and those of one event in the order of the configuration. An event's handlers are looked up when its
+turn comes, so that a reload loses no waiting event.
 
 Deviation: a handler that is only for queries has its own queue, because queries have a deadline. A handler runs once
 per event, even if several terms of its filter match.
@@ -42,7 +43,7 @@ from moot.gossip.serf.members import SerfMember
 
 KINDS: Final = {"member-join", "member-leave", "member-failed", "member-update", "member-reap", "user", "query"}
 BUFFER: Final = 512
-"""Maximum number of events queued for one handler or subscriber, as in Serf."""
+"""Maximum number of events that wait for one subscriber, as in Serf, or in one `_Group` of a handler queue."""
 TIMEOUT: Final = 60.0
 """Time limit for a script, in seconds. Deviation: Serf has no limit."""
 LOGGED_MAX: Final = 400
@@ -56,7 +57,7 @@ END_POLL_INTERVAL: Final = 0.02
 LATE_OUTPUT: Final = 0.01
 """How many seconds to keep collecting output after a script exits, to get what is still in the pipe."""
 LATE_RESPONSE: Final = 0.2
-"""The same for a query, in case the script's children still write a part of the response.
+"""The same for a query or a failed script, whose children may still write a part of the response or the reason.
 Deviation: Serf waits until they all close the pipe, so a script that starts a daemon blocks every handler."""
 READ_DELAY: Final = 0.001
 """Seconds to pause between reads once the output exceeds OUTPUT_MAX, so that a script cannot keep the agent busy."""
@@ -308,15 +309,15 @@ async def run_script(
     data: bytes,
     limit: float,
     *,
-    late_output: float,
+    is_query: bool,
     on_slow: Callable[[], None],
     on_open_pipe: Callable[[trio.abc.ReceiveStream], Awaitable[None]],
 ) -> ScriptResult:
     """Run `/bin/sh -c SCRIPT` with `data` as its input. Raises OSError when it cannot be started.
 
     After `limit` seconds, or when cancelled, the script and its process group are terminated. If the script exits by
-    itself, its children keep running. If they still hold its output pipe `late_output` seconds later, `on_open_pipe`
-    takes that over.
+    itself, its children keep running. If they still hold its output pipe after a short wait, `on_open_pipe` takes
+    that over.
     """
     with thread_errors_as_os_errors():
         process = await trio.lowlevel.open_process(
@@ -361,7 +362,7 @@ async def run_script(
             with trio.move_on_after(limit) as scope:
                 await process.wait()
             if not scope.cancelled_caught:
-                with trio.move_on_after(late_output):
+                with trio.move_on_after(LATE_RESPONSE if is_query or process.returncode else LATE_OUTPUT):
                     await output_ended.wait()
             nursery.cancel_scope.cancel()
     finally:
@@ -421,41 +422,72 @@ class _BackgroundOutput:
 # ---- queues
 
 
-class _Call(NamedTuple):
-    """A handler, and the event that it is to run for."""
+class _Group(NamedTuple):
+    """The events of one kind that have the same handlers. The limit is per group, so a flood displaces no others."""
 
-    handler: Handler
-    event: Event
+    kind: str
+    handlers: tuple[Handler, ...]
 
 
 class _Queue:
-    """Runs calls one at a time, in order. It has a task only while there is work to do."""
+    """Passes events to its handlers, one at a time and in order. It has a task only while there is work to do."""
 
-    def __init__(self, handle: Callable[[str, Event], Awaitable[None]]) -> None:
+    def __init__(self, handle: Callable[[str, Event], Awaitable[None]], log: Log) -> None:
         self._handle = handle
-        self._calls = deque[_Call]()
-        self.counts = Counter[Handler]()
-        """The number of calls that are waiting for each handler."""
+        self._log = log
+        self._handlers: Sequence[Handler] = ()
+        self._events = deque[Event]()
+        self._counts = Counter[_Group]()
+        self._lost_counts = Counter[_Group]()
+        """How many events each group has lost since it was last empty."""
         self.is_busy = False
 
-    def add(self, call: _Call, nursery: trio.Nursery) -> None:
-        self._calls.append(call)
-        self.counts[call.handler] += 1
+    def add(self, event: Event, nursery: trio.Nursery, *, ignores_limit: bool) -> None:
+        """Queue an event if a handler wants it, and its group has room."""
+        group = self._group_of(event)
+        if not group.handlers:
+            return
+        if self._counts[group] >= BUFFER and not ignores_limit:
+            self._lost_counts[group] += 1
+            for handler in group.handlers:
+                _report_loss(self._log, f"{group.kind} handler {handler.script}", self._lost_counts[group])
+            return
+        self._events.append(event)
+        self._counts[group] += 1
         if not self.is_busy:
             self.is_busy = True
             nursery.start_soon(self._work)
 
-    def keep_only(self, is_kept: Callable[[_Call], bool]) -> None:
-        """Drop the other waiting calls. A running script is allowed to finish."""
-        self._calls = deque(filter(is_kept, self._calls))
-        self.counts = Counter(call.handler for call in self._calls)
+    def set_handlers(self, handlers: Sequence[Handler]) -> None:
+        """The waiting events go to these handlers. An event that has begun keeps the old ones."""
+        self._handlers = handlers
+        self._counts = Counter(map(self._group_of, self._events))
+
+    def clear(self, reason: str, keep: Callable[[Event], bool] = lambda _: False) -> None:
+        """Drop the waiting events, and log how many. A running script is allowed to finish."""
+        kept = deque(filter(keep, self._events))
+        if dropped := len(self._events) - len(kept):
+            self._log.warn("dropping events that wait for handlers", reason=reason, dropped=dropped)
+        self._events = kept
+        self._counts = Counter(map(self._group_of, kept))
+
+    def _group_of(self, event: Event) -> _Group:
+        kind, name = kind_and_name(event)
+        return _Group(kind, tuple(handler for handler in self._handlers if handler.wanted.matches(kind, name)))
 
     async def _work(self) -> None:
-        while self._calls:
-            handler, event = self._calls.popleft()
-            self.counts[handler] -= 1
-            await self._handle(handler.script, event)
-        self.is_busy = False
+        try:
+            while self._events:
+                event = self._events.popleft()
+                group = self._group_of(event)
+                self._counts[group] -= 1
+                if not self._counts[group]:
+                    del self._lost_counts[group]
+                for handler in group.handlers:
+                    await self._handle(handler.script, event)
+        finally:
+            self.is_busy = False
+            self.clear("shutdown")  # events remain only after a cancellation
 
 
 class Handlers:
@@ -473,17 +505,16 @@ class Handlers:
         """A `timeout` of 0 means no limit. `secrets` returns the agent's current keys and tokens."""
         self._secrets = secrets
         self._first_secrets = secrets()  # the environment keeps them after a reload or a key change
-        self.handlers = tuple(handlers)
         self._node = node
         self._delivery = delivery
         self._log = log
         self._timeout = timeout or math.inf
-        self._shared_queue = _Queue(self._handle)
+        self._shared_queue = _Queue(self._handle, log)
         self._query_queues: dict[Handler, _Queue] = {}
-        self._lost_counts = Counter[Handler]()
-        self._nursery: trio.Nursery | None = None
+        self._nursery: trio.Nursery
         self._background_output: _BackgroundOutput
         self._stopped = trio.Event()
+        self.replace(handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run until `stop` is called and all scripts have exited. Cancellation terminates the scripts."""
@@ -499,18 +530,25 @@ class Handlers:
             readers.cancel_scope.cancel()  # the agent does not wait for background jobs
 
     def stop(self) -> None:
-        """Accept no more events, and drop the queued ones, except for the agent's own leave."""
-        self._nursery = None
-        for queue in self._queues:
-            queue.keep_only(lambda call: self._is_own_leave(call.event))
+        """Accept no more events, and drop the waiting ones, except for the agent's own leave."""
         self._stopped.set()
+        for queue in self._queues:
+            queue.clear("shutdown", keep=self._is_own_leave)
 
     def replace(self, handlers: Sequence[Handler]) -> None:
-        """Replace the handlers. Unchanged handlers keep their queued events."""
+        """Replace the handlers. A new one that is only for queries inherits the queue of one with the same filter."""
         self.handlers = tuple(handlers)
-        for queue in self._queues:
-            queue.keep_only(lambda call: call.handler in handlers)
-        self._query_queues = {handler: queue for handler, queue in self._query_queues.items() if handler in handlers}
+        self._shared_queue.set_handlers([handler for handler in handlers if not handler.is_only_for_queries])
+        removed = {old: self._query_queues.pop(old) for old in list(self._query_queues) if old not in handlers}
+        for handler in handlers:
+            if not handler.is_only_for_queries:
+                continue
+            if handler not in self._query_queues:
+                edited = next((old for old in removed if old.wanted == handler.wanted), None)
+                self._query_queues[handler] = removed.pop(edited) if edited else _Queue(self._handle, self._log)
+            self._query_queues[handler].set_handlers([handler] * handlers.count(handler))
+        for old, queue in removed.items():
+            queue.clear(f"a reload has removed {old}")
 
     def listing(self) -> dict[str, str]:
         """Scripts by `EVENT:NAME`, as in Serf's statistics. If several share a filter, the last one wins."""
@@ -524,24 +562,10 @@ class Handlers:
     def _queues(self) -> list[_Queue]:
         return [self._shared_queue, *self._query_queues.values()]
 
-    def _queue_of(self, handler: Handler) -> _Queue:
-        if handler.is_only_for_queries:
-            return self._query_queues.setdefault(handler, _Queue(self._handle))
-        return self._shared_queue
-
     def _enqueue(self, event: Event) -> None:
-        if self._nursery is None:
-            return
-        kind, name = kind_and_name(event)
-        for handler in self.handlers:
-            if not handler.wanted.matches(kind, name):
-                continue
-            queue = self._queue_of(handler)
-            if queue.counts[handler] < BUFFER or self._is_own_leave(event):
-                queue.add(_Call(handler, event), self._nursery)
-            else:
-                self._lost_counts[handler] += 1
-                _report_loss(self._log, f"event handler {handler.script}", self._lost_counts[handler])
+        if not self._stopped.is_set():
+            for queue in self._queues:
+                queue.add(event, self._nursery, ignores_limit=self._is_own_leave(event))
 
     def _is_own_leave(self, event: Event) -> bool:
         return (
@@ -553,6 +577,9 @@ class Handlers:
     async def _handle(self, script: str, event: Event) -> None:
         kind, name = kind_and_name(event)
         fields = {"script": script, "on": f"{kind}:{name}" if name else kind}
+        if self._stopped.is_set() and not self._is_own_leave(event):
+            self._log.warn("dropping an event for its next handler", reason="shutdown", **fields)
+            return
         variables = environment(
             self._node.settings.name, self._node.tags, event, self._first_secrets | self._secrets()
         )
@@ -569,7 +596,7 @@ class Handlers:
                     variables,
                     payload(event),
                     self._timeout,
-                    late_output=LATE_RESPONSE if isinstance(event, QueryReceived) else LATE_OUTPUT,
+                    is_query=isinstance(event, QueryReceived),
                     on_slow=on_slow,
                     on_open_pipe=on_open_pipe,
                 )

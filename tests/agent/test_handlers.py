@@ -241,15 +241,25 @@ async def test_a_slow_script_is_reported_and_delays_no_handler_that_is_only_for_
     await until(lambda: harness.logged('[WARN]  handlers: event handler is slow: script="sleep 600" on=user:a'))
 
 
-async def test_a_handler_with_too_many_events_loses_only_its_own(
+async def test_a_flood_displaces_no_event_of_another_kind_or_for_other_handlers(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("moot.agent.event_handlers.BUFFER", 2)
-    await harness.start("user:a=cat >>$D/out", "user:b=cat >>$D/out")
-    await harness.handle(*(user_event("a", payload) for payload in (b"1", b"2", b"3")), user_event("b", b"4"))
-    await harness.handle(user_event("a", b"5"))
+    await harness.start("user:a,query=cat >>$D/out", "user:b=cat >>$D/out")
+    flood = [user_event("a", payload) for payload in (b"1", b"2", b"3")]
+    await harness.handle(*flood, query_event("q", b"4"), user_event("b", b"5"), *[user_event("unwanted")] * 3)
     assert harness.read("out").split() == ["1", "2", "4", "5"]
-    assert harness.logged('slow reader, dropping events: reader="event handler cat >>$D/out" dropped=1')
+    assert harness.stream.getvalue().count("dropping") == 1
+
+
+async def test_an_overflow_is_logged_again_once_the_queue_has_drained(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("moot.agent.event_handlers.BUFFER", 2)
+    await harness.start("user=true")
+    for _ in range(2):
+        await harness.handle(*[user_event("a")] * 4)
+    assert harness.stream.getvalue().count('slow reader, dropping events: reader="user handler true" dropped=1') == 2
 
 
 @pytest.mark.slow
@@ -294,6 +304,15 @@ async def test_a_query_is_answered_with_the_output_of_a_script_that_succeeds(
     assert harness.logged(logged)
 
 
+async def test_a_failed_script_is_quoted_with_its_late_output(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("moot.agent.event_handlers.LATE_RESPONSE", SOON)
+    await harness.start("user=(sleep 0.1; echo reason) & exit 3")
+    await harness.handle(user_event("a"))
+    assert harness.logged("exit_status=3 output=reason")
+
+
 async def test_endless_output_costs_little_time_and_is_ended(harness: Harness) -> None:
     await harness.start("yes", limit=1.0)
     harness.publish(user_event("a"))
@@ -325,7 +344,7 @@ async def test_a_daemon_that_keeps_the_pipe_does_not_delay_the_agent_and_lives_o
 
 
 async def test_a_background_job_survives_its_output(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("moot.agent.event_handlers.LATE_RESPONSE", 600)  # only a query waits for a job's output
+    monkeypatch.setattr("moot.agent.event_handlers.LATE_RESPONSE", 600)  # only for queries and failures
     await harness.start(f"user=({WAIT}; head -c 1000000 /dev/zero && echo finished >$D/out) &")
     await harness.handle(user_event("a"))
     (harness.folder / "go").touch()
@@ -372,19 +391,30 @@ async def test_a_script_has_a_session_of_its_own_and_none_of_the_agents_files(ha
 # ---- replacing and ending
 
 
-@pytest.mark.parametrize("kind", ["user", "query"])
-async def test_a_reload_drops_only_the_queued_events_of_removed_handlers(harness: Harness, kind: str) -> None:
-    event = user_event if kind == "user" else query_event
-    goes = f"{kind}:a=echo begun >>$D/goes; {WAIT}; echo finished >>$D/goes"
-    stays = f"{kind}:a={WAIT}; echo stays >>$D/out"
-    await harness.start(goes, stays)
-    harness.publish(event("a"), event("a"))
-    await until(lambda: harness.read("goes") == "begun\n")
-    harness.handlers.replace([parse_handler(f"{kind}=echo new >>$D/new"), parse_handler(stays)])
+async def test_after_a_reload_only_an_event_that_has_begun_keeps_the_old_handlers(harness: Harness) -> None:
+    await harness.start(f"user=echo first $(cat) >>$D/out; {WAIT}", "user=echo second $(cat) >>$D/out")
+    harness.publish(user_event("a", b"1"), user_event("a", b"2"), query_event("unwanted", b"3"))
+    await until(lambda: bool(harness.read("out")))
+    harness.handlers.replace([parse_handler("echo new $(cat) >>$D/out")])
     (harness.folder / "go").touch()
-    await harness.handle(event("b"))
-    assert (harness.read("out"), harness.read("new")) == ("stays\nstays\n", "new\n")
-    await until(lambda: harness.read("goes") == "begun\nfinished\n")
+    await harness.handle(user_event("a", b"4"))
+    assert harness.read("out").splitlines() == ["first 1", "second 1", "new 2", "new 4"]
+
+
+async def test_a_reload_drops_waiting_queries_only_if_no_handler_inherits_their_queue(harness: Harness) -> None:
+    def handler(wanted: str, file: str, word: str = "old") -> str:
+        return f"{wanted}=echo {word} $(cat) >>$D/{file}; {WAIT}"
+
+    files = ("removed", "kept", "edited")
+    await harness.start(*map(handler, ("query", "query:a", "query:a"), files))
+    harness.publish(query_event("a", b"1"), query_event("a", b"2"))
+    await until(lambda: all(map(harness.read, files)))
+    specs = (handler("query:a", "edited", "new"), handler("query:a", "kept"))
+    harness.handlers.replace([parse_handler(spec) for spec in specs])
+    (harness.folder / "go").touch()
+    await harness.wait_for_view()
+    assert [harness.read(file) for file in files] == ["old 1\n", "old 1\nold 2\n", "old 1\nnew 2\n"]
+    assert harness.logged('dropping events that wait for handlers: reason="a reload has removed query=echo')
 
 
 @pytest.mark.parametrize("is_cancelled", [True, False])
@@ -412,6 +442,7 @@ async def test_running_scripts_finish_after_a_stop_unless_they_are_cancelled(
 async def test_a_stop_drops_all_queued_events_but_the_agents_own_leave(harness: Harness) -> None:
     await harness.start(
         f"user=echo user >>$D/out; {WAIT}",
+        "user=echo next >>$D/out",
         "member-join,member-leave=cut -f1 >>$D/out",
         "member-leave=echo bye >>$D/out",
     )
@@ -424,21 +455,23 @@ async def test_a_stop_drops_all_queued_events_but_the_agents_own_leave(harness: 
     (harness.folder / "go").touch()
     await harness.handle(user_event("c"))
     assert harness.read("out").split() == ["user", "me", "bye"]
+    assert harness.logged("dropping events that wait for handlers: reason=shutdown dropped=3")
+    assert harness.logged('dropping an event for its next handler: reason=shutdown script="echo next >>$D/out"')
 
 
 async def test_a_full_queue_still_takes_the_agents_own_leave(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("moot.agent.event_handlers.BUFFER", 2)
-    await harness.start(f"echo $SERF_EVENT >>$D/out; {WAIT}")
-    harness.publish(user_event("a"))
+    await harness.start(f"cut -f1 >>$D/out; {WAIT}")
+    harness.publish(user_event("a", b"a"))
     await until(lambda: bool(harness.read("out")))
-    own_leave = MemberEvent(MemberChange.LEAVE, replace(member("me"), status=MemberStatus.LEFT))
-    harness.publish(user_event("b"), user_event("c"), own_leave)
-    await wait_all_tasks_blocked()
+    for name in ("b", "c", "d", "me"):
+        harness.publish(MemberEvent(MemberChange.LEAVE, replace(member(name), status=MemberStatus.LEFT)))
+        await wait_all_tasks_blocked()  # the leaves are not to be coalesced
     (harness.folder / "go").touch()
     await harness.wait_for_view()
-    assert harness.read("out").split() == ["user", "user", "user", "member-leave"]
+    assert harness.read("out").split() == ["a", "b", "c", "me"]
 
 
 def test_handlers_are_listed_as_in_serfs_statistics() -> None:
