@@ -18,8 +18,6 @@ from moot.gossip.wire.packet import CRC_SIZE
 
 COMPOUND_OVERHEAD = 2
 """Size in bytes of a compound message's header, and also of the length field of each part."""
-CRC_PROTOCOL_MIN = 5
-"""Lowest memberlist protocol version that supports the CRC header."""
 MEMBERLIST_PACKET_SIZE = 1400
 """memberlist's UDPBufferSize in bytes. Any message that fits into such a packet is gossiped, alone if necessary."""
 ROOM_MIN = 64
@@ -234,7 +232,7 @@ class Gossip:
                 break
             # `fetched_bytes` does not include the delegate's messages
             sent += self.queue.fetched_bytes + sum(size_of(user) for user in messages if type(user) is User)
-            state.send(peer.address, *messages, crc=peer.protocol_max >= CRC_PROTOCOL_MIN)
+            state.send(peer.address, *messages)
         if sent:
             self._limiter.use(now)
             interval = config.gossip_interval
@@ -248,7 +246,7 @@ class Gossip:
         """Send one message now, and fill the packet with broadcasts."""
         messages = [message]
         if self._scheduled and self.validation.is_valid(to):  # if no round is scheduled, nothing is queued
-            messages += self.get_broadcasts(now, self._room - size_of(message))
+            messages += self.get_broadcasts(now, self._room - COMPOUND_OVERHEAD - size_of(message))
         self._state.send(to.address, *messages)
 
     def get_broadcasts(self, now: float, room: int) -> list[PacketMessage]:

@@ -78,6 +78,8 @@ _ENTRY_BYTES = 72
 """Size of a member's push/pull entry in bytes, excluding its address, name and metadata."""
 ROWS_PER_MEMBER_MAX = 4
 """A table is compacted when it has more than this many rows per member."""
+CRC_PROTOCOL_MIN = 5
+"""Lowest memberlist protocol version that supports the CRC header."""
 
 
 def entry_bytes(member: Member) -> int:
@@ -252,6 +254,8 @@ class MemberTable(PagedTable[Member]):
         super().__init__(name_index)
         self._version_counts: Counter[tuple[bytes, bool]] = Counter()
         """Member counts, keyed by (protocol versions, whether the member is ALIVE)."""
+        self._without_crc: Counter[Address] = Counter()
+        """The addresses of members that are too old for checksums; nearly always empty."""
         self.live_count = 0
         """Number of members that are ALIVE or SUSPECT."""
         self.wire_bytes = 0
@@ -262,6 +266,10 @@ class MemberTable(PagedTable[Member]):
         """The member with the given name and address, or None."""
         member = self.get(name)
         return member if member is not None and member.address.plain == address.plain else None
+
+    def accepts_crc(self, address: Address) -> bool:
+        """Whether a packet to this address may have a checksum. True unless a member there is too old for it."""
+        return not self._without_crc or address.plain not in self._without_crc
 
     def put(self, now: float, member: Member) -> None:
         """Add a member, or replace the one with the same name."""
@@ -360,10 +368,13 @@ class MemberTable(PagedTable[Member]):
         assert self.wire_bytes == sum(map(entry_bytes, members)), "wire_bytes is wrong"
         versions = Counter((member.versions, member.status is SwimStatus.ALIVE) for member in members)
         assert dict(self._version_counts) == dict(versions), "the counts of versions are wrong"
+        old = Counter(member.address.plain for member in members if member.protocol_max < CRC_PROTOCOL_MIN)
+        assert dict(self._without_crc) == dict(old), "the addresses without checksums are wrong"
 
     def _copy_from(self, source: Self) -> None:
         super()._copy_from(source)
         self._version_counts = source._version_counts.copy()
+        self._without_crc = source._without_crc.copy()
         self.live_count = source.live_count
         self.wire_bytes = source.wire_bytes
         self.gone_at = source.gone_at.copy()
@@ -373,10 +384,16 @@ class MemberTable(PagedTable[Member]):
         if member.is_live:
             self.live_count += change
         self.wire_bytes += change * entry_bytes(member)
-        key = (member.versions, member.status is SwimStatus.ALIVE)
-        self._version_counts[key] += change
-        if not self._version_counts[key]:
-            del self._version_counts[key]
+        _adjust(self._version_counts, (member.versions, member.status is SwimStatus.ALIVE), change)
+        if member.protocol_max < CRC_PROTOCOL_MIN:
+            _adjust(self._without_crc, member.address.plain, change)
+
+
+def _adjust(counts: Counter[T], key: T, change: int) -> None:
+    """Change a count, and remove its key at zero."""
+    counts[key] += change
+    if not counts[key]:
+        del counts[key]
 
 
 class ProbeOrder:

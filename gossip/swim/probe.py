@@ -24,7 +24,7 @@ from moot.gossip.messages.swim import (
 )
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import MemberForgotten, ProbeFailed, StreamPingOnly
-from moot.gossip.swim.gossip import CRC_PROTOCOL_MIN, Gossip
+from moot.gossip.swim.gossip import Gossip
 from moot.gossip.swim.member_state import MemberStates
 from moot.gossip.swim.members import ProbeOrder
 from moot.gossip.swim.state import SwimState
@@ -281,7 +281,7 @@ class Prober:
         if config.buddy and target.status is SwimStatus.SUSPECT:
             # Lifeguard's buddy system: send the suspicion with the ping, so that the suspect can refute it in time
             suspicion = Suspect(target.incarnation, target.name, me.name)
-            state.send(target.address, ping, suspicion, crc=target.protocol_max >= CRC_PROTOCOL_MIN)
+            state.send(target.address, ping, suspicion)
         else:
             self._gossip.piggyback(now, target, ping)
         # the health score does not extend this timeout, because late acks still count and indirect pings are cheap

@@ -17,6 +17,7 @@ from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Effects, Scheduler
 from moot.gossip.swim.events import Origin, Ticket
 from moot.gossip.swim.members import MemberTable, NameIndex
+from moot.gossip.swim.packets import URGENT
 
 UINT32_MAX = 0xFFFF_FFFF
 STREAM_PING_PROTOCOL_MIN = 3
@@ -132,9 +133,14 @@ class SwimState:
         own_count = 1 if self.me.is_live else 0
         return self.members.live_count > own_count
 
-    def send(self, to: Address, *messages: PacketMessage, crc: bool = False) -> None:
-        """Send these messages in one packet, with a checksum if `crc` is set."""
-        self.effects.send_packet(to, messages, crc)
+    def send(self, to: Address, *messages: PacketMessage) -> None:
+        """Send these messages in one packet. It gets a checksum unless it is just a probe, or the peer is too old.
+
+        Deviation: memberlist also omits the checksum from gossip that is piggybacked on a probe, and from query
+        responses. A flipped bit in such a packet can invent a member.
+        """
+        is_just_probe = len(messages) == 1 and type(messages[0]) in URGENT
+        self.effects.send_packet(to, messages, not is_just_probe and self.members.accepts_crc(to))
 
     def open_stream(
         self, to: Address, first: StreamMessage, timeout: float, on_end: OnStreamEnd, name: str = ""

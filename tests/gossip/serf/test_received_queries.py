@@ -252,7 +252,7 @@ def test_a_response_that_is_too_large_for_a_relay_is_only_sent_directly() -> Non
 def test_a_relayed_message_is_forwarded_unchanged() -> None:
     node = Responder()
     node.receive_serf(Relay(ORIGIN, "origin", b"\x05 any message"), Relay(ORIGIN, "origin", b""))
-    assert node.packets == [Sent(ORIGIN, (User(b"\x05 any message", b"\x05 any message"),), False)]
+    assert node.packets == [Sent(ORIGIN, (User(b"\x05 any message", b"\x05 any message"),), True)]
 
 
 # answers to other agents

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from moot.common.errors import ConfigError
 from moot.gossip.config import LAN, WireConfig
 from moot.gossip.messages.member import SwimStatus
-from moot.gossip.messages.swim import Alive, Dead, Ping, Suspect
+from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Ping, Suspect, User
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.gossip import BroadcastQueue
 from moot.gossip.swim.late_copies import COPIES_MAX
@@ -192,7 +192,30 @@ def test_a_ping_carries_broadcasts() -> None:
     node.run(1.1)
     packet = next(p for p in node.packets if isinstance(p.messages[0], Ping))
     assert any(isinstance(message, Alive) for message in packet.messages[1:])
-    assert not packet.crc
+
+
+def test_every_packet_has_a_checksum_unless_it_is_just_a_probe_or_the_peer_is_too_old() -> None:
+    node, old = SwimDriver("b", "c"), member("old", versions=bytes((1, 4, 2, 2, 5, 4)))
+    node.receive(Alive(old), Ping(1, "me"))
+    for peer in (member("b"), old):
+        node.swim.send_user(0.0, peer, User("response"))
+    node.run(20.0)  # gossip, late copies, probes, suspicions and their reminders
+    assert {packet.crc for packet in node.packets if packet.to == old.address} == {False}
+    for packet in node.packets:
+        is_just_probe = all(isinstance(message, Ping | IndirectPing | Ack) for message in packet.messages)
+        assert packet.to == old.address or packet.crc is not is_just_probe
+
+
+def test_a_ping_leaves_room_for_the_checksum() -> None:
+    codec = PacketCodec(WireConfig(), None)
+    sizes = []
+    for length in range(40, 60):
+        node = SwimDriver("b", gossip_nodes=0, gossip_interval=60.0, packet_size_max=300)
+        node.swim.gossip.queue.prune(0.0, keep=0)
+        node.receive(alive("n" * length, meta=bytes(160)))
+        node.swim.gossip.piggyback(0.0, member("b"), Ping(1, "b"))
+        sizes += [len(codec.encode(packet.messages, packet.crc)) for packet in node.packets]
+    assert max(sizes) == 300
 
 
 @pytest.mark.parametrize(("peers", "timeout", "seconds"), [("b", 5.0, 2.0), ("", 5.0, 0.0), ("b", 0.01, 0.02)])

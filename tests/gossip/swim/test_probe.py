@@ -232,7 +232,7 @@ def test_an_old_dead_message_is_corrected_once_and_only_after_the_ack_of_a_probe
     node.receive(Ack(ping.seq + 1), dead)
     assert node.packets == []
     node.receive(Ack(ping.seq), dead, dead)
-    assert node.packets == [Sent(B, (Alive(node.swim.me),), False)]
+    assert node.packets == [Sent(B, (Alive(node.swim.me),), True)]
 
 
 def test_a_datagram_is_answered_once() -> None:
