@@ -59,6 +59,11 @@ def starts_from_all(selector: Selector) -> bool:
     return all(item in ALL or item.startswith("!") for item in selector)
 
 
+def is_by_number(text: str) -> bool:
+    """Whether a text consists of member numbers and ranges, such as `3` or `1-3,5`."""
+    return all(_RANGE.fullmatch(item) for item in text.split(","))
+
+
 def is_glob(item: str) -> bool:
     return not set(item).isdisjoint("*?[")
 
