@@ -145,6 +145,7 @@ def test_commands_for_a_running_cluster_do_not_load_trio() -> None:
         ("lab sweep dead-seed --vary size=5 --seeds 1 --jobs 1 --metrics x", "no run measured x; choose --metrics"),
         ("chaos join 1 2", "use `moot join TARGET --address MEMBER`"),
         ("chaos prune 3", "use `moot force-leave --prune MEMBER`"),
+        ("chaos stop 2", "use `moot chaos kill MEMBERS` or `moot chaos pause MEMBERS`"),
         ("force-leave --prune 3 by 2", "moot force-leave --prune 3 --address 2"),
         ("leave 3 --address 2", "either MEMBERS or --address"),
         ("chaos smile", "No such command 'smile'"),
