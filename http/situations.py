@@ -11,6 +11,7 @@ class Situation(StrEnum):
     ALONE = "alone"
     UNHEALTHY = "unhealthy"
     LEADERLESS = "leaderless"
+    SEPARATE_CLUSTERS = "separate-clusters"
     MISSING = "missing"
     UNHEARD = "unheard"
     SPLIT = "split"
@@ -70,6 +71,12 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
     Situation.LEADERLESS: Description(
         state="unable to reach a leader",
         advice="If other agents say the same, start or reconnect servers until more than half reach each other.",
+    ),
+    Situation.SEPARATE_CLUSTERS: Description(
+        state="in one pool, but in separate Raft clusters, each with its own data",
+        advice="A server with bootstrap_expect = 1 starts its own cluster. Choose the cluster to keep. Restart the "
+        "servers outside it with an empty data directory, and with bootstrap_expect set to the number of servers.",
+        caution="That discards their data, so first check each server's Raft peers, and back up each cluster.",
     ),
     Situation.MISSING: Description(
         state="listed as left, so the cluster has fewer servers than it expects",

@@ -25,11 +25,13 @@ LISTED_MAX: Final = 3
 FOREIGN_COMMANDS: Final[Mapping[str, Mapping[Situation, str]]] = {
     "nomad": {
         Situation.LEADERLESS: "nomad operator raft list-peers -address={agent} -stale",
+        Situation.SEPARATE_CLUSTERS: "nomad operator raft list-peers -address={agent} -stale",
         Situation.MISSING: "nomad operator autopilot health -address={agent}",
-        Situation.FAILED: "nomad server force-leave -address={agent} {name}",
+        Situation.FAILED: "nomad server force-leave -address={server} {name}",
     },
     "consul": {
         Situation.LEADERLESS: "consul operator raft list-peers -http-addr={agent} -stale",
+        Situation.SEPARATE_CLUSTERS: "consul operator raft list-peers -http-addr={agent} -stale",
         Situation.MISSING: "consul operator raft list-peers -http-addr={agent}",
         Situation.FAILED: "consul force-leave -http-addr={agent} {name}",
     },
@@ -38,6 +40,11 @@ FOREIGN_COMMANDS: Final[Mapping[str, Mapping[Situation, str]]] = {
     },
 }
 """The other products' own commands for each situation. They take one member at a time."""
+BOOTSTRAP_ADVICE: Final = (
+    "If other servers say the same, the first election cannot start. Give all servers the same bootstrap_expect, "
+    "and join at least that many."
+)
+ASSUMED_PORT: Final = "The command goes to a server, and assumes that it uses the same HTTP port as this client."
 
 
 class PortState(StrEnum):
@@ -67,16 +74,18 @@ class Process(NamedTuple):
 
 
 class Facts(Struct, frozen=True, kw_only=True):
-    """One agent's knowledge of its pool. Other products report only the members, and whether there is a leader."""
+    """One agent's knowledge of its pool. Other products report only the members, and the state of Raft."""
 
     observer: str
     """The member that was asked, or the server whose list a client agent has passed on."""
     product: Literal["moot", "nomad", "consul", "serf", "other"] = "moot"
     """`other` is a local cluster's program whose members come from the supervisor."""
     address: str = ""
-    """The observer's API address, if suggested commands need it."""
+    """The API address of the agent that was asked, if suggested commands need it."""
     url: str = DEFAULT_URL
-    """The URL of the moot agent that was asked, with its scheme and port."""
+    """The URL of the agent that was asked, with its scheme and port."""
+    is_client: bool = False
+    """Whether that agent is only a client of moot or Nomad, and so refuses a join or a force-leave."""
     members: Mapping[str, Member]
     """The entries of /v1/agent/members, by name."""
     missing: Mapping[str, Member] = field(default_factory=dict)
@@ -89,6 +98,8 @@ class Facts(Struct, frozen=True, kw_only=True):
     """Those of them that belong to the observer's pool, whether or not it lists them."""
     leader_problem: str = ""
     """Evidence that a Nomad or Consul agent cannot reach a leader; empty if it can."""
+    raft: Sequence[str] | None = None
+    """The RPC addresses in the Raft configuration, if known. Empty until a server has become part of a cluster."""
     unhealthy: FailedHealthCheck | None = None
     """Set if the agent that was asked is a client, and fails its health check."""
     view: Mapping[str, MemberView] = field(default_factory=dict)
@@ -159,6 +170,16 @@ class Facts(Struct, frozen=True, kw_only=True):
         host, _, _ = address_of(self.members[name]).rpartition(":")
         return f"{asked.scheme}://{host}:{asked.port}"
 
+    @property
+    def server_address(self) -> str:
+        """Like `address`, for a command that a client would refuse."""
+        return self.url_of(self.observer) if self.is_client else self.address
+
+    def rpc_address(self, name: str) -> str:
+        """The address by which Raft knows a server."""
+        host, _, _ = address_of(self.members[name]).rpartition(":")
+        return f"{host}:{self.tag(name, 'port')}"
+
     def tag(self, name: str, key: str) -> str:
         """The value of a member's tag, or "" if the member or the tag is unknown."""
         member = self.members.get(name)
@@ -189,13 +210,15 @@ class Problem(Struct, frozen=True):
     others: Sequence[str] = ()
     own_advice: str | None = None
     own_command: str | None = None
-    """These replace the situation's advice and command, if a local cluster knows better."""
+    """These replace the situation's advice and command, if more is known about the cause."""
 
     def advice(self, facts: Facts) -> str:
         """The remedy, and what to check first unless a local cluster's supervisor knows all the members."""
         description = DESCRIPTIONS[self.situation]
         caution = "" if all(name in facts.processes for name in self.members) else description.caution
-        return f"{self.own_advice or description.advice} {caution}".rstrip()
+        is_port_assumed = facts.is_client and self.situation is Situation.FAILED and not facts.processes
+        sentences = [self.own_advice or description.advice, caution, ASSUMED_PORT if is_port_assumed else ""]
+        return " ".join(filter(None, sentences))
 
     def command(self, facts: Facts) -> str:
         """Suggest a shell command that fixes or investigates the problem. Empty if there is none."""
@@ -209,13 +232,13 @@ class Problem(Struct, frozen=True):
         names = [quote(name) for name in self.members]
         if facts.product != "moot" and not facts.processes:  # moot changes only its own agents and clusters
             foreign = FOREIGN_COMMANDS[facts.product].get(self.situation, "")
-            commands = (foreign.format(agent=quote(facts.address), name=name, **fields) for name in names)
-            return "; ".join(dict.fromkeys(commands))
+            fields |= {"agent": quote(facts.address), "server": quote(facts.server_address)}
+            return "; ".join(dict.fromkeys(foreign.format(name=name, **fields) for name in names))
         template = DESCRIPTIONS[self.situation].command
         command = template.format(names=" ".join(names), **fields)
         names_an_agent = "{url}" in template
-        if command and facts.address and not names_an_agent:
-            command += f" --address {quote(facts.address)}"
+        if command and facts.server_address and not names_an_agent:
+            command += f" --address {quote(facts.server_address)}"
         return command
 
 
@@ -229,6 +252,7 @@ def find_problems(facts: Facts) -> list[Problem]:
     causes = [
         *_stopped(facts),
         *_unhealthy_client(facts),
+        *_separate_clusters(facts),
         *_lost_leader(facts),
         *rejections,
         *_wrong_addresses(facts),
@@ -261,17 +285,57 @@ def _unhealthy_client(facts: Facts) -> Iterator[Problem]:
         yield Problem(Situation.UNHEALTHY, [facts.unhealthy.client], facts.unhealthy.message)
 
 
+def _separate_clusters(facts: Facts) -> Iterator[Problem]:
+    """Find servers in bootstrap mode outside the observer's Raft. A leader never adds them if there are several."""
+    # A server that has just joined has no configuration yet, and one that has moved is in it with its old address.
+    if not facts.raft or len(facts.raft) >= len(facts.raft_peers):
+        return
+    bootstrapping = [name for name in facts.servers("alive") if facts.tag(name, "bootstrap")]
+    outside = [name for name in bootstrapping if facts.rpc_address(name) not in facts.raft]
+    if len(bootstrapping) > 1 and outside:
+        evidence = (
+            f"bootstrap_expect is 1 on {abridge(bootstrapping)}; "
+            f"the Raft cluster of {abridge(facts.raft)} does not include {abridge(outside)}"
+        )
+        yield Problem(Situation.SEPARATE_CLUSTERS, bootstrapping, evidence, facts.raft_peers)
+
+
+def _bootstrap_problem(facts: Facts) -> str:
+    """Evidence that `bootstrap_expect` prevents the first election, or "" if it does not."""
+    servers = facts.raft_peers
+    is_new = facts.raft is not None and not facts.raft
+    if not is_new or not servers or any(facts.tag(name, "bootstrap") for name in servers):
+        return ""
+    by_value = defaultdict(list)
+    for name in servers:
+        if value := facts.tag(name, "expect"):  # a server without the setting accepts any value
+            by_value[value].append(name)
+    match list(by_value):
+        case []:
+            return "no server sets bootstrap_expect"
+        case [value] if value.isdecimal() and int(value) > len(servers):
+            return f"bootstrap_expect is {value}, but the agent knows {count(len(servers), 'server')}"
+        case [_]:
+            return ""
+    settings = [f"{value} on {abridge(names)}" for value, names in by_value.items()]
+    return f"bootstrap_expect is {abridge(settings, ', but ')}"
+
+
 def _lost_leader(facts: Facts) -> Iterator[Problem]:
     """Report a missing leader, and name the servers that do not answer, even if gossip still lists them as alive."""
     if not facts.leader_problem:
         return
-    evidence = [facts.leader_problem]
+    cause = _bootstrap_problem(facts)
+    evidence = [facts.leader_problem, cause] if cause else [facts.leader_problem]
     for name in facts.raft_peers:
         if name in facts.processes and not facts.is_running(name):
             evidence.append(facts.finding(name))
         elif name in facts.ports and not facts.may_be_running(name):
             evidence.append(f"{name} ({address_of(facts.members[name])}) {facts.ports[name]}")
-    yield Problem(Situation.LEADERLESS, [facts.observer], "; ".join(evidence), facts.raft_peers)
+    advice = BOOTSTRAP_ADVICE if cause else None
+    # No command can list the Raft peers before the first election, or through a client that has lost its servers.
+    command = "" if cause or not facts.members else None
+    yield Problem(Situation.LEADERLESS, [facts.observer], "; ".join(evidence), facts.raft_peers, advice, command)
 
 
 def _failed_joins(facts: Facts) -> Iterator[Problem]:

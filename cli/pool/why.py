@@ -36,7 +36,7 @@ from moot.common.durations import format_duration
 from moot.common.errors import MootError
 from moot.common.text import count, printable
 from moot.http.client.api import ApiClient, ApiError, EventFollower, TokenRefused, Unreachable
-from moot.http.client.inspection import health_problem, leader_problem, member_list
+from moot.http.client.inspection import health_problem, is_only_client, leader_problem, member_list, raft_addresses
 from moot.http.client.nomad import Member
 from moot.http.schema import QueryAck
 from moot.http.situations import DESCRIPTIONS
@@ -158,7 +158,8 @@ def _ask_moot(client: ApiClient, address: str) -> Facts:
     if not summary.gossip_address:  # a client-only agent has only its health, and its server's list
         message = health_problem(client)
         unhealthy = FailedHealthCheck(summary.name, message) if message else None
-        return _with_members(Facts(observer=summary.name, address=address, members={}, unhealthy=unhealthy), client)
+        facts = Facts(observer=summary.name, url=client.url, is_client=True, members={}, unhealthy=unhealthy)
+        return _with_members(facts, client)
     listed = member_list(client)
     members = _by_name(listed.members)
     rows = client.view().members
@@ -182,10 +183,14 @@ def _ask_moot(client: ApiClient, address: str) -> Facts:
 
 
 def _ask_nomad_or_consul(client: ApiClient) -> Facts:
-    facts = Facts(observer=client.url, product=client.product, address=client.url, members={})
+    facts = Facts(observer=client.url, product=client.product, address=client.url, url=client.url, members={})
     # This also covers client agents. Nomad's pass their health check even if no server responds.
     facts = _with_members(replace(facts, leader_problem=leader_problem(client)), client)
-    if facts.leader_problem and facts.members:
+    if not facts.members:
+        return facts
+    is_client = client.product == "nomad" and is_only_client(client)
+    facts = replace(facts, is_client=is_client, raft=raft_addresses(client))
+    if facts.leader_problem:
         # meanwhile an election may have ended, or a client may have switched to another server
         return replace(facts, leader_problem=leader_problem(client))
     return facts
@@ -224,6 +229,8 @@ def _unchecked(facts: Facts) -> list[str]:
     lines = []
     if not facts.members:
         lines.append("the members, because the agent cannot list them without its servers; ask a server instead")
+    elif facts.product in ("nomad", "consul") and facts.raft is None:
+        lines.append("whether the servers form one Raft cluster, because the agent did not list its peers")
     if not facts.view:  # only moot's servers have a detailed view
         lines.append("events, lost packets and keys, which only moot agents report")
     if facts.product == "other":

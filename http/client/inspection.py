@@ -139,6 +139,31 @@ def health_problem(client: ApiClient) -> str:
     return ""
 
 
+def is_only_client(client: ApiClient) -> bool:
+    """Whether a Nomad agent is known not to be a server. Its health check names its roles, and needs no token."""
+    try:
+        body = client.request("GET", "/v1/agent/health", {"stale": ""}, LEADER_TIMEOUT).decode(errors="replace")
+    except ApiError as error:
+        body = error.body
+    with suppress(ValueError, RecursionError):
+        match json.loads(body):
+            case {"client": _, **other_roles}:
+                return "server" not in other_roles
+    return False
+
+
+def raft_addresses(client: ApiClient) -> list[str] | None:
+    """The RPC addresses in a Nomad or Consul server's own Raft configuration, or None if the agent does not say.
+
+    A client passes the request on to one of its servers. It needs neither a token nor a leader.
+    """
+    try:
+        addresses = client.get("/v1/status/peers", list, {"stale": ""}, LEADER_TIMEOUT)
+    except ApiError:
+        return None
+    return addresses if all(isinstance(address, str) for address in addresses) else None
+
+
 def leader_problem(client: ApiClient) -> str:
     """Evidence that a Nomad or Consul agent cannot reach a working leader, or "" if it can.
 

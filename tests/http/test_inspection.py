@@ -9,7 +9,7 @@ import trio
 
 from moot.http.client.api import ApiClient, ApiError, NotAnAgent
 from moot.http.client.environment import with_standard_port
-from moot.http.client.inspection import MemberList, identify, member_list
+from moot.http.client.inspection import MemberList, identify, is_only_client, member_list
 from moot.http.client.nomad import Member
 from moot.http.messages import Request, Response
 from tests.http.servers import serving
@@ -95,6 +95,20 @@ async def test_an_invalid_member_list_is_an_error(members: object) -> None:
 )
 def test_a_url_from_nomads_variable_has_the_port_of_its_scheme(address: str, expected: str) -> None:
     assert with_standard_port(address) == expected
+
+
+@pytest.mark.parametrize(
+    ("health", "expected"),
+    [
+        ({"client": {"ok": True}}, True),
+        (Response(b'{"client": {"ok": false}}', status=500), True),
+        ({"client": {"ok": True}, "server": {"ok": True}}, False),
+        (Response(b"Permission denied", status=403), False),
+    ],
+)
+async def test_the_health_check_shows_whether_an_agent_is_only_a_client(health: object, expected: bool) -> None:
+    async with serving(Api({"/v1/agent/health": health})) as live:
+        assert await trio.to_thread.run_sync(is_only_client, ApiClient(str(live.address))) == expected
 
 
 def test_a_client_for_another_product_sends_only_get_requests() -> None:

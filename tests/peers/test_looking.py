@@ -114,6 +114,15 @@ def test_consul_with_a_token_from_a_healthy_cluster_to_a_lost_leader(
         assert problem["command"] == f"consul operator raft list-peers -http-addr={observer.url} -stale"
 
 
+def test_servers_that_each_start_their_own_cluster_are_reported() -> None:
+    with Site() as site:
+        first, second = (site.consul_agent(number, 2, bootstrap_expect=1) for number in (1, 2))
+        until(lambda: bool(first.get("/v1/status/leader")), "a leader")
+        until(lambda: "separate-clusters" in problems("--address", first.url), "the diagnosis")
+        evidence = problems("--address", first.url)["separate-clusters"]["evidence"]
+        assert evidence.endswith(f"{first.host}:8300 does not include {second.name}")
+
+
 def test_each_product_is_reached_with_its_own_tls_variables(tmp_path: Path) -> None:
     variables: dict[str, str] = {}
     files = {}

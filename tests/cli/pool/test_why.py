@@ -38,6 +38,17 @@ def consul_servers(**more: Any) -> Facts:
     return known
 
 
+def nomad_servers(*expected: int, raft: str | None, regions: str = "", **more: Any) -> Facts:
+    """The view of `a`, given each server's `bootstrap_expect`, and the names in the Raft configuration of `a`."""
+    addresses = None if raft is None else [f"{HOSTS[name]}:4647" for name in raft]
+    known = facts(ids="1234"[: len(expected)], product="nomad", address="x", raft=addresses, **more)
+    for row, value, region in zip(known.members.values(), expected, regions or "eeee", strict=False):
+        row["Tags"].update(role="nomad", port="4647", region=region, expect=str(value or ""))
+        if value == 1:
+            row["Tags"]["bootstrap"] = "1"
+    return known
+
+
 def processes(**states: str) -> dict[str, Process]:
     """The members of a local cluster. Those that are not named are running."""
     return {name: Process(name, ProcessState(states.get(name, "running")), "") for name in HOSTS}
@@ -133,10 +144,31 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         consul_servers(b="failed", c="failed", leader_problem="the agent knows no leader"),
         [("leaderless", "a", "consul operator raft list-peers -http-addr=x -stale")],
     ),
+    "a client of Nomad without servers, which could not list their Raft peers either": (
+        facts(ids="", product="nomad", leader_problem="the agent's server did not respond"),
+        [("leaderless", "a", "")],
+    ),
     "autopilot has removed a server": (
         consul_servers(c="left"),
         [("missing", "c", "consul operator raft list-peers -http-addr=x")],
     ),
+    "each server has started its own cluster": (
+        nomad_servers(1, 1, 1, raft="a"),
+        [("separate-clusters", "a b c", "nomad operator raft list-peers -address=x -stale")],
+    ),
+    "one of two such servers has a follower": (
+        nomad_servers(3, 1, 1, raft="ab"),
+        [("separate-clusters", "b c", "nomad operator raft list-peers -address=x -stale")],
+    ),
+    "each region has one server": (nomad_servers(1, 1, raft="a", regions="eu"), []),
+    "servers in bootstrap mode share a cluster, and another has just joined": (
+        nomad_servers(1, 1, 3, raft="ab"),
+        [],
+    ),
+    "one of them has a new address": (nomad_servers(1, 1, 1, raft="abd"), []),
+    "the observer has just joined them": (nomad_servers(3, 1, 1, raft=""), []),
+    "the leader has yet to add the only server in bootstrap mode": (nomad_servers(2, 2, 1, raft="ab"), []),
+    "the agent does not list its Raft peers": (nomad_servers(1, 1, raft=None), []),
     "no answers at all": (facts(unanswered=["b", "c", "d"]), [("unheard", "a", "")]),
     "the observer misses its own answer, too": (facts(ids="12", unanswered=["a", "b"]), [("unheard", "a", "")]),
     "a newcomer with a wrong key": (
@@ -200,6 +232,40 @@ def test_every_situation_is_found_by_some_facts() -> None:
     found = {situation for _, expected in CASES.values() for situation, *_ in expected}
     assert found == set(Situation) - {Situation.FORCED}  # only the force-leave itself reports that
     assert set(DESCRIPTIONS) == set(Situation)
+
+
+@pytest.mark.parametrize(
+    ("expected", "raft", "cause"),
+    [
+        ((3, 3, 5), "", "bootstrap_expect is 3 on a, b, but 5 on c"),
+        ((5, 5, 5), "", "bootstrap_expect is 5, but the agent knows 3 servers"),
+        ((0, 0), "", "no server sets bootstrap_expect"),
+        ((3, 3, 3), "", ""),
+        ((3, 3, 0), "", ""),
+        ((3, 1), "", ""),
+        ((3, 3, 5), "abc", ""),
+        ((3, 3, 5), None, ""),
+    ],
+)
+def test_bootstrap_expect_is_named_only_if_it_prevents_the_first_election(
+    expected: Sequence[int], raft: str | None, cause: str
+) -> None:
+    known = nomad_servers(*expected, raft=raft, leader_problem="no leader")
+    (problem,) = find_problems(known)
+    assert problem.evidence.partition("; ")[2] == cause
+    assert ("bootstrap_expect" in problem.advice(known)) == bool(cause)
+    assert ("list-peers" in problem.command(known)) != bool(cause)
+
+
+def test_a_force_leave_goes_to_a_server_if_a_client_was_asked() -> None:
+    failed, url = Problem(Situation.FAILED, ["b"], ""), "http://10.0.0.9:5000"
+    moot, nomad = (facts(product=product, address=url, url=url, is_client=True) for product in ("moot", "nomad"))
+    assert failed.command(moot) == "moot force-leave b --address http://10.0.0.1:5000"
+    assert failed.command(nomad) == "nomad server force-leave -address=http://10.0.0.1:5000 b"
+    assert "assumes that it uses the same HTTP port" in failed.advice(nomad)
+    local = facts(is_client=True, processes={"a": Process("a", ProcessState.RUNNING, "", "http://127.0.0.1:6000")})
+    assert failed.command(local) == "moot force-leave b --address http://127.0.0.1:6000"
+    assert "assumes" not in failed.advice(local) + failed.advice(facts())
 
 
 def test_commands_quote_names_and_go_to_the_agent_that_was_asked() -> None:
