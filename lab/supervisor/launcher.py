@@ -111,7 +111,7 @@ class Launcher:
         self._fast_clock = fast_clock
         self._latest: dict[str, _Process] = {}
         self._launching = trio.Lock()
-        self._is_stopping = False
+        self.is_stopping = False
 
     def log_path(self, agent: ClusterAgent) -> Path:
         return self._directory / f"{agent.name}.log"
@@ -121,7 +121,7 @@ class Launcher:
     async def launch(self, agent: ClusterAgent, program: Program, prepare: Callable[[], Awaitable[Launch]]) -> None:
         """Ask for the process that `prepare` describes, and observe it. Raises MootError or OSError."""
         async with self._launching:
-            if self._is_stopping:
+            if self.is_stopping:
                 raise ClusterError("the cluster is shutting down")
             log = self.log_path(agent)
             log_start = await trio.to_thread.run_sync(logs.end_of, log)
@@ -160,7 +160,7 @@ class Launcher:
 
     async def stop(self, within: float) -> list[str]:
         """End all processes, and start no more. Returns the agents that did not exit within `within` seconds."""
-        self._is_stopping = True
+        self.is_stopping = True
         async with self._launching:
             return await self.processes.end_all(within)
 

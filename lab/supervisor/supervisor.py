@@ -397,7 +397,8 @@ class Supervisor:
 
     def _record(self, record: Record) -> None:
         self.store.history.add(record)
-        self.recent.add(record)
+        if not self.launcher.is_stopping:  # the page, like the saved history, ends before the members do
+            self.recent.add(record)
         if isinstance(record, Command):
             self.commands.append(record)
 

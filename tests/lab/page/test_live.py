@@ -12,6 +12,7 @@ from moot.cli.lab.options import open_in_browser
 from moot.lab.cluster.client import Cluster
 from moot.lab.language.scenario import Step
 from moot.lab.language.syntax import format_operation, parse_operation
+from moot.lab.programs.description import local_spec
 from moot.lab.runs.scenario_file import load
 from tests.lab.page.pages import ERROR_EVENTS, shows, text, until
 from tests.support.agents import run_cluster
@@ -133,6 +134,24 @@ async def test_a_client_has_no_view_to_disagree_with(browser: Chromium) -> None:
     with run_cluster(size=2, clients=1, name="dash") as cluster:
         await browser.open(cluster.page())
         await shows(browser, ".verdict", "Both members agree")
+
+
+@pytest.mark.usefixtures("own_state_folder")
+async def test_no_kill_is_suggested_for_a_dead_member_and_a_stop_is_not_shown_as_exits(
+    browser: Chromium, tmp_path: Path
+) -> None:
+    # dash-2 ignores SIGTERM, so that the page is still connected when dash-1 exits
+    recipe = tmp_path / "slow.toml"
+    recipe.write_text("""command = ["sh", "-c", "[ $name = dash-2 ] && trap '' TERM; exec sleep 600"]""")
+    with Cluster.start(local_spec(prefix="dash", size=3, program=str(recipe)), "dash") as cluster:
+        await trio.to_thread.run_sync(cluster.start_agents)
+        await browser.open(cluster.page())
+        await shows(browser, ".questions", "kill 3")
+        await trio.to_thread.run_sync(cluster.do, parse_operation("kill 3"))
+        await until(browser, "!document.querySelector('.questions').innerText.includes('kill 3')")
+        await trio.to_thread.run_sync(cluster.stop, 0.5)
+        await shows(browser, ".faults", "The cluster has ended")
+        assert "exited" not in await text(browser, "#news")
 
 
 async def test_the_browser_gets_the_token_from_a_private_file_and_cannot_add_other_programs(

@@ -3,14 +3,20 @@ import { isPartition, joinBlocker } from "moot/model/faults.js";
 import { DOWN, NONE, RUNNING, PAUSED, isAlive } from "moot/model/state.js";
 import { allNames, shortText } from "moot/format.js";
 
-// `size` is the number of agents that the operation needs.
-export const QUESTIONS = [
-  { question: "a member crashes", operation: "kill 3", size: 3 },
-  { question: "a member hangs", operation: "pause 2", size: 2 },
+// `size` is the number of agents that the operation needs. With `mustRun`, the last of them must be running.
+const QUESTIONS = [
+  { question: "a member crashes", operation: "kill 3", size: 3, mustRun: true },
+  { question: "a member hangs", operation: "pause 2", size: 2, mustRun: true },
   { question: "the network splits", operation: "partition 1,2", size: 2 },
-  { question: "a link loses packets", operation: "loss 40% 4", size: 4 },
+  { question: "a link loses packets", operation: "loss 40% 4", size: 4, mustRun: true },
   { question: "a new member joins", operation: "add 1", size: 1 },
 ];
+
+// The questions whose operations would have an effect now.
+export function questionsFor({ agents, now }) {
+  const isPossible = ({ size, mustRun }) => (mustRun ? now.processes[size - 1] === RUNNING : size <= agents.length);
+  return QUESTIONS.filter(isPossible);
+}
 
 // The last value other than 0 that an operation with this verb had in a field, or undefined.
 function lastUsed(model, verb, field) {

@@ -1,5 +1,5 @@
 // The panel for the selected member, or suggestions if none is selected.
-import { QUESTIONS } from "moot/input/actions.js";
+import { questionsFor } from "moot/input/actions.js";
 import { badge, commandFor, operationButton, withCode } from "moot/panels/controls.js";
 import { explainMember } from "moot/panels/explain.js";
 import { html, nothing } from "moot/lit.js";
@@ -99,10 +99,9 @@ function questions(page) {
         … ${question}? <code>${operation}</code>
       </button>
     </li>`;
-  const possible = QUESTIONS.filter(({ size }) => size <= page.model.agents.length);
   return html`<h1>What happens if …</h1>
     <ul class="questions">
-      ${possible.map(ask)}
+      ${questionsFor(page.model).map(ask)}
     </ul>`;
 }
 
