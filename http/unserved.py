@@ -1,5 +1,6 @@
 """The 404 responses for the paths of Nomad's API that moot does not serve."""
 
+from collections.abc import Container
 from typing import Final
 
 NO_WORKLOADS: Final = "moot runs no jobs, and serves only Nomad's agent API (see /v1/moot/openapi)."
@@ -21,8 +22,10 @@ ALTERNATIVES: Final = {
 UNKNOWN: Final = "moot does not serve this path; /v1/moot/openapi lists the paths that it serves."
 
 
-def not_served(path: str) -> str:
+def not_served(path: str, served: Container[str]) -> str:
     """The body of a 404 response: one sentence, which names the alternative if there is one."""
+    if (versioned := f"/v1{path}") in served:
+        return f"moot serves this path at {versioned}."
     for known, sentence in ALTERNATIVES.items():
         if path == known or path.startswith(f"{known}/"):
             return sentence

@@ -269,3 +269,10 @@ def test_a_failed_members_name_can_be_used_elsewhere_after_a_while() -> None:
         with run_agent("--node", "n2", *SERF, "--profile", "local", "--retry-join", first.started["gossip"]) as again:
             until(lambda: address_of(first, "n2") == again.started["gossip"], "the name at its new address")
             wait_until_joined(first, again)
+
+
+def test_the_log_names_an_address_that_has_too_many_http_connections() -> None:
+    with run_agent(config={"limits": {"http_max_conns_per_client": 1}}) as agent:
+        address = agent.started["http"].split(":")
+        with socket.create_connection(address, TIMEOUT), socket.create_connection(address, TIMEOUT):
+            assert agent.wait_for("too many connections from one address")["client"] == "127.0.0.1"
