@@ -9,6 +9,7 @@ import sys
 import threading
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,7 @@ import pytest
 from msgspec import convert
 
 from moot.cli import main
-from moot.cli.console import STOP_SIGNALS, Interrupted, exit_on_signal
+from moot.cli.console import STOP_SIGNALS, Interrupted, exit_on_signal, outliving_readers
 from moot.cli.dashes import with_double_dashes
 from moot.cli.pool.events import event_line, reply_text
 from moot.http.client.api import ApiClient
@@ -260,6 +261,22 @@ def test_a_signal_becomes_the_exit_code(number: signal.Signals, capsys: pytest.C
     assert ended.value.exit_code == 128 + number
     assert capsys.readouterr().err == f"moot: interrupted by {number.name}; it has ended\n"
     assert signal.getsignal(number) is before
+
+
+def test_a_write_to_a_closed_pipe_interrupts_the_block_at_its_next_check() -> None:
+    reader, writer = os.pipe()
+
+    def print_twice() -> None:
+        with outliving_readers(), exit_on_signal("it has ended") as check_pipe:
+            click.echo("read")
+            check_pipe()
+            os.close(reader)
+            click.echo("unread")
+            check_pipe()
+
+    with open(writer, "w") as output, redirect_stdout(output), pytest.raises(click.exceptions.Exit) as ended:
+        print_twice()
+    assert ended.value.exit_code == 128 + signal.SIGPIPE
 
 
 def test_a_second_signal_does_not_interrupt_the_cleanup() -> None:

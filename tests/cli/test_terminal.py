@@ -171,19 +171,25 @@ def close_terminal_after(text: str, *arguments: str) -> int:
         return terminal.process.wait(TIMEOUT)
 
 
-def interrupt_pipeline_after(text: str, *arguments: str) -> int:
-    """Imitate Ctrl-C on `moot ... 2>&1 | tee`, which also ends the reader. Returns the exit code."""
+def close_pipe_after(text: str, *arguments: str, interrupts: bool = False) -> int:
+    """Close a command's output once it has printed this text, as `head` does. Returns the exit code."""
     with subprocess.Popen(
         [*MOOT, *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
     ) as process:
         try:
             assert process.stdout is not None
             assert any(text in line for line in process.stdout)
+            if interrupts:
+                process.send_signal(signal.SIGINT)
             process.stdout.close()
-            process.send_signal(signal.SIGINT)
             return process.wait(TIMEOUT)
         finally:
             process.kill()
+
+
+def interrupt_pipeline_after(text: str, *arguments: str) -> int:
+    """Imitate Ctrl-C on `moot ... 2>&1 | tee`, which also ends the reader. Returns the exit code."""
+    return close_pipe_after(text, *arguments, interrupts=True)
 
 
 def without_reader(*arguments: str) -> int:
@@ -202,13 +208,24 @@ each_interruption = pytest.mark.parametrize(
 )
 
 
-@each_interruption
+@pytest.mark.parametrize(
+    ("interrupt", "code"),
+    [(close_terminal_after, 128 + signal.SIGHUP), (close_pipe_after, 128 + signal.SIGPIPE)],
+    ids=["closed terminal", "closed pipe"],
+)
 def test_random_faults_are_undone_without_a_reader(
     interrupt: Interruption, code: int, own_state_folder: Path
 ) -> None:
     assert moot("cluster", "up", "3", "--detach").returncode == 0
     assert interrupt("kill", "chaos", "random", "--faults", "kill", "--every", "8s", "--for", "300s") == code
     assert all(agent.is_running for agent in find().status().agents)
+
+
+def test_a_closed_pipe_ends_a_cluster_in_the_foreground_even_if_nothing_more_is_printed(
+    own_state_folder: Path,
+) -> None:
+    assert close_pipe_after("Ctrl-C ends the cluster", "cluster", "up", "1") == 0
+    assert clusters_in(Phase.RUNNING, Phase.DEAD) == []
 
 
 @each_interruption
