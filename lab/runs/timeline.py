@@ -13,13 +13,12 @@ from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import groupby
-from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple, TypeVar
 
 from moot.common.text import count, natural
 from moot.lab.history.history import History
-from moot.lab.history.records import RESOLUTION, Command, Life, LifeEvent, Seen
+from moot.lab.history.records import RESOLUTION, Command, Introduced, Life, LifeEvent, Seen
 from moot.lab.language.operations import map_selectors
 from moot.lab.language.selectors import Selector, format_selector, numbered
 from moot.lab.language.syntax import format_operation
@@ -57,7 +56,8 @@ class Row(NamedTuple):
 
 def timeline_of(history: History) -> list[Row]:
     """The rows of a run's timeline, in the order of `at`. There are none unless some member has a member list."""
-    world, changes = _replay(history)
+    lists = _Lists(history)
+    world = lists.world
     if not any(process.start.capabilities.has_list for process in world.processes):
         return []
     wording = _Wording(world)
@@ -68,10 +68,10 @@ def timeline_of(history: History) -> list[Row]:
     def section_at(at: float) -> int:
         return bisect_right(starts, at + RESOLUTION) - 1
 
-    gaps = list(_gaps(world, since=starts[0]))
+    gaps = list(_gaps(world, Span(starts[0], lists.end)))
     gaps_in = _grouped(gaps, lambda gap: section_at(gap.span.began))
-    changes_in = _grouped(changes, lambda seen: section_at(seen.at))
-    end = Row(world.end, world.end, "end", is_heading=True)
+    changes_in = _grouped(lists.changes, lambda seen: section_at(seen.at))
+    end = Row(lists.end, lists.end, "end", is_heading=True)
     rows = []
     for section, next_heading in enumerate([*headings, end]):
         span = Span(starts[section], next_heading.at)
@@ -79,7 +79,7 @@ def timeline_of(history: History) -> list[Row]:
         if not found and span.lasts(QUIET_MIN) and not any(gap.span.overlaps(*span) for gap in gaps):
             found.append(Row(span.began, span.ended, "no status changed"))
         rows += [*sorted(found, key=attrgetter("at", "until")), next_heading]
-    rows += _last_rows(world, wording)
+    rows += _last_rows(lists, wording)
     return [row._replace(at=round(row.at, 3), until=round(row.until, 3)) for row in rows]
 
 
@@ -93,17 +93,61 @@ class _Gap(NamedTuple):
     span: Span
 
 
-def _replay(history: History) -> tuple[World, list[Seen]]:
-    """The world at the end of a run, and the records that changed the status of another member in a list."""
-    world = World(history.names, keeps_past=False)
-    changes = []
-    for record in history.records:
-        if isinstance(record, Seen) and (observer := world.latest.get(record.observer)):
-            before = world.claims.at(record.observer, record.subject, inf)
-            if record.subject != observer.member and record.status is not before.status:
-                changes.append(record)
-        world.apply(record)
-    return world, changes
+class _Lists:
+    """Follows the member lists through a history, without each member's entry for itself.
+
+    `world` gets all other records. It would also follow suspicions, addresses and pools, at five times the cost.
+    """
+
+    def __init__(self, history: History) -> None:
+        self.world = World(history.names)
+        self.changes: list[Seen] = []
+        """The records that have changed a status."""
+        self._entries: defaultdict[str, dict[str, Seen]] = defaultdict(dict)
+        """The latest state of each entry that has changed, by observer and member."""
+        self._introduced: dict[str, Collection[str]] = {}
+        """The members that an observer's process has listed as alive from its start."""
+        self._answered: set[Process] = set()
+        for record in history.records:
+            if isinstance(record, Seen):
+                self._see(record)
+                continue
+            self.world.apply(record)
+            if isinstance(record, Introduced):
+                self._introduced |= dict.fromkeys(record.members, record.members)
+            elif isinstance(record, Life) and record.what is LifeEvent.STARTED:
+                self._empty(record.agent, record.at)
+        self.end = max((record.at for record in history.records), default=0.0)
+
+    def _see(self, seen: Seen) -> None:
+        if (observer := self.world.latest.get(seen.observer)) is None:
+            return
+        self._answered.add(observer)
+        entries = self._entries[seen.observer]
+        if seen.subject in entries:
+            before = entries[seen.subject].status
+        else:
+            before = Status.ALIVE if seen.subject in self._introduced.get(seen.observer, ()) else Status.NONE
+        if seen.status is not before and seen.subject != observer.member:
+            entries[seen.subject] = seen
+            self.changes.append(seen)
+
+    def _empty(self, observer: str, at: float) -> None:
+        listed = {*self._entries[observer], *self._introduced.pop(observer, ())} - {observer}
+        self._entries[observer] = {member: Seen(at, observer, member, Status.NONE) for member in listed}
+
+    def is_known(self, process: Process) -> bool:
+        """Whether the lab knows a process's list at the end. It cannot before its first poll."""
+        capabilities = process.start.capabilities
+        is_polled = capabilities.has_list and capabilities.interval > 0
+        return process.is_readable and (process in self._answered or not is_polled)
+
+    def last_entries(self, observers: Iterable[Process], running: Collection[str]) -> Iterator[Seen]:
+        """Yield the entries that are not alive, and the running members that an observer listed only earlier."""
+        for observer in observers:
+            for member, entry in self._entries[observer.agent].items():
+                if entry.status is not Status.ALIVE and (entry.status is not Status.NONE or member in running):
+                    yield entry
 
 
 def _headings(history: History, wording: "_Wording") -> Iterator[Row]:
@@ -114,39 +158,21 @@ def _headings(history: History, wording: "_Wording") -> Iterator[Row]:
             yield Row(record.at, record.at, wording.exit(record), is_heading=True)
 
 
-def _gaps(world: World, since: float) -> Iterator[_Gap]:
+def _gaps(world: World, shown: Span) -> Iterator[_Gap]:
     for process in world.processes:
         # a further record with the same state only has another error
         turns = [next(alike) for _, alike in groupby(process.listings, attrgetter("is_readable"))]
-        ends = [*(turn.at for turn in turns[1:]), min(process.ended, world.end)]
+        ends = [*(turn.at for turn in turns[1:]), min(process.ended, shown.ended)]
         for turn, ended in zip(turns, ends, strict=False):
-            if not turn.is_readable and ended > since:
-                yield _Gap(process.agent, Span(max(turn.at, since), ended))
+            if not turn.is_readable and ended > shown.began:
+                yield _Gap(process.agent, Span(max(turn.at, shown.began), ended))
 
 
-def _last_rows(world: World, wording: "_Wording") -> Iterator[Row]:
-    """The entries that are not alive at the end, and the running members that have vanished from a list.
-
-    A restart empties a list, so a member that it has not listed again counts as vanished.
-    """
-    up = [process for process in world.processes if process.exit is None]
-    running = {process.member for process in up}
-    entries = []
-    for observer in filter(_is_list_known, up):
-        for member in world.claims.changed_in(observer.agent):
-            entry = world.claims.at(observer.agent, member, inf)
-            is_notable = member in running if entry.status is Status.NONE else entry.status is not Status.ALIVE
-            if is_notable and member != observer.member:
-                entries.append(entry)
-    unreadable = [_Gap(process.agent, Span(world.end, world.end)) for process in up if not _is_list_known(process)]
-    yield from wording.last_entries(entries, world.end)
-    yield from wording.gaps(unreadable)
-
-
-def _is_list_known(process: Process) -> bool:
-    capabilities = process.start.capabilities
-    awaits_first_poll = capabilities.has_list and capabilities.interval > 0 and not process.has_answered(inf)
-    return process.is_readable and not awaits_first_poll
+def _last_rows(lists: _Lists, wording: "_Wording") -> Iterator[Row]:
+    up = [process for process in lists.world.processes if process.exit is None]
+    entries = lists.last_entries(filter(lists.is_known, up), running={process.member for process in up})
+    yield from wording.last_entries(entries, lists.end)
+    yield from wording.gaps([_Gap(each.agent, Span(lists.end, lists.end)) for each in up if not lists.is_known(each)])
 
 
 def _grouped(items: Iterable[T], key: Callable[[T], Key]) -> defaultdict[Key, list[T]]:

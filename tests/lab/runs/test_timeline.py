@@ -152,7 +152,7 @@ class Entry(NamedTuple):
 
 
 class Facts:
-    """What a history says, found without `World`, on which the timeline relies."""
+    """What a history says, found in the plainest way."""
 
     def __init__(self, recorded: History) -> None:
         self.names = list(recorded.names)
