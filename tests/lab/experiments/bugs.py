@@ -1,4 +1,4 @@
-"""The bugs with which the stories are played again. Each is planted once the pool has formed."""
+"""The bugs with which the experiments are played again. Each is planted once the pool has formed."""
 
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
@@ -18,7 +18,7 @@ from tests.support.engine_bugs import Plant, replaces, skip
 
 
 class Bug(NamedTuple):
-    """`trigger` is a regular expression for the stories that can show the bug."""
+    """`trigger` is a regular expression for the experiments that can show the bug."""
 
     name: str
     trigger: str

@@ -1,4 +1,4 @@
-"""Plays the steps of a story in the simulator, either as a scenario or as a test."""
+"""Plays the steps of an experiment in the simulator, either as a scenario or as a test."""
 
 import warnings
 from collections.abc import Callable, Iterator
@@ -20,7 +20,7 @@ from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.play import Player, timeout_of
 from moot.lab.session.simulated import SimulatedSession
 from moot.testing import CheckFailed, NotReached, SimulatedCluster
-from tests.lab.experiments.stories import Story, with_members
+from tests.lab.experiments.experiments import Experiment, with_members
 from tests.support.engine_bugs import Plant
 
 WITHIN = 150.0
@@ -38,21 +38,21 @@ class Run(NamedTuple):
     """Lets the cluster run for so many seconds more."""
 
 
-Form = Callable[[Story, int, int, Plant], AbstractContextManager[Run]]
-"""Plays a story with a size, a seed and a bug."""
+Form = Callable[[Experiment, int, int, Plant], AbstractContextManager[Run]]
+"""Plays an experiment with a size, a seed and a bug."""
 
 
-def _steps(story: Story, size: int) -> Iterator[tuple[str, str]]:
+def _steps(experiment: Experiment, size: int) -> Iterator[tuple[str, str]]:
     """Yield the first word of each step, or `do` for a plain operation, and the rest."""
-    for step in with_members(story.steps, size).split("; "):
+    for step in with_members(experiment.steps, size).split("; "):
         word, _, rest = step.partition(" ")
         yield (word, rest) if word in ("try", "sleep", "until", "look") else ("do", step)
 
 
-def _scenario_of(story: Story, size: int) -> Scenario:
+def _scenario_of(experiment: Experiment, size: int) -> Scenario:
     steps: list[AnyStep] = []
     delay = 0.0
-    for word, rest in _steps(story, size):
+    for word, rest in _steps(experiment, size):
         if word == "sleep":
             delay += float(rest)
         elif word == "until":
@@ -61,14 +61,14 @@ def _scenario_of(story: Story, size: int) -> Scenario:
         elif word != "look":
             steps.append(Step(do=(parse_operation(rest),), allow_failure=word == "try", after=delay))
             delay = 0.0
-    islands = (parse_selector(with_members("HALF", size)),) if story.islands else ()
-    cluster = build_spec(size=size, join=story.join, islands=islands, snapshots=story.snapshots)
-    return Scenario(name="story", cluster=cluster, steps=tuple(steps), settle=delay)
+    islands = (parse_selector(with_members("HALF", size)),) if experiment.islands else ()
+    cluster = build_spec(size=size, join=experiment.join, islands=islands, snapshots=experiment.snapshots)
+    return Scenario(name="experiment", cluster=cluster, steps=tuple(steps), settle=delay)
 
 
 @contextmanager
-def as_scenario(story: Story, size: int, seed: int, plant: Plant) -> Iterator[Run]:
-    scenario = _scenario_of(story, size)
+def as_scenario(experiment: Experiment, size: int, seed: int, plant: Plant) -> Iterator[Run]:
+    scenario = _scenario_of(experiment, size)
     session = SimulatedSession(scenario.cluster, seed)
     session.start(scenario.start_within)
 
@@ -87,8 +87,8 @@ def as_scenario(story: Story, size: int, seed: int, plant: Plant) -> Iterator[Ru
 
 
 @contextmanager
-def as_test(story: Story, size: int, seed: int, plant: Plant) -> Iterator[Run]:
-    cluster = SimulatedCluster(size, seed=seed, join=story.join, snapshots=story.snapshots)
+def as_test(experiment: Experiment, size: int, seed: int, plant: Plant) -> Iterator[Run]:
+    cluster = SimulatedCluster(size, seed=seed, join=experiment.join, snapshots=experiment.snapshots)
     noted_views = None
 
     def views_after(seconds: float) -> Views:
@@ -102,7 +102,7 @@ def as_test(story: Story, size: int, seed: int, plant: Plant) -> Iterator[Run]:
     ):
         plant(patch)
         try:
-            for word, rest in _steps(story, size):
+            for word, rest in _steps(experiment, size):
                 match word:
                     case "sleep":
                         cluster.sleep(float(rest))

@@ -1,6 +1,6 @@
 """Correct agents pass every ordinary experiment, and broken ones do not pass one in which their bug shows.
 
-By default, this plays a fixed part of the cases. `make explore` sets MOOT_ALL_STORIES=1 to play all.
+By default, this plays a fixed part of the cases. `make explore` sets MOOT_ALL_EXPERIMENTS=1 to play all.
 """
 
 import os
@@ -15,44 +15,44 @@ import pytest
 from moot.lab.checks.results import RunOutcome
 from moot.lab.language.views import Status, Views
 from tests.lab.experiments.bugs import BUGS, Bug
+from tests.lab.experiments.experiments import EXPERIMENTS, Experiment
 from tests.lab.experiments.playing import Form, Run, as_scenario, as_test
-from tests.lab.experiments.stories import STORIES, Story
 from tests.support.engine_bugs import Plant
 
 pytestmark = pytest.mark.slow
 SEED = int(os.environ.get("MOOT_FIRST_SEED", "1"))
-ONE_IN = 1 if os.environ.get("MOOT_ALL_STORIES") else 10
+ONE_IN = 1 if os.environ.get("MOOT_ALL_EXPERIMENTS") else 10
 LOOK_INTERVAL = 30.0
 LOOKS = 7
 """A difference between two runs counts if it is still there after so many intervals."""
 
 
 class Case(NamedTuple):
-    story: Story
+    experiment: Experiment
     size: int
     form: Form
 
     def __str__(self) -> str:
-        options = [
-            key for key in ("join", "islands", "snapshots") if getattr(self.story, key) != getattr(Story(""), key)
-        ]
-        return " ".join([f"{self.story.steps}:", str(self.size), self.form.__name__, *options])
+        plain = Experiment("")
+        keys = ("join", "islands", "snapshots")
+        options = [key for key in keys if getattr(self.experiment, key) != getattr(plain, key)]
+        return " ".join([f"{self.experiment.steps}:", str(self.size), self.form.__name__, *options])
 
     def play(self, plant: Plant = lambda patch: None, goal: str = "") -> AbstractContextManager[Run]:
-        story = self.story._replace(steps=f"{self.story.steps}; until {goal}") if goal else self.story
-        return self.form(story, self.size, SEED, plant)
+        steps = f"{self.experiment.steps}; until {goal}" if goal else self.experiment.steps
+        return self.form(self.experiment._replace(steps=steps), self.size, SEED, plant)
 
     def can_show(self, bug: Bug) -> bool:
-        return re.search(bug.trigger, self.story.steps) is not None
+        return re.search(bug.trigger, self.experiment.steps) is not None
 
 
 def all_cases() -> Iterator[Case]:
-    for story in STORIES:
-        for size in story.sizes:
-            if "look" not in story.steps:  # a scenario cannot note the views between its steps
-                yield Case(story, size, as_scenario)
-            if not story.islands:  # a test has no such option
-                yield Case(story, size, as_test)
+    for experiment in EXPERIMENTS:
+        for size in experiment.sizes:
+            if "look" not in experiment.steps:  # a scenario cannot note the views between its steps
+                yield Case(experiment, size, as_scenario)
+            if not experiment.islands:  # a test has no such option
+                yield Case(experiment, size, as_test)
 
 
 CASES = [case for case in all_cases() if crc32(str(case).encode()) % ONE_IN == 0]
@@ -98,12 +98,12 @@ def symptom_of(broken: Run, noted_views: Views | None, final_views: Views) -> Di
 def test_an_experiment_gets_the_right_verdict(case: Case) -> None:
     with case.play() as correct:
         assert correct.outcome is RunOutcome.PASSED, correct.text
-        assert "no member can repair" not in correct.text or "agreed" not in case.story.goals
+        assert "no member can repair" not in correct.text or "agreed" not in case.experiment.goals
         final_views = correct.views_after(LOOK_INTERVAL)
-    for goal in filter(None, case.story.goals.split(", ")):
+    for goal in filter(None, case.experiment.goals.split(", ")):
         with case.play(goal=goal) as run:
             assert run.outcome is RunOutcome.PASSED, f"until {goal}: {run.text}"
-    for goal in filter(None, case.story.split_goals.split(", ")):
+    for goal in filter(None, case.experiment.split_goals.split(", ")):
         with case.play(goal=goal) as run:
             assert run.outcome is RunOutcome.PASSED or "wait for `pools" in run.text, f"until {goal}: {run.text}"
     for bug in filter(case.can_show, BUGS):
