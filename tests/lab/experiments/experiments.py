@@ -117,6 +117,7 @@ JOINS_AND_FAULTS = [
     Experiment("leave HALF", "agreed, HALF left"),
     Experiment("leave all; sleep 10; start all", "agreed"),
     Experiment("leave LAST; start LAST", "agreed, LAST alive"),
+    Experiment("leave LAST; move LAST", "agreed, LAST alive"),
     Experiment("leave LAST; until LAST left; start LAST", "agreed, LAST alive"),
     Experiment("leave 1; sleep 20; start 1", "agreed, 1 alive"),
     Experiment("leave LAST; sleep 20; start LAST fresh", "agreed"),

@@ -26,8 +26,9 @@ def lives(lab: SimulatedSession, name: str) -> list[str]:
     return [life.what for life in lab.history().of(Life) if life.agent == name]
 
 
-def test_start_waits_until_a_leaving_member_has_exited() -> None:
-    assert lives(after("leave 2", "start 2"), "moot-2") == ["started", "leaving", "left", "started"]
+@pytest.mark.parametrize("operation", ["start 2", "move 2"])
+def test_start_and_move_wait_until_a_leaving_member_has_exited(operation: str) -> None:
+    assert lives(after("leave 2", operation), "moot-2") == ["started", "leaving", "left", "started"]
 
 
 def test_a_member_whose_leave_was_interrupted_joins_its_peers_again() -> None:
