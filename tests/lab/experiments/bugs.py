@@ -77,10 +77,10 @@ def never_prune(force_leave: Callable[..., object], self: Serf, now: float, name
 
 @replaces(Serf, "force_leave")
 def remove_for_a_while(force_leave: Callable[..., object], self: Serf, now: float, name: str, prune: bool) -> object:
-    """Five seconds later, the sender lists the member as failed again, unless that has returned."""
+    """Five seconds later, the sender lists the member as failed again."""
 
     def restore(at: float) -> None:
-        if member is not None and self.member(name) is None:
+        if member is not None:
             self.membership._change(MemberChange.FAILED, SerfMember(member.record, MemberStatus.FAILED, 10**6, at))
 
     member = self.member(name)

@@ -314,9 +314,9 @@ def test_within_gives_a_slow_sender_more_time() -> None:
     [
         pytest.param(all_drop(20.1), 30.1, id="the member must stay out"),
         pytest.param(all_drop(35), 45, id="the prune shows late"),
-        pytest.param([*all_drop(20.1), started(21, "c")], None, id="it has restarted"),
+        pytest.param([*all_drop(20.1), started(21, "c")], 31, id="it has restarted"),
     ],
 )
-def test_a_run_watches_whether_a_removal_lasts(records: list[Record], until: float | None) -> None:
+def test_a_run_watches_whether_a_removal_lasts(records: list[Record], until: float) -> None:
     result = judged(CRASHED, prune(20, "c"), records, end=records[-1].at + 1)
     assert dict(result.undecided).get("recovery") == pytest.approx(until, abs=0.01)
