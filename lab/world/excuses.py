@@ -25,7 +25,7 @@ from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import RESOLUTION, Command, Seen
 from moot.lab.language import operations as op
 from moot.lab.language.views import Status
-from moot.lab.world.epochs import Epoch, Epochs, Noise, Outage, is_disturbing, name_of_noise
+from moot.lab.world.epochs import Epoch, Epochs, Noise, Outage, is_disturbing, is_noticed_at_once, name_of_noise
 from moot.lab.world.interval_tree import IntervalTree
 from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import World
@@ -274,9 +274,10 @@ class Excuses:
     ) -> Iterator[Excuse]:
         """Yield an excuse for each series of epochs with the same reason, unless the reasons are too brief in all."""
         reasons = {epoch: reasons_in(epoch) for epoch in self._epochs.during(span)}
-        for has_reasons, series in groupby(reasons, key=lambda epoch: bool(reasons[epoch])):
+        for _, series in groupby(reasons, key=lambda epoch: bool(reasons[epoch])):
             epochs = list(series)
-            if not (has_reasons and Span(epochs[0].began, epochs[-1].ended).lasts(self._epochs.shortest)):
+            is_brief = not Span(epochs[0].began, epochs[-1].ended).lasts(self._epochs.shortest)
+            if is_brief and not any(is_noticed_at_once(cause.about) for epoch in epochs for cause in reasons[epoch]):
                 continue
             excuses: list[Excuse] = []
             latest: dict[Cause, Excuse] = {}

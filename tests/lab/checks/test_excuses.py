@@ -125,6 +125,24 @@ def test_blips_of_different_members_or_of_a_dead_one_excuse_nothing(blips: list[
     assert failures(history(blips, saw(15, "a", "b", "failed"), saw(16, "a", "b", "alive"))) == ["accuracy"]
 
 
+@pytest.mark.parametrize(
+    ("text", "accused", "at", "expected"),
+    [
+        pytest.param("reject c", "c", 200.4, [], id="after a long calm"),
+        pytest.param("reject c", "c", 235, ["accuracy"], id="too late"),
+        pytest.param("reject c", "b", 200.4, ["accuracy"], id="another member"),
+        pytest.param("cut c", "c", 200.4, ["accuracy", "convergence"], id="a cut"),
+    ],
+)
+def test_a_brief_reject_excuses_a_failure(text: str, accused: str, at: float, expected: list[str]) -> None:
+    accusation = [saw(at, "a", accused, "failed"), saw(at + 1, "a", accused, "alive")]
+    assert sorted(failures(history(fault(200, 200.5, text), accusation, end=400))) == expected
+
+
+def test_a_view_must_recover_from_a_brief_reject() -> None:
+    assert failures(history(fault(200, 200.5, "reject c"), saw(200.4, "a", "c", "failed"), end=400)) == ["convergence"]
+
+
 def test_a_crash_that_all_have_noticed_gives_no_extra_time_for_the_next() -> None:
     run = history(crash(5, "c"), others_saw(8, "failed"), crash(20, "b"), saw(75, "a", "b", "failed"))
     assert failures(run) == ["detection"]
