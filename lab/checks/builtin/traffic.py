@@ -28,7 +28,7 @@ from moot.lab.history.records import RESOLUTION, Sample
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.amounts import Seconds
 from moot.lab.language.operations import Request
-from moot.lab.world.epochs import STARTED
+from moot.lab.world.epochs import STARTED, Epoch
 from moot.lab.world.processes import Span
 
 IDLE_MIN: Final = 1.0
@@ -42,9 +42,10 @@ class TrafficSettles(Checker):
     at 20 s, the average member may send at most 12 per second between 45 s and 55 s. If your program needs longer to
     calm down, raise `within`. If it rightly stays busier, raise `factor`.
 
-    The lab measures the idle rate in the `window` before the first operation, so wait that long at the start. Traffic
-    is not judged while a running member is paused or affected by a fault. Where the network counts packets, UDP is
-    also judged alone, because a busy TCP protocol such as Raft would hide a storm.
+    The idle rate is measured in the `window` before the first operation, and is unknown if no member has a peer. The
+    limit grows with the average number of running peers. Traffic is not judged while a running member is paused or
+    affected by a fault. Where the network counts packets, UDP is also judged alone, because busy TCP would hide a
+    storm.
     """
 
     within: Seconds = 25.0
@@ -59,6 +60,11 @@ class TrafficSettles(Checker):
         if not disturbances:
             return nothing_to_judge(
                 "nothing disturbed the cluster. Add a step such as `kill 3`, or remove this check."
+            )
+        if not _average_peers(context.epochs.at(disturbances[0] - self.window)):
+            return nothing_to_judge(
+                "the idle rate is unknown, because no member had a peer before the first operation. "
+                "Start the members in one pool, or remove this check."
             )
         if disturbances[0] - self.window < (context.world.formed_at or 0.0):
             return self._without_idle_rate()
@@ -76,11 +82,11 @@ class TrafficSettles(Checker):
         )
 
     def _judge_traffic(self, context: CheckContext, traffic: "_Traffic", disturbances: list[float]) -> Verdict:
-        """The limit is `factor` times the idle rate, and grows in proportion if the cluster has gained peers."""
+        """The limit is `factor` times the idle rate, and grows in proportion if the members have gained peers."""
         idle = traffic.rate(disturbances[0] - self.window, disturbances[0])
         if idle is None:
             return self._without_idle_rate()
-        idle_peers = max(1, len(context.epochs.at(disturbances[0] - self.window).up) - 1)
+        idle_peers = _average_peers(context.epochs.at(disturbances[0] - self.window))
         loud = []
         rates = []
         decided_at = None
@@ -90,7 +96,7 @@ class TrafficSettles(Checker):
             epoch = context.epochs.at(at + RESOLUTION)
             if not epoch.is_calm:
                 continue
-            growth = max(1.0, (len(epoch.up) - 1) / idle_peers)  # some programs send to every peer
+            growth = max(1.0, _average_peers(epoch) / idle_peers)  # some programs send to every peer
             limit = self.factor * growth * max(idle, IDLE_MIN)
             deadline = at + self.within + self.window
             for end in sorted({min(deadline, until), until}):
@@ -127,6 +133,12 @@ class TrafficSettles(Checker):
         summary = f"traffic returned to {highest:.1f} {traffic.counter}/s per member; the idle rate is {idle:.1f}"
         # A cluster that has stopped working is quiet too, so a default check must not pass a run for that.
         return replace(passed(summary, idle=idle, rate=highest), is_vacuous=True)
+
+
+def _average_peers(epoch: Epoch) -> float:
+    """How many other running members the average running member has in its pool."""
+    sizes = [len(pool & epoch.agents_up) for pool in {epoch.pool_of(agent) for agent in epoch.up}]
+    return sum(size * (size - 1) for size in sizes) / sum(sizes) if sizes else 0.0
 
 
 def _disturbances(context: CheckContext) -> list[float]:

@@ -1,5 +1,7 @@
 """Checkers on programs that reveal less than moot does, and the checker for traffic."""
 
+from collections.abc import Sequence
+
 import pytest
 from msgspec.structs import replace
 
@@ -8,7 +10,8 @@ from moot.lab.checks.registry import CHECKERS
 from moot.lab.checks.verdicts import Outcome, Verdict
 from moot.lab.history.capabilities import Capabilities, Observable
 from moot.lab.history.history import History
-from moot.lab.history.records import Life, LifeEvent, Overload, Record, Sample
+from moot.lab.history.records import Command, Ended, Life, LifeEvent, Overload, Record, Sample
+from moot.lab.language.operations import Join, Joined
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.runs.recipes import checks_of_recipes
 from tests.support.runs import (
@@ -21,6 +24,7 @@ from tests.support.runs import (
     outcome,
     prune,
     saw,
+    started,
     verdict,
     with_capabilities,
 )
@@ -131,10 +135,30 @@ def test_traffic_must_return_to_the_idle_rate(loud_until: int, end: int, expecte
 @pytest.mark.parametrize(("added", "expected"), [("", "failed"), ("de", "passed")])
 def test_traffic_may_grow_with_the_pool(added: str, expected: str) -> None:
     samples = [Sample(at, "a", messages=4 * at + 10 * max(0, at - 20)) for at in range(1, 100)]
-    assert (
-        outcome(history(samples, prune(20, "c"), [life(21, name, "started") for name in added]), "traffic-settles")
-        == expected
-    )
+    starts = [started(21, name, peers=("a",)) for name in added]
+    assert outcome(history(samples, prune(20, "c"), starts), "traffic-settles") == expected
+
+
+def merging(pools: Sequence[str], at: int, rate: int) -> History:
+    """A run in which pools are joined. A member sends 2 messages per second before that, and `rate` afterwards."""
+    names = [name for pool in pools for name in pool]
+    starts = [started(0, name, peers=(pool[0],)) for pool in pools for name in pool]
+    join = Command(at, Join(("a",), tuple(names[1:])), reply=Joined(len(names) - 1, len(names) - 1))
+    samples = [Sample(now, "a", messages=2 * min(now, at) + rate * max(0, now - at)) for now in range(1, 100)]
+    records: list[Record] = [*starts, join, *samples]
+    return History(names, "by hand", records=[*sorted(records, key=lambda record: record.at), Ended(100)])
+
+
+@pytest.mark.parametrize(("rate", "expected"), [(17, "passed"), (19, "failed")])
+def test_a_merge_raises_the_limit_for_traffic_in_proportion_to_the_peers(rate: int, expected: str) -> None:
+    assert outcome(merging(["ab", "cd"], 15, rate), "traffic-settles") == expected
+
+
+@pytest.mark.parametrize("joined_at", [2, 15])
+def test_members_without_peers_have_no_idle_rate_however_long_they_wait(joined_at: int) -> None:
+    found = verdict(merging(["a", "b", "c"], joined_at, 100), "traffic-settles")
+    assert (found.outcome, found.is_vacuous) == ("inconclusive", True)
+    assert "no member had a peer" in found.summary
 
 
 def test_busy_tcp_does_not_hide_a_storm_of_gossip() -> None:

@@ -214,4 +214,9 @@ LOSSES_AND_REMOVALS = [
     for ending in ("", f"; until {REMOVALS[removal]}", f"; sleep 20; look; {LOSSES[loss]}")
 ]
 
-EXPERIMENTS = [*JOINS_AND_FAULTS, *LOSSES_AND_REMOVALS]
+AFTER_IDLE_TIME = [
+    each._replace(steps=f"sleep 15; {each.steps}") for each in JOINS_AND_FAULTS if ";" not in each.steps
+]
+"""The experiments with one step, after enough time for `traffic-settles` to measure the idle rate."""
+
+EXPERIMENTS = [*JOINS_AND_FAULTS, *LOSSES_AND_REMOVALS, *AFTER_IDLE_TIME]

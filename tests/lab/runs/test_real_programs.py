@@ -9,6 +9,8 @@ from moot.lab.checks.results import RunOutcome, Trial
 from moot.lab.runs import library
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.real import run_on_agents
+from tests.peers.programs import consul_binary
+from tests.support.simulated import do, scenario_of, wait
 
 ALWAYS_FAILS = {
     "serf": {"snapshot-in-outage", "replaced-pod", "prune-live-ghost", "zombie-after-prune"},
@@ -42,3 +44,14 @@ def test_a_bug_in_a_real_program_fails_the_run() -> None:
     scenario = library.for_program(library.scenario("replaced-pod"), "serf", built_in=True)
     (result,) = run_on_agents([Trial(library.quick(scenario), 1)], 1, print)
     assert result.outcome is RunOutcome.FAILED, headline_of(result)
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("own_state_folder", "user_namespaces")
+def test_consul_servers_that_start_apart_pass_a_late_join() -> None:
+    """They send nothing while they are alone, which is no idle rate for `traffic-settles`."""
+    consul_binary()
+    scenario = scenario_of(do("join 1 2,3", after=15), wait("agreed"), size=3, program="consul", join=False)
+    (result,) = run_on_agents([Trial(scenario, 1)], 1, print)
+    assert result.outcome is RunOutcome.PASSED, headline_of(result)
