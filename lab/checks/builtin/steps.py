@@ -14,7 +14,7 @@ from moot.lab.history.records import (
 )
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.amounts import Seconds
-from moot.lab.language.goals import format_goal
+from moot.lab.language.goals import WITHIN, format_goal
 from moot.lab.language.operations import Add, StartOperation
 from moot.lab.language.syntax import format_operation
 from moot.lab.world.processes import Span
@@ -99,6 +99,8 @@ def _reasons(context: CheckContext, wait: Waited) -> Iterator[Evidence]:
     if next_poll > context.world.end or context.blames_lab(wait.at - wait.seconds, wait.at):
         return
     goal = "ready" if wait.is_startup else format_goal(wait.goal)
+    is_default = round(wait.seconds) == WITHIN and not wait.is_startup
+    limit = took(round(wait.seconds, 1)) + (" (set `within` to wait longer)" if is_default else "")
     later_values = [value for value in context.history.of(Value) if wait.at < value.at <= next_poll]
     for obstacle in wait.obstacles:
         symptom = obstacle.symptom
@@ -111,5 +113,5 @@ def _reasons(context: CheckContext, wait: Waited) -> Iterator[Evidence]:
             value.name == symptom.subject and symptom.observer in ("", value.agent) for value in later_values
         )
         if not (is_unreadable or has_changed or symptom.claim is Claim.UNREADABLE):
-            text = f"`{goal}` was not reached within {took(round(wait.seconds, 1))}: {obstacle}"
+            text = f"`{goal}` was not reached within {limit}: {obstacle}"
             yield Evidence(wait.at, text, wait, symptom)

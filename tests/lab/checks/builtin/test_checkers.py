@@ -552,11 +552,13 @@ def test_http_answers_commands_and_waits_end_in_time() -> None:
     assert verdict(history(start, step), "goals-reached").summary == "1 goal reached within 5s"
     assert outcome(history(start), "goals-reached") is INCONCLUSIVE
     obstacle = Obstacle("c has exited, but a lists it as alive", Symptom("a", "c", Truth.DEAD, Claim.ALIVE))
-    missed = verdict(history(Waited(70, Agreed(), 60.0, False, obstacles=(obstacle,))), "goals-reached")
+    missed = verdict(history(Waited(70, Agreed(), 30.0, False, obstacles=(obstacle,))), "goals-reached")
     assert (missed.outcome, missed.in_full) == (FAILED, "1 goal not reached in time")
     assert [(piece.text, piece.symptom) for piece in missed.evidence] == [
-        ("`agreed` was not reached within 60s: c has exited, but a lists it as alive", obstacle.symptom)
+        ("`agreed` was not reached within 30s: c has exited, but a lists it as alive", obstacle.symptom)
     ]
+    by_default = verdict(history(Waited(70, Agreed(), 60.0, False, obstacles=(obstacle,))), "goals-reached")
+    assert "within 60s (set `within` to wait longer): c has" in by_default.evidence[0].text
 
 
 # all checkers
