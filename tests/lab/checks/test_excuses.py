@@ -140,7 +140,9 @@ def test_a_brief_reject_excuses_a_failure(text: str, accused: str, at: float, ex
 
 
 def test_a_view_must_recover_from_a_brief_reject() -> None:
-    assert failures(history(fault(200, 200.5, "reject c"), saw(200.4, "a", "c", "failed"), end=400)) == ["convergence"]
+    assert failures(history(fault(200, 200.5, "reject c"), saw(200.4, "a", "c", "failed"), end=400)) == [
+        "convergence"
+    ]
 
 
 def test_a_crash_that_all_have_noticed_gives_no_extra_time_for_the_next() -> None:
