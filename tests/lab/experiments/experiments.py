@@ -222,7 +222,7 @@ LOSSES_AND_REMOVALS = [
 ]
 
 AFTER_IDLE_TIME = [
-    each._replace(steps=f"sleep 15; {each.steps}") for each in JOINS_AND_FAULTS if ";" not in each.steps
+    each._replace(steps=f"sleep 15; {each.steps}", sizes=(5,)) for each in JOINS_AND_FAULTS if ";" not in each.steps
 ]
 """The experiments with one step, after enough time for `traffic-settles` to measure the idle rate."""
 
