@@ -75,8 +75,9 @@ DESCRIPTIONS: Final[Mapping[Situation, Description]] = {
     Situation.SEPARATE_CLUSTERS: Description(
         state="in one pool, but in separate Raft clusters, each with its own data",
         advice="A server with bootstrap_expect = 1 starts its own cluster. Choose the cluster to keep. Restart the "
-        "servers outside it with an empty data directory, and with bootstrap_expect set to the number of servers.",
-        caution="That discards their data, so first check each server's Raft peers, and back up each cluster.",
+        "servers outside it with an empty data directory, and with bootstrap_expect set to the number of servers. "
+        "The leader can take a minute to add them.",
+        caution="They lose their data, so first check each server's Raft peers, and back up each cluster.",
     ),
     Situation.MISSING: Description(
         state="listed as left, so the cluster has fewer servers than it expects",
