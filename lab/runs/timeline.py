@@ -61,7 +61,8 @@ def timeline_of(history: History) -> list[Row]:
     if not any(process.start.capabilities.has_list for process in world.processes):
         return []
     wording = _Wording(world)
-    headings = sorted(_headings(history, wording), key=attrgetter("at"))
+    # simulated operations often begin together, and a file's rounding must not reorder them
+    headings = sorted(_headings(history, wording), key=lambda heading: round(heading.at, 4))
     starts = [heading.at for heading in headings]
     starts.insert(0, min([world.ready_at, *starts]))  # the first section has no heading
 

@@ -68,6 +68,11 @@ def test_changes_that_repeat_or_need_many_rows_are_counted() -> None:
     ]
 
 
+def test_the_rounding_of_a_history_file_does_not_reorder_operations() -> None:
+    leave = Command(11.234567, parse_operation("leave c"), seconds=1.234568)
+    assert shown(history(did(10, "cut b"), leave))[:2] == ["10.0s cut b", "10.0s leave c"]
+
+
 def test_an_exit_that_no_operation_asked_for_has_a_row() -> None:
     exits = [
         Life(10, "a", LifeEvent.ENDED, exit_code=2),
@@ -224,7 +229,7 @@ def assert_true_and_complete(recorded: History) -> None:
     assert [row.at for row in rows] == sorted(row.at for row in rows)
     end = next(index for index, row in enumerate(rows) if row.text == "end")
     headings = [row for row in rows[:end] if row.is_heading and not re.search("exited|died", row.text)]
-    commands = sorted(recorded.of(Command), key=lambda command: command.began)
+    commands = sorted(recorded.of(Command), key=lambda command: round(command.began, 4))
     assert [(row.at, row.text.split()[0]) for row in headings] == [
         (round(command.began, 3), command.operation.verb) for command in commands
     ]
