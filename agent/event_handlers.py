@@ -483,6 +483,8 @@ class _Queue:
                 self._counts[group] -= 1
                 if not self._counts[group]:
                     del self._lost_counts[group]
+                if not group.handlers:
+                    self._log.warn("dropping an event that a reload has left without a handler", on=group.kind)
                 for handler in group.handlers:
                     await self._handle(handler.script, event)
         finally:

@@ -401,6 +401,16 @@ async def test_after_a_reload_only_an_event_that_has_begun_keeps_the_old_handler
     assert harness.read("out").splitlines() == ["first 1", "second 1", "new 2", "new 4"]
 
 
+async def test_an_event_that_loses_its_last_handler_is_logged(harness: Harness) -> None:
+    await harness.start(f"user=echo begun >>$D/out; {WAIT}")
+    harness.publish(user_event("a"), user_event("a"))
+    await until(lambda: bool(harness.read("out")))
+    harness.handlers.replace([])
+    (harness.folder / "go").touch()
+    await harness.wait_for_view()
+    assert harness.logged("dropping an event that a reload has left without a handler: on=user")
+
+
 async def test_a_reload_drops_waiting_queries_only_if_no_handler_inherits_their_queue(harness: Harness) -> None:
     def handler(wanted: str, file: str, word: str = "old") -> str:
         return f"{wanted}=echo {word} $(cat) >>$D/{file}; {WAIT}"
