@@ -135,7 +135,7 @@ class _Lists:
 
     def _empty(self, observer: str, at: float) -> None:
         listed = {*self._entries[observer], *self._introduced.pop(observer, ())} - {observer}
-        self._entries[observer] = {member: Seen(at, observer, member, Status.NONE) for member in listed}
+        self._entries[observer] = {member: Seen(at, observer, member, Status.NONE) for member in sorted(listed)}
 
     def is_known(self, process: Process) -> bool:
         """Whether the lab knows a process's list at the end. It cannot before its first poll."""
