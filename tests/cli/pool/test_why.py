@@ -7,6 +7,7 @@ import pytest
 
 from moot.cli.pool.causes import _after_fault
 from moot.cli.pool.diagnoses import Facts, FailedHealthCheck, PortState, Problem, Process, find_problems
+from moot.cli.pool.why import _unchecked
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.http.client.nomad import Member
 from moot.http.schema import Contact, Event, EventKind, MemberView
@@ -239,7 +240,7 @@ def test_every_situation_is_found_by_some_facts() -> None:
     [
         ((3, 3, 5), "", "bootstrap_expect is 3 on a, b, but 5 on c"),
         ((5, 5, 5), "", "bootstrap_expect is 5, but the agent knows 3 servers"),
-        ((0, 0), "", "no server sets bootstrap_expect"),
+        ((0, 0), "", "the agent knows no server that sets bootstrap_expect"),
         ((3, 3, 3), "", ""),
         ((3, 3, 0), "", ""),
         ((3, 1), "", ""),
@@ -295,3 +296,29 @@ def test_advice_that_cannot_be_undone_says_what_to_check_unless_the_supervisor_k
 def test_a_fault_is_named_while_members_recover_from_it(seconds_ago: float, is_recent: bool, evidence: str) -> None:
     problem = Problem(Situation.FAILED, ["b"], "no answer")
     assert _after_fault(problem, EndedFault(Pause(("b",)), seconds_ago, is_recent)).evidence == evidence
+
+
+@pytest.mark.parametrize(
+    ("known", "warning"),
+    [
+        (nomad_servers(1, 1, raft="a"), "can mix their data"),
+        (nomad_servers(3, 3, raft="", leader_problem="no leader"), "can start an empty cluster"),
+        (facts(ids="1123", product="nomad"), "must not return with copied Raft data"),
+        (consul_servers(b="left", c="failed", leader_problem="no leader"), "the existing servers"),
+    ],
+)
+def test_advice_about_raft_protects_the_data(known: Facts, warning: str) -> None:
+    advice = " ".join(problem.advice(known) for problem in find_problems(known))
+    assert warning in advice
+    assert "empty data directory" not in advice
+    assert "replace" not in advice
+
+
+def test_a_force_leave_is_advised_only_for_a_member_that_is_gone_for_good() -> None:
+    forcing = [each for each in DESCRIPTIONS.values() if "force-leave" in each.command]
+    assert {"gone for good" in each.advice for each in forcing} == {True}
+
+
+@pytest.mark.parametrize(("product", "has_raft"), [("nomad", True), ("consul", True), ("moot", False)])
+def test_replication_is_named_as_not_checked(product: str, has_raft: bool) -> None:
+    assert any("/v1/operator/autopilot/health" in line for line in _unchecked(facts(product=product))) == has_raft
