@@ -17,7 +17,7 @@ groups:
         annotations:
           summary: "Failed members: {{ $value }}"
           description: >-
-            `moot members` lists them. Restart them, or mark them as left with `moot force-leave NAME`.
+            `moot members` lists them. Restart them. If one is gone for good, mark it as left with `moot force-leave NAME`.
 
       - alert: MootViewsDiffer
         expr: max by (job) (moot_members{status="alive"}) - min by (job) (moot_members{status="alive"}) > 0

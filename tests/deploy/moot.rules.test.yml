@@ -40,7 +40,7 @@ tests:
           - exp_labels: {severity: warning, job: moot}
             exp_annotations:
               summary: "Failed members: 1"
-              description: "`moot members` lists them. Restart them, or mark them as left with `moot force-leave NAME`."
+              description: "`moot members` lists them. Restart them. If one is gone for good, mark it as left with `moot force-leave NAME`."
 
   - name: two halves of a pool
     interval: 1m
