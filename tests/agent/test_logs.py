@@ -1,8 +1,10 @@
 """The agent's log: its lines, its followers, repeated warnings, and the events that it shows."""
 
+import errno
 import io
 import json
 import re
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -215,7 +217,7 @@ async def test_mistakes_in_what_a_member_advertises_are_reported() -> None:
     assert "[WARN]" not in stream.getvalue()
     joined("copy", "0.0.0.0")
     assert "advertises an address that others cannot reach: name=copy address=0.0.0.0:4648" in stream.getvalue()
-    assert 'in one of their data directories: id=5eed names="renamed, copy"' in stream.getvalue()
+    assert 'same node id; run `moot why`: id=5eed names="renamed, copy"' in stream.getvalue()
 
 
 async def test_a_warning_about_a_member_is_repeated_after_a_while(autojump_clock: trio.testing.MockClock) -> None:
@@ -242,3 +244,18 @@ async def test_refused_messages_are_reported_once_a_minute_by_kind(autojump_cloc
             counters.refused["no key"] += 1
     (line,) = stream.getvalue().splitlines()
     assert 'refused messages from peers: count=4 kinds="truncated 3, no key 1"' in line
+
+
+async def test_send_errors_are_reported_once_a_minute_unless_a_dead_peer_explains_them(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    logs, stream = open_logs()
+    errors: Counter[int] = Counter()
+    with trio.move_on_after(4.5 * REPEAT_AFTER):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(EventLog(logs.logger("serf"), own_name="me").report_send_errors, errors.copy)
+            errors.update([errno.ECONNREFUSED, errno.EHOSTDOWN])
+            await trio.sleep(1.5 * REPEAT_AFTER)
+            errors.update([errno.ENETUNREACH, errno.ENETUNREACH, errno.EPERM])
+    (line,) = stream.getvalue().splitlines()
+    assert 'could not send packets: count=3 reason="network is unreachable, operation not permitted"' in line

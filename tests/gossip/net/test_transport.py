@@ -63,12 +63,16 @@ async def test_packets_arrive_in_order_from_the_address_that_also_receives(host:
         assert one.counters.bytes_out == two.counters.bytes_in == 190
 
 
-async def test_packets_that_cannot_be_sent_are_counted() -> None:
+@pytest.mark.parametrize("retries", [False, True])
+async def test_packets_that_cannot_be_sent_are_counted(retries: bool) -> None:
     async with ends(HOST, HOST) as (one, two):
+        if retries:
+            one.transport.report_refusals(lambda address: None)
         one.send(b"x", Address.parse("::1", 7946))
         one.send(b"x", Address(b"odd", 7946))
         one.send(bytes(65_508), two.address)
         assert one.counters.unsent == {"EAFNOSUPPORT": 2, "EMSGSIZE": 1}
+        assert one.transport.send_errors == {errno.EAFNOSUPPORT: 2, errno.EMSGSIZE: 1}
         one.send(b"", two.address)  # ignored by the receiver
         one.send(bytes(65_507), Address(bytes(10) + b"\xff\xff" + two.address.ip, two.address.port))
         assert await two.receive() == (bytes(65_507), one.address)
@@ -131,6 +135,7 @@ async def test_refused_packets_are_reported_and_no_other_is_lost(host: str, othe
             assert {await refused.receive() for _ in range(10)} == {closed}
         assert one.counters.packets_out == 20
         assert set(one.counters.unsent) == {"ECONNREFUSED"}
+        assert not one.transport.send_errors
         assert list(refused_packets(one.transport._udp)) == []
 
 
