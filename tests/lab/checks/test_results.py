@@ -19,6 +19,7 @@ from moot.lab.report.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.headlines import headline_of, other_checks
 from moot.lab.runs.recipes import checks_of_recipes
+from tests.support import runs
 
 PASSED = Expect(check="accuracy"), Verdict(Outcome.PASSED, "fine")
 FAILED = Expect(check="prune-removes-dead"), failed("1 view", [Evidence(1.0, "a still lists b")])
@@ -124,3 +125,19 @@ def test_published_problems_name_what_exists(program: str) -> None:
         assert scenario.name == problem.scenario
         assert problem.check in {*IMPLICIT_CHECKS, *(expect.check for expect in scenario.expects)}
         assert problem.symptom in {"", *symptoms}
+
+
+@pytest.mark.parametrize(
+    ("fault", "named", "sentence"),
+    [
+        ("loss 30%", 0, "Noise excused 1 false failure; to count them, name `accuracy` in [[expect]]"),
+        ("loss 30%", 1, "Noise excused 1 false failure"),
+        ("loss 30%", 2, "Noise excused 1 false failure"),
+        ("cut b", 0, ""),
+    ],
+)
+def test_a_pass_says_how_many_false_failures_noise_has_excused(fault: str, named: int, sentence: str) -> None:
+    run = runs.history(runs.fault(5, 20, fault), runs.saw(10, "a", "b", "failed"), runs.saw(21, "a", "b", "alive"))
+    scenario = Scenario(name="run", expects=(Expect(check="accuracy", lenient=True),) * named)
+    headline = headline_of(judge(scenario, run, checks_of_recipes))
+    assert (headline.outcome, headline.reason.partition(". ")[2]) == ("passed", sentence)
