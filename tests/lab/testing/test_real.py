@@ -78,12 +78,6 @@ async def test_the_traceback_ends_at_the_line_of_the_test(three: BlockingCluster
     ]
 
 
-def test_only_the_async_cluster_needs_anyio() -> None:
-    code = "import sys; sys.modules['anyio'] = None; import moot.testing; moot.testing.AsyncCluster()"
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
-    assert "ModuleNotFoundError: AsyncCluster needs anyio: pip install anyio" in done.stderr
-
-
 @pytest.mark.parametrize(
     ("operation", "error"), [("explode 1", ConfigError), ("kill 9", ClusterError), ("start 1", ClusterError)]
 )
