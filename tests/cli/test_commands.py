@@ -216,6 +216,7 @@ def test_an_error_shows_no_web_page_and_only_a_hint_that_applies(
     [
         ("keygen >/dev/full", 1, "moot: No space left on device\n"),
         ("keygen >&-", 0, ""),
+        ("lab list --json >&-", 0, ""),
         ("chaos clock 3 -1h", 1, "moot: no cluster is running"),
         ("chaos kill -h", 0, ""),
     ],
