@@ -1,9 +1,11 @@
-"""The fuzzers' seeds and findings pass, and the sandbox holds. These tests do not need atheris."""
+"""The fuzzers' seeds and findings pass, and the sandbox holds. Only one test needs atheris."""
 
+import signal
 import socket
 import subprocess
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -53,3 +55,16 @@ def test_the_sandbox_allows_only_its_own_folder(tmp_path: Path) -> None:
         with pytest.raises(socket.gaierror):
             socket.gethostbyname("localhost")
     assert outside.read_text() == "kept"
+
+
+def test_only_the_warm_up_gets_more_cpu_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    worker = pytest.importorskip("tests.fuzz.worker", reason="atheris is not installed")
+    limits: list[float] = []
+    target = SimpleNamespace(
+        seeds=lambda: [b""], check=lambda _: limits.append(signal.getitimer(signal.ITIMER_PROF)[0])
+    )
+    monkeypatch.setattr(worker, "load_target", lambda _: target)
+    fuzzer = worker.Fuzzer("histories")
+    fuzzer.warm_up()
+    fuzzer.try_input(b"")
+    assert limits == pytest.approx([worker.STUCK_SECONDS, worker.CPU_SECONDS_MAX], abs=1)

@@ -32,6 +32,11 @@ class Fuzzer:
         self.folder = FOUND / name
         self._places: set[str] = set()
 
+    def warm_up(self) -> None:
+        """Make the target import its modules. Instrumenting them can take longer than an input may."""
+        for seed in self.seeds:  # libFuzzer runs the seeds again, with the usual limit, and failures count then
+            self._failure(seed, cpu_seconds=STUCK_SECONDS)
+
     def mutate(self, data: bytes, size_max: int, seed: int) -> bytes:
         """Apply one of the target's mutations or, one time in four, one of libFuzzer's."""
         rng = Random(seed)
@@ -54,9 +59,9 @@ class Fuzzer:
         path.write_bytes(data)
         print(f"Found {path}\n{failure}", file=sys.stderr)
 
-    def _failure(self, data: bytes) -> str:
+    def _failure(self, data: bytes, cpu_seconds: float = CPU_SECONDS_MAX) -> str:
         """The traceback with which the target fails, or an empty string."""
-        signal.setitimer(signal.ITIMER_PROF, CPU_SECONDS_MAX)
+        signal.setitimer(signal.ITIMER_PROF, cpu_seconds)
         try:
             self._target.check(data)
         except Exception:  # every exception is a finding
@@ -102,6 +107,7 @@ def main(name: str, corpus: str, seconds: str) -> None:
     signal.signal(signal.SIGPROF, _out_of_time)
     with atheris.instrument_imports(include=["moot"]):  # stays active, because moot imports some modules on demand
         fuzzer = Fuzzer(name)
+        fuzzer.warm_up()
         fuzzer.folder.mkdir(parents=True, exist_ok=True)
         for seed in fuzzer.seeds:
             Path(corpus, f"seed-{digest(seed)}").write_bytes(seed)
