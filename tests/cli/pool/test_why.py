@@ -6,7 +6,15 @@ from typing import Any, Literal
 import pytest
 
 from moot.cli.pool.causes import _after_fault
-from moot.cli.pool.diagnoses import Facts, FailedHealthCheck, PortState, Problem, Process, find_problems
+from moot.cli.pool.diagnoses import (
+    BACK_UP_FIRST,
+    Facts,
+    FailedHealthCheck,
+    PortState,
+    Problem,
+    Process,
+    find_problems,
+)
 from moot.cli.pool.why import _unchecked
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.http.client.nomad import Member
@@ -303,7 +311,8 @@ def test_a_fault_is_named_while_members_recover_from_it(seconds_ago: float, is_r
     [
         (nomad_servers(1, 1, raft="a"), "can mix their data"),
         (nomad_servers(3, 3, raft="", leader_problem="no leader"), "can start an empty cluster"),
-        (facts(ids="1123", product="nomad"), "must not return with copied Raft data"),
+        (nomad_servers(3, 3, raft="", leader_problem="no leader"), "Do not start a server without data"),
+        (facts(ids="1123", product="nomad"), "must not return with copied Raft data: prune the copy"),
         (consul_servers(b="left", c="failed", leader_problem="no leader"), "the existing servers"),
     ],
 )
@@ -312,6 +321,56 @@ def test_advice_about_raft_protects_the_data(known: Facts, warning: str) -> None
     assert warning in advice
     assert "empty data directory" not in advice
     assert "replace" not in advice
+
+
+def with_tags(tags: Mapping[str, str], **more: Any) -> Facts:
+    """The view of `a`, in which `b` has these tags."""
+    known = facts(**more)
+    known.members["b"]["Tags"].update(tags)
+    return known
+
+
+def situations_with_backup(known: Facts, *members: str) -> set[Situation]:
+    return {each for each in Situation if Problem(each, members, "").advice(known).startswith(BACK_UP_FIRST)}
+
+
+REAL_SERVERS = {
+    "Nomad lists it": ("nomad", {"role": "nomad"}),
+    "a client of moot lists Nomad's servers": ("moot", {"role": "nomad", "raft_vsn": "3", "revision": ""}),
+    "Consul lists it": ("consul", {"role": "consul"}),
+    "moot has joined Consul": ("moot", {"role": "consul", "raft_vsn": "3"}),
+    "Serf has joined Consul": ("serf", {"role": "consul", "raft_vsn": "3"}),
+}
+
+
+@pytest.mark.parametrize("name", REAL_SERVERS)
+def test_all_advice_about_a_real_server_begins_with_a_backup_except_in_a_local_cluster(name: str) -> None:
+    product, tags = REAL_SERVERS[name]
+    assert situations_with_backup(with_tags(tags, product=product), "c", "b") == set(Situation)
+    assert situations_with_backup(with_tags(tags, product=product, processes=processes()), "c", "b") == set()
+
+
+@pytest.mark.parametrize(
+    ("product", "tags"),
+    [
+        pytest.param("moot", {"role": "nomad", "raft_vsn": "3"}, id="a server of moot"),
+        pytest.param("moot", {"role": "consul"}, id="a role that a user has chosen"),
+        pytest.param("consul", {"role": "node"}, id="a client of Consul"),
+    ],
+)
+def test_other_members_need_no_backup_unless_their_servers_have_no_leader(product: str, tags: dict[str, str]) -> None:
+    assert situations_with_backup(with_tags(tags, product=product), "b") == {Situation.LEADERLESS}
+
+
+def test_a_server_outside_a_local_cluster_needs_a_backup_even_if_that_cluster_lists_it() -> None:
+    known = with_tags({"role": "consul"}, product="consul", processes={"a": processes()["a"]})
+    assert Situation.FAILED in situations_with_backup(known, "b")
+
+
+def test_a_member_that_only_the_snapshot_has_may_be_a_server() -> None:
+    beside_consul = with_tags({"role": "consul", "raft_vsn": "3"}, missing=missing("x"))
+    assert Situation.MISSING_MEMBER in situations_with_backup(beside_consul, "x")
+    assert Situation.MISSING_MEMBER not in situations_with_backup(facts(missing=missing("x")), "x")
 
 
 def test_a_force_leave_is_advised_only_for_a_member_that_is_gone_for_good() -> None:

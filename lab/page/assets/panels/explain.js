@@ -20,6 +20,9 @@ import { ago, allNames, duration } from "moot/format.js";
 
 const RECENT = 60; // seconds
 const NOT_ALIVE = [FAILED, LEFT, LEAVING, SUSPECT, NONE];
+const BACK_UP_FIRST =
+  "If this is a Nomad or Consul server, starting or removing it can lose data, so first back up each server, " +
+  "as `moot why` describes.";
 
 // Explain one member in `sentences`. `offers` are buttons that run an operation or select another member, and
 // `faults` are the active faults that name the member.
@@ -118,7 +121,7 @@ function explainAccused({ model, state, member, now, counts, others }, faults) {
   if (accused.length && accuser !== member) {
     const label = model.label(accuser);
     sentences.push(`${label} accused this member as well as ${allNames(model, accused)}.`);
-    sentences.push(`${label} ${explain("accusing")}`);
+    sentences.push(`${label} is ${SITUATIONS.accusing.state}. ${SITUATIONS.accusing.advice}`);
     return { sentences, offers: [{ label: `Look at ${label}`, member: accuser }] };
   }
 
@@ -157,8 +160,9 @@ function explainRunning({ model, state, member, now, counts, others, life }) {
   const refuted = refutations(model, member, now).at(-1);
   const isReturn = ({ subject, before, code }) => subject === member && before === LEAVING && code === ALIVE;
   const stayed = model.news.between(Math.max(life.at, now - RECENT), now).findLast(isReturn);
-  if (stayed && !(refuted?.at > stayed.at + FRESH)) sentences.push(`It ${explain("forced")}`);
-  else if (refuted) sentences.push(`It refuted a suspicion ${ago(now - refuted.at)}.`);
+  if (stayed && !(refuted?.at > stayed.at + FRESH)) {
+    sentences.push(`It is ${SITUATIONS.forced.state}. ${adviceFor(model, "forced")}`);
+  } else if (refuted) sentences.push(`It refuted a suspicion ${ago(now - refuted.at)}.`);
   return { sentences, offers: join ? [joinOrRepair(join)] : [] };
 }
 
@@ -178,15 +182,10 @@ function describeStatuses(model, state, member, codes = [...NOT_ALIVE, ALIVE]) {
   return codes.filter((code) => byStatus.has(code)).map(describe).join("; ");
 }
 
-// The processes of remote agents are unknown, so advice that cannot be undone says what to check first.
+// The processes and programs of remote agents are unknown, so advice that cannot be undone says what to do first.
 function adviceFor(model, situation) {
   const { advice, caution } = SITUATIONS[situation];
-  return model.isRemote ? `${advice} ${caution}` : advice;
-}
-
-// The same sentences as those of `moot why`, without the subject.
-function explain(situation) {
-  return `is ${SITUATIONS[situation].state}. ${SITUATIONS[situation].advice}`;
+  return model.isRemote ? `${BACK_UP_FIRST} ${advice} ${caution}` : advice;
 }
 
 function refutations(model, member, now) {
