@@ -1,4 +1,4 @@
-"""The system calls that differ between Linux and macOS. docs/background/design.md lists the other differences."""
+"""The system calls that differ between Linux and macOS. The design pages list the other differences."""
 
 import fcntl
 import os
