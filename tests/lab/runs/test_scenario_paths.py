@@ -92,3 +92,9 @@ def test_another_program_does_not_move_the_files_of_a_recipe_that_exists(project
     (project / "ring.conf").rename(tmp_path / "ring.conf")
     with pytest.raises(ConfigError, match=r"(?s)cannot find .*ring\.conf.*correct its paths"):
         load(project / "case.toml", tmp_path / "other.toml")
+
+
+def test_the_clients_of_moot_need_no_recipe(tmp_path: Path) -> None:
+    file = tmp_path / "clients.toml"
+    file.write_text('name = "c"\ncluster = { size = 3, pool = "nomad", clients = 1 }\nstep = [{ do = "kill 3" }]')
+    assert load(file).cluster.clients == 1
