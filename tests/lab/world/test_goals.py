@@ -86,6 +86,7 @@ def state_of(views: Views, *records: Record, capabilities: Capabilities = MOOT) 
         ("x,b alive", {"a": view("abx"), "b": view("abx")}, []),
         ("x unlisted", {"a": view("a")}, []),
         ("y unlisted", {"a": view("a")}, ["y is not a member of this cluster, and no view has ever listed it"]),
+        ("y alive", {"a": view("a", **{"y.eu": "alive"})}, ["no member has the name y; use the full name, y.eu"]),
         ("agreed", {}, ["no member with a view is running"]),
         (
             "agreed",
