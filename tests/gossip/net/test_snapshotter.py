@@ -248,6 +248,7 @@ async def test_a_file_that_cannot_be_read_is_never_written(
     file.path.write_text(ALIVE_A)
     for path, reason in (
         (file.path.parent, "Is a directory"),
+        (Path("."), "Is a directory"),
         (file.path.with_name("pipe"), "not a regular file"),
         (Path("/dev/zero"), "not a regular file"),
         (file.path, "Input/output error"),
