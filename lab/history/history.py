@@ -175,6 +175,11 @@ def decode_record(line: str | bytes) -> Record:
     return record
 
 
+def is_sample(line: bytes) -> bool:
+    """Whether a line from `encode_record` is a `Sample`, without decoding it. The type is always the first field."""
+    return line.startswith(b'{"t":"sample",')
+
+
 def load(lines: Iterable[str]) -> History:
     """Parse the lines of a history file. Raises ConfigError with the number of the invalid line."""
     remaining = iter(lines)

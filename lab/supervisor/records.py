@@ -22,6 +22,7 @@ from moot.lab.history.records import (
     Sockets,
     Value,
 )
+from moot.lab.language.views import Status
 
 RECENT_MAX: Final = 200_000
 """When there are more records than this in memory, the older half is compacted."""
@@ -115,6 +116,8 @@ def _compact(records: Sequence[Record]) -> list[Record]:
         match record:
             case Life() | Command() | FaultBegan() | FaultEnded() | Introduced() | Sockets():
                 facts.append(record)
+            case Seen(status=Status.LEAVING | Status.LEFT) if record.observer == record.subject:
+                facts.append(record)  # only this shows that a user's signal has caused a leave
             case Seen():
                 claims["seen", record.observer, record.subject] = record
             case Listing():

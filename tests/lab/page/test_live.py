@@ -69,14 +69,14 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
     await browser.run("document.querySelector('form').elements.operation.value = 'kill 9'")
     await browser.run("document.querySelector('form').requestSubmit()")
     await shows(browser, ".error", "there is no member 9")
-    saved = load(await browser.run("return (await page.source.request('scenario')).text()"))
-    assert isinstance(saved.steps[0], Step)
-    assert saved.steps[0].do == (parse_operation("kill dash-2"),)
     assert browser.events(ERROR_EVENTS) == []
 
     await trio.to_thread.run_sync(partial(os.kill, cluster.status().agents[2].pid, 9))
     await shows(browser, "#news", "dash-3 was killed")
     await shows(browser, ".verdict", "2 alive, dash-3 failed")
+    saved = load(await browser.run("return (await page.source.request('scenario')).text()"))
+    operations = [format_operation(step.do[0]) for step in saved.steps if isinstance(step, Step)]
+    assert (operations[0], operations[-1]) == ("kill dash-2", "kill dash-3")
     await trio.to_thread.run_sync(cluster.do, parse_operation("add 1"))
     await shows(browser, ".verdict", "3 alive, dash-3 failed")  # the new agent does not learn of dash-3
     await trio.to_thread.run_sync(partial(os.kill, status.pid, 9))

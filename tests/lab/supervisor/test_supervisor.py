@@ -10,7 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from moot.lab.history.history import History, decode_record
+from moot.lab.cluster.clock import ClusterClock
+from moot.lab.cluster.discovery import HISTORY
+from moot.lab.cluster.status import HistoryLocation
+from moot.lab.history.history import History, decode_record, encode_record
 from moot.lab.history.records import Command, Life, Listing, Record, Sample
 from moot.lab.language.errors import ClusterError, Refused
 from moot.lab.language.goals import parse_goal
@@ -118,6 +121,19 @@ async def test_the_history_file_keeps_the_records_that_the_page_drops(
     await file.flush()
     assert file.size == file.path.stat().st_size
     assert [decode_record(line) for line in file.path.read_text().splitlines()] == added
+
+
+async def test_a_history_can_be_read_up_to_a_size_and_without_its_samples(tmp_path: Path) -> None:
+    file = HistoryFile(tmp_path / HISTORY)
+    sample, kill = Sample(1.0, "a", bytes=7), Command(2.0, Kill(("a",)))
+    file.add(sample)
+    file.add(kill)
+    await file.flush()
+    with file.path.open("a") as later:
+        later.write(f'{encode_record(kill)}\n{{"t": "half of a rec')
+    so_far, whole = (HistoryLocation(size, ["a"], ClusterClock()) for size in (file.size, None))
+    assert so_far.read(tmp_path).records == [sample, kill]
+    assert whole.read(tmp_path, samples=False).records == [kill, kill]
 
 
 def test_the_records_that_the_page_keeps_give_the_same_present(monkeypatch: pytest.MonkeyPatch) -> None:
