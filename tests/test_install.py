@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import tomllib
 import venv
 import zipfile
 from pathlib import Path
@@ -73,6 +74,19 @@ def test_an_editable_install_restores_the_links(source: Path, tmp_path: Path) ->
     code = "import moot.http.messages; print(moot.http.messages.__file__)"
     found = subprocess.check_output([tmp_path / "venv" / "bin" / "python", "-c", code], text=True)
     assert Path(found.strip()).samefile(source / "http" / "messages.py")
+
+
+@pytest.mark.skipif(not shutil.which("make"), reason="needs make")
+@pytest.mark.parametrize(("newer_by", "uses_lock"), [(0, True), (1, False)])
+def test_the_lock_applies_up_to_the_newest_tested_python(tmp_path: Path, newer_by: int, uses_lock: bool) -> None:
+    """The locked libraries have no wheels for later versions."""
+    classifiers = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["classifiers"]
+    newest = max(int(minor) for minor in re.findall(r"Python :: 3\.(\d+)", " ".join(classifiers)))
+    python = tmp_path / "python"
+    python.write_text(f'{sys.executable} -c "import sys; sys.version_info = (3, {newest + newer_by}, 0); $2"')
+    python.chmod(0o755)
+    dry_run = ["make", "--dry-run", "env", f"PYTHON={python}", f"VENV={tmp_path}/venv"]
+    assert ("requirements.lock" in subprocess.check_output(dry_run, cwd=ROOT, text=True)) == uses_lock
 
 
 @pytest.mark.live
