@@ -71,7 +71,7 @@ def _was_ended_by_user(world: World, process: Process) -> bool:
 
 def _shows_signal(end: Life) -> bool:
     """Whether the exit code or the output is evidence of a signal, and the output names no error."""
-    if end.last_words:
+    if end.last_words and end.exit_code != -SIGINT:  # Python reports that signal with a traceback
         return False
     if end.exit_code in DIED_OF_KILL:
         return end.is_unasked  # a recipe's own operation can send a signal too
@@ -86,6 +86,7 @@ def _kill_or_leave(world: World, process: Process) -> TimedOperation:
     if _is_during(world, process, process.ended, Leave):  # in a replay, that leave may be over before the kill
         return TimedOperation(process.ended, Kill(members), allow_failure=True)
     own_states = world.claims.states(process.agent, process.agent, Span(process.began, process.ended))
+    # the states with which its own view ends; an earlier leave may have failed
     last_leave = list(takewhile(lambda seen: seen.status in (Status.LEAVING, Status.LEFT), reversed(own_states)))
     if last_leave:
         return TimedOperation(min(seen.at for seen in last_leave), Leave(members))

@@ -64,10 +64,12 @@ def steps(run: History) -> list[str]:
     [
         (-SIGKILL, ""),
         (-SIGTERM, "listening"),
+        (-SIGINT, TRACEBACK.replace("NameError: close", "KeyboardInterrupt")),
         (128 + SIGINT, ""),
         (128 + SIGTERM, ""),
         (1, CAUGHT),
         (1, CAUGHT_BY_CONSUL + GOODBYES),
+        (1, '{"@level":"info","@message":"Caught","@module":"agent","signal":15}\n' + GOODBYES),
         (0, 'level=info msg="Received SIGTERM, exiting gracefully..."\n' + GOODBYES),
     ],
 )
@@ -86,6 +88,7 @@ def test_an_exit_with_evidence_of_a_signal_is_saved_as_a_kill(code: int, log: st
         (2, CAUGHT + "panic: close of closed channel", "exited unexpectedly with code 2"),
         (128 + SIGSEGV, "", "exited unexpectedly with code 139"),
         (-SIGSEGV, CAUGHT, "died of SIGSEGV, which no operation sent"),
+        (-SIGTERM, TRACEBACK, "died of SIGTERM, which no operation sent"),
         (-SIGABRT, "", "died of SIGABRT, which no operation sent"),
         (-SIGKILL, "panic: killing myself", "died of SIGKILL, which no operation sent"),
     ],
