@@ -16,7 +16,7 @@ from typing import Any
 
 from tests.conftest import require_tool
 from tests.http.servers import HttpResponse
-from tests.support.processes import TIMEOUT, Child, Net, start, until
+from tests.support.processes import TIMEOUT, Child, Net, ps, start, until
 
 NOBODY = 65534
 NO_UPDATE_CHECK = {"CHECKPOINT_DISABLE": "1"}
@@ -71,7 +71,9 @@ class Peer:
         self.process.wait(TIMEOUT)
 
     def pause(self) -> None:
+        """On a busy machine, a program's threads can go on answering for a moment after the signal."""
         self.process.send_signal(signal.SIGSTOP)
+        until(lambda: ps(self.process.pid, "stat").startswith("T"), f"the pause of {self.name}")
 
 
 class Site(ExitStack):
