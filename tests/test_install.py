@@ -16,6 +16,7 @@ from urllib.request import urlopen
 import pytest
 
 from moot import __version__
+from tests.conftest import require_tool
 
 pytestmark = pytest.mark.slow
 ROOT = Path(__file__).parents[1]
@@ -76,7 +77,6 @@ def test_an_editable_install_restores_the_links(source: Path, tmp_path: Path) ->
     assert Path(found.strip()).samefile(source / "http" / "messages.py")
 
 
-@pytest.mark.skipif(not shutil.which("make"), reason="needs make")
 @pytest.mark.parametrize(("newer_by", "uses_lock"), [(0, True), (1, False)])
 def test_the_lock_applies_up_to_the_newest_tested_python(tmp_path: Path, newer_by: int, uses_lock: bool) -> None:
     """The locked libraries have no wheels for later versions."""
@@ -85,7 +85,8 @@ def test_the_lock_applies_up_to_the_newest_tested_python(tmp_path: Path, newer_b
     python = tmp_path / "python"
     python.write_text(f'{sys.executable} -c "import sys; sys.version_info = (3, {newest + newer_by}, 0); $2"')
     python.chmod(0o755)
-    dry_run = ["make", "--dry-run", "env", f"PYTHON={python}", f"VENV={tmp_path}/venv"]
+    make = require_tool("make", "Debian's package make")
+    dry_run = [make, "--dry-run", "env", f"PYTHON={python}", f"VENV={tmp_path}/venv"]
     assert ("requirements.lock" in subprocess.check_output(dry_run, cwd=ROOT, text=True)) == uses_lock
 
 
