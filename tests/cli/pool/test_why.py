@@ -330,6 +330,12 @@ def with_tags(tags: Mapping[str, str], **more: Any) -> Facts:
     return known
 
 
+def test_the_backup_is_both_a_copy_and_a_snapshot_and_stops_no_server() -> None:
+    assert "copy its data directory, and also save a snapshot" in BACK_UP_FIRST
+    assert "test a restore on an isolated machine" in BACK_UP_FIRST
+    assert "stop" not in BACK_UP_FIRST.lower()
+
+
 def situations_with_backup(known: Facts, *members: str) -> set[Situation]:
     return {each for each in Situation if Problem(each, members, "").advice(known).startswith(BACK_UP_FIRST)}
 
