@@ -9,9 +9,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from moot.agent.config.syntax import Text
 from moot.agent.config.values import ENDPOINT, IP, IPS, parse_ip
 from moot.common.errors import ConfigError
+from moot.common.syntax import Text
 from moot.gossip.address import Address
 from moot.gossip.net import interfaces, sockets
 from moot.gossip.net.interfaces import InterfaceAddress, advertised

@@ -1,12 +1,15 @@
-"""The forms that a setting can have in a file, a variable or an option: flag, number, choice, text, list or map."""
+"""The forms that a setting can have in a file, a variable or an option, such as a flag, a number or a list."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from typing import Generic, TypeVar
+from contextlib import suppress
+from typing import Final, Generic, TypeVar
 
 import msgspec
 
 from moot.common.decoding import convert
+from moot.common.durations import go_duration, parse_duration
+from moot.common.errors import ConfigError
 
 T = TypeVar("T")
 S = TypeVar("S", bound=str)
@@ -37,31 +40,70 @@ class Syntax(ABC, Generic[T]):
         return ValueError(f"must be {self.allowed}")
 
 
-class Flag(Syntax[bool]):
+class Scalar(Syntax[T]):
+    """A flag, a number, a time or a choice. Unlike text, it can also be checked when it is not in written form."""
+
+    @abstractmethod
+    def allows(self, value: object) -> bool:
+        """Whether a value has the right type, and is within the limits."""
+
+
+class Flag(Scalar[bool]):
     allowed = "true or false"
+
+    def allows(self, value: object) -> bool:
+        return isinstance(value, bool)
 
     def parse(self, written: object) -> bool:
         return self._convert(written, bool)
 
 
-class Number(Syntax[int]):
+class Number(Scalar[int]):
     def __init__(self, least: int, most: int) -> None:
         self.allowed = f"a number from {least} to {most}"
         self._least = least
         self._most = most
 
+    def allows(self, value: object) -> bool:
+        return isinstance(value, int) and self._least <= value <= self._most
+
     def parse(self, written: object) -> int:
         number = self._convert(written, int)
-        if not self._least <= number <= self._most:
+        if not self.allows(number):
             raise self._mismatch()
         return number
 
 
-class Choice(Syntax[S]):
+class Time(Scalar[float]):
+    """A number of seconds, which is written as a duration such as `1m30s`."""
+
+    def __init__(self, allowed: str, *, least: float) -> None:
+        self.allowed = allowed
+        self._least = least
+
+    def allows(self, value: object) -> bool:
+        return isinstance(value, int | float) and value >= self._least
+
+    def parse(self, written: object) -> float:
+        if isinstance(written, str):
+            with suppress(ConfigError):
+                seconds = round(parse_duration(written), 9)  # so that `700ms` is exactly 0.7, as in a scenario
+                if self.allows(seconds):
+                    return seconds
+        raise self._mismatch()
+
+    def show(self, value: float) -> str:
+        return go_duration(value)
+
+
+class Choice(Scalar[S]):
     def __init__(self, choices: Sequence[S]) -> None:
         *others, last = sorted(choices)
         self.allowed = f"{', '.join(others)} or {last}"
         self.choices = choices
+
+    def allows(self, value: object) -> bool:
+        return value in self.choices
 
     def parse(self, written: object) -> S:
         for choice in self.choices:
@@ -128,3 +170,8 @@ def _checked(text: str) -> str:
     except UnicodeEncodeError:
         raise ValueError("strings must be UTF-8") from None
     return text
+
+
+FLAG: Final = Flag()
+DURATION: Final = Time("a duration such as 30s, 500ms or 1m30s", least=0.0)
+INTERVAL: Final = Time("a duration of at least 10ms", least=0.01)
