@@ -49,6 +49,14 @@ class Member(Struct, frozen=True):
         return self.versions[1] if len(self.versions) > 1 else 0
 
 
+def is_update(before: Member, after: Member) -> bool:
+    """Whether a member's metadata or versions have changed.
+
+    Deviation: memberlist reports only new metadata, so Serf lists a member's old versions after a quick restart.
+    """
+    return before.meta != after.meta or before.versions != after.versions
+
+
 def is_versioned(member: Member) -> bool:
     """Whether the member has all six protocol version numbers. Only such members take part in push/pulls.
 

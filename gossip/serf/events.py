@@ -9,6 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from moot.gossip.address import Address
+from moot.gossip.messages.member import is_update
 from moot.gossip.messages.serf import KeyOperation, KeyResponse, Query, UserEvent
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.swim.events import Origin, SwimEvent, Ticket
@@ -190,7 +191,7 @@ def _difference(reported: SerfMember | None, current: SerfMember) -> MemberChang
         return None if gone is before else gone
     if reported is None or before:
         return MemberChange.JOIN
-    return None if reported.record.meta == current.record.meta else MemberChange.UPDATE
+    return MemberChange.UPDATE if is_update(reported.record, current.record) else None
 
 
 class _Window:

@@ -103,7 +103,8 @@ class VirtualPool:
         """The events of all members as (time, name, event) tuples."""
         self.listeners: list[Callable[[float, str, SimEvent], None]] = []
         """Callbacks that receive each event. They must not call back into the cluster."""
-        self._settings: dict[str, CoreSettings] = {}
+        self.settings: dict[str, CoreSettings] = {}
+        """The settings with which each member starts the next time."""
         self._joiners: dict[str, Joiner] = {}
         self._pool = pool
         self._keys = keys
@@ -138,10 +139,10 @@ class VirtualPool:
         events; it defaults to `name`, and need not be unique. In a nomad pool, `tags` defaults to the minimal tags of
         a server, and `label` to moot's label.
         """
-        assert name not in self._settings, f"{name} already exists"
+        assert name not in self.settings, f"{name} already exists"
         if tags is None:
             tags = MINIMAL_SERVER_TAGS if self._pool == "nomad" else {}
-        self._settings[name] = CoreSettings(
+        self.settings[name] = CoreSettings(
             name=member or name,
             pool=self._pool,
             tags=tags,
@@ -219,7 +220,7 @@ class VirtualPool:
             self.addresses[name],
             self.network,
             self._observe,
-            settings=self._settings[name],
+            settings=self.settings[name],
             keyring=self.keyrings.get(name),
             disk=self.disks.get(name),
             create_core=self._create_core,
@@ -245,7 +246,7 @@ class VirtualPool:
         return name in self._joiners and self._joiners[name].is_joining
 
     def _create_core(self, host: Host) -> Swim | Serf:
-        settings = self._settings[host.name]
+        settings = self.settings[host.name]
         rng = self.random(f"{host.name}/{self.starts[host.name]}")
         if self._serf is None:
             return Swim(

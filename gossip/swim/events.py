@@ -31,7 +31,7 @@ class MemberJoined(Struct, frozen=True):
 
 
 class MemberUpdated(Struct, frozen=True):
-    """The metadata of a live member changed."""
+    """The metadata or the versions of a live member changed."""
 
     member: Member
     before: Member

@@ -4,6 +4,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from moot.gossip.address import Address
+from moot.gossip.messages.member import VERSIONS
 from moot.gossip.messages.serf import UserEvent
 from moot.gossip.serf.events import PERIOD, Coalescer, MemberChange, MemberEvent, MemberEvents, UserEventReceived
 from moot.gossip.serf.members import MemberStatus, SerfMember
@@ -41,10 +42,12 @@ def play(history: list[tuple[float, object]]) -> tuple[list[Delivery], list[Deli
     return added, delivered
 
 
+OLDER_VERSIONS = bytes((1, 5, 2, 2, 5, 4))
 members = st.builds(
-    lambda name, meta, status: SerfMember(member(name, meta=meta), status),
+    lambda name, meta, versions, status: SerfMember(member(name, meta=meta, versions=versions), status),
     st.sampled_from("ab"),
     st.sampled_from((b"1", b"2")),
+    st.sampled_from((VERSIONS, OLDER_VERSIONS)),
     st.sampled_from((MemberStatus.ALIVE, MemberStatus.LEAVING, MemberStatus.FAILED, MemberStatus.LEFT)),
 )
 GONE = {MemberStatus.FAILED: MemberChange.FAILED, MemberStatus.LEFT: MemberChange.LEAVE}
@@ -60,6 +63,7 @@ def expected(last: SerfMember | None, now: SerfMember) -> MemberChange | None:
 
 
 @given(st.lists(st.tuples(st.floats(0.0, 1.5), members), max_size=30))
+@example([(1.5, SerfMember(member("a", versions=each), MemberStatus.ALIVE)) for each in (OLDER_VERSIONS, VERSIONS)])
 def test_member_events_report_the_difference_from_the_last_report(
     history: list[tuple[float, SerfMember]],
 ) -> None:

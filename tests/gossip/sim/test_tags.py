@@ -1,4 +1,4 @@
-"""Tags change amid faults. After the repair, every member list and the latest events have the current tags.
+"""Tags, addresses and versions change amid faults. After the repair, all lists and events have the current ones.
 
 To repeat a failure, add the history that Hypothesis prints as an `@example`. `make explore` tries many more examples.
 """
@@ -7,6 +7,7 @@ import itertools
 import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import TypeAlias, assert_never
 
 import pytest
@@ -14,10 +15,12 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from msgspec import Struct
 
+from moot.gossip.address import Address
 from moot.gossip.errors import CommandError
 from moot.gossip.faults.model import LinkFault
-from moot.gossip.messages.member import Member
+from moot.gossip.messages.member import VERSIONS, Member
 from moot.gossip.serf.events import MemberChange, MemberEvent
+from moot.gossip.serf.members import SerfMember
 from moot.gossip.sim import VirtualPool
 from moot.gossip.sim.cluster import SimEvent
 from moot.gossip.swim import member_state
@@ -32,8 +35,29 @@ CONFLICTS_END_WITHIN = 15.0
 RECOVER_WITHIN = 200.0
 SETTLE = 35.0
 """For how many seconds the pool runs on after it has recovered. In that time, every member starts a push/pull."""
+OTHER_VERSIONS = (
+    bytes((2, 5, 2, 2, 5, 5)),
+    bytes((1, 4, 2, 2, 5, 5)),
+    bytes((1, 5, 3, 2, 5, 5)),
+    bytes((1, 5, 2, 3, 5, 5)),
+    bytes((1, 5, 2, 2, 6, 5)),
+    bytes((1, 5, 2, 2, 5, 4)),
+)
+"""Each differs from `VERSIONS` in one of the six numbers, and all of them can share a pool."""
 
 Tags: TypeAlias = Mapping[str, str]
+
+
+class Details(Struct, frozen=True):
+    """What a member advertises about itself."""
+
+    address: Address
+    tags: Tags
+    versions: bytes
+
+
+def details_of(member: SerfMember) -> Details:
+    return Details(member.address, dict(member.tags), bytes(member.versions))
 
 
 class ChangeTags(Struct, frozen=True):
@@ -41,12 +65,14 @@ class ChangeTags(Struct, frozen=True):
 
 
 class Restart(Struct, frozen=True):
-    """Kill the member if it is running, and start it with other tags."""
+    """Kill the member if it is running, and start it again."""
 
     member: str
     via: str
     loses_snapshot: bool = False
     moves: bool = False
+    keeps_tags: bool = False
+    versions: bytes = VERSIONS
 
 
 class Crash(Struct, frozen=True):
@@ -101,9 +127,17 @@ class History(Struct, frozen=True):
 def histories(draw: st.DrawFn) -> History:
     names = [f"n{number}" for number in range(draw(st.integers(3, 6)))]
     members = st.sampled_from(names)
-    tag_changes = st.one_of(
+    changes = st.one_of(
         st.builds(ChangeTags, members),
-        st.builds(Restart, members, via=members, loses_snapshot=st.booleans(), moves=st.booleans()),
+        st.builds(
+            Restart,
+            members,
+            via=members,
+            loses_snapshot=st.booleans(),
+            moves=st.booleans(),
+            keeps_tags=st.booleans(),
+            versions=st.sampled_from((VERSIONS, *OTHER_VERSIONS)),
+        ),
     )
     faults = st.one_of(
         st.builds(Crash, members, host_down=st.booleans()),
@@ -115,7 +149,7 @@ def histories(draw: st.DrawFn) -> History:
         st.builds(Heal),
     )
     waits = st.sampled_from(WAITS)
-    steps = st.builds(Step, tag_changes, waits) | st.builds(Step, faults, waits)  # half of the steps change tags
+    steps = st.builds(Step, changes, waits) | st.builds(Step, faults, waits)  # half of the steps are changes
     return History(
         names,
         seed=draw(st.integers(0, 999)),
@@ -125,19 +159,17 @@ def histories(draw: st.DrawFn) -> History:
 
 
 class TaggedPool:
-    """A simulated pool, which records each member's current tags and events. Every change sets a new value."""
+    """A simulated pool, which records each member's current details and events. Changed tags have a new value."""
 
     def __init__(self, history: History) -> None:
         self._pool = VirtualPool(seed=history.seed, snapshots=history.snapshots)
-        self._versions = itertools.count()
-        self._current_tags: dict[str, Tags] = {}
-        self._configured_tags: dict[str, dict[str, str]] = {name: {} for name in history.names}
-        """The simulator reads these dictionaries at each start, as an agent reads its configuration."""
+        self._tag_values = itertools.count()
         self._latest_events: dict[str, dict[str, MemberEvent]] = {}
         """For each observer, the latest event of its current process about each member."""
         self._pool.listeners.append(self._record_event)
         for name in history.names:
-            self._pool.add(name, tags=self._configured_tags[name])
+            self._pool.add(name)
+            self._renew_tags(name)
             self._start(name, via=history.names[0])
         self._pool.run_until(self._is_up_to_date, RECOVER_WITHIN)
 
@@ -154,6 +186,7 @@ class TaggedPool:
         for _ in range(2):
             for name in pool.names:
                 if name not in pool.hosts:
+                    self._renew_tags(name)
                     self._start(name, via=first)
             for name in others:
                 pool.join(name, [first])  # members that have removed each other do not reconnect by themselves
@@ -163,13 +196,13 @@ class TaggedPool:
         pool.run_for(SETTLE)
 
     def check(self) -> None:
-        """Assert that every member runs, and that its list and its events show all members with their tags."""
+        """Assert that every member runs, and that its list and its events show all members with their details."""
         pool = self._pool
         assert pool.hosts.keys() == set(pool.names), "a member has exited"
         for observer in pool.names:
             assert pool.view(observer) == dict.fromkeys(pool.names, "alive"), f"{observer} has not converged"
-            assert self._listed_tags(observer) == self._current_tags, f"{observer} lists stale tags"
-            assert self._reported_tags(observer) == self._current_tags, f"{observer} has reported stale tags"
+            assert self._listed(observer) == self._current(), f"{observer} lists stale details"
+            assert self._reported(observer) == self._current(), f"{observer} has reported stale details"
 
     # operations
 
@@ -180,13 +213,16 @@ class TaggedPool:
         match operation:
             case ChangeTags(member):
                 if member in responsive:
-                    pool.serf(member).set_tags(pool.now, self._next_tags(member))
-            case Restart(member, via, loses_snapshot, moves):
+                    pool.serf(member).set_tags(pool.now, self._renew_tags(member))
+            case Restart(member, via, loses_snapshot, moves, keeps_tags, versions):
                 self._crash(member)
                 if loses_snapshot:
                     pool.disks.pop(member, None)
                 if moves:
                     pool.assign_address(member)
+                if not keeps_tags:
+                    self._renew_tags(member)
+                pool.settings[member] = replace(pool.settings[member], versions=versions)
                 self._start(member, via)
             case Crash(member, host_down):
                 self._crash(member, host_down=host_down)
@@ -213,12 +249,13 @@ class TaggedPool:
             case _:
                 assert_never(operation)
 
-    def _next_tags(self, name: str) -> Tags:
-        self._current_tags[name] = {"version": str(next(self._versions))}
-        return self._current_tags[name]
+    def _renew_tags(self, name: str) -> Tags:
+        """Put new tags into a member's settings, and return them."""
+        tags = {"serial": str(next(self._tag_values))}
+        self._pool.settings[name] = replace(self._pool.settings[name], tags=tags)
+        return tags
 
     def _start(self, name: str, via: str) -> None:
-        self._configured_tags[name].update(self._next_tags(name))
         self._latest_events[name] = {}
         self._pool.start(name, [] if via == name else [via])
 
@@ -237,20 +274,24 @@ class TaggedPool:
         if isinstance(event, MemberEvent):
             self._latest_events[observer][event.member.name] = event
 
-    def _listed_tags(self, observer: str) -> dict[str, Tags]:
-        return {member.name: dict(member.tags) for member in self._pool.serf(observer).members()}
+    def _current(self) -> dict[str, Details]:
+        pool = self._pool
+        return {name: Details(pool.addresses[name], own.tags, own.versions) for name, own in pool.settings.items()}
 
-    def _reported_tags(self, observer: str) -> dict[str, Tags]:
-        """The tags of the members that are present, according to the observer's latest events."""
+    def _listed(self, observer: str) -> dict[str, Details]:
+        return {member.name: details_of(member) for member in self._pool.serf(observer).members()}
+
+    def _reported(self, observer: str) -> dict[str, Details]:
+        """The details of the members that are present, according to the observer's latest events."""
         return {
-            name: dict(event.member.tags)
+            name: details_of(event.member)
             for name, event in self._latest_events[observer].items()
             if event.change in (MemberChange.JOIN, MemberChange.UPDATE)
         }
 
     def _is_up_to_date(self) -> bool:
-        has_current_tags = all(self._listed_tags(observer) == self._current_tags for observer in self._pool.hosts)
-        return has_current_tags and self._pool.converged()
+        current = self._current()
+        return all(self._listed(observer) == current for observer in self._pool.hosts) and self._pool.converged()
 
 
 def play_and_check(history: History) -> None:
@@ -268,8 +309,14 @@ QUICK_RESTART = History(["n0", "n1", "n2"], seed=0, snapshots=False, steps=[Step
 @settings(max_examples=EXAMPLES)
 @given(histories())
 @example(QUICK_RESTART)
-def test_all_members_have_the_current_tags_after_the_repair(history: History) -> None:
+def test_all_members_have_the_current_details_after_the_repair(history: History) -> None:
     play_and_check(history)
+
+
+@pytest.mark.parametrize("versions", OTHER_VERSIONS, ids=bytes.hex)
+def test_a_quick_restart_that_changes_only_one_version_reaches_all_members(versions: bytes) -> None:
+    upgrade = Step(Restart("n2", via="n0", keeps_tags=True, versions=versions), wait=0.0)
+    play_and_check(History(["n0", "n1", "n2"], seed=0, snapshots=False, steps=[upgrade]))
 
 
 @replaces(member_state, "decide_alive")
@@ -283,5 +330,5 @@ def stale_tags_not_refuted(
 
 def test_the_check_notices_a_member_that_does_not_refute_its_stale_tags(monkeypatch: pytest.MonkeyPatch) -> None:
     stale_tags_not_refuted(monkeypatch)
-    with pytest.raises(AssertionError, match="n0 lists stale tags"):
+    with pytest.raises(AssertionError, match="n0 lists stale details"):
         play_and_check(QUICK_RESTART)
