@@ -200,3 +200,8 @@ def test_any_text_is_a_scenario_or_a_config_error(text: str) -> None:
 def test_a_recipe_is_recognised() -> None:
     with pytest.raises(ConfigError, match="is a recipe, not a scenario"):
         load('command = "service $name"')
+
+
+def test_a_scenario_can_have_as_many_steps_as_an_hour_of_random_faults() -> None:
+    text = 'name = "long"\n' + 720 * '[[step]]\ndo = "kill 3"\n[[step]]\ndo = "start 3"\n'
+    assert len(load(text).steps) == 1440

@@ -15,7 +15,7 @@ from moot.lab.programs.description import local_spec
 from moot.lab.runs.replay import omissions, scenario_of
 from moot.lab.supervisor import records
 from moot.lab.world.exits import Exit
-from tests.support.runs import history, life, pause, saw, started
+from tests.support.runs import fault, history, life, pause, saw, started
 
 NAMES = ("moot-1", "moot-2", "moot-3")
 STATUS = ClusterStatus(
@@ -101,6 +101,21 @@ def test_any_other_exit_is_only_named(code: int, log: str, how: str) -> None:
 
 CASES: dict[str, tuple[list[Record], list[str]]] = {
     "a pause and a resume": (pause(10, 15, "moot-3"), ["10: pause moot-3", "15: resume moot-3"]),
+    "a pause is too brief for a step's time": (
+        pause(10, 10.04, "moot-3"),
+        ["10: pause moot-3, may fail", "10: resume moot-3"],
+    ),
+    "a user ends an operation's pause at once": (
+        [did(10, 10.01, "pause moot-3"), *pause(10.01, 10.04, "moot-3")],
+        ["10: pause moot-3, may fail", "10: resume moot-3"],
+    ),
+    "only the first of two faults is brief": (
+        [
+            *(did(10, 10.01, "cut moot-3"), *fault(10, 10.03, "cut moot-3"), did(10.03, 10.04, "heal")),
+            *(did(11, 11.01, "cut moot-3"), *fault(11, 12, "cut moot-3"), did(12, 12.01, "heal")),
+        ],
+        ["10: cut moot-3, may fail", "10: heal", "11: cut moot-3", "12: heal"],
+    ),
     "a kill ends a pause": (
         [life(10, "moot-3", "paused"), exited(-SIGKILL)],
         ["10: pause moot-3", "20: kill moot-3"],
