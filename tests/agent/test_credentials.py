@@ -39,6 +39,11 @@ def test_the_configuration_keeps_no_credentials(key: str) -> None:
             assert warnings(config)[0].startswith(f"{key}: passwords and cloud lookups are not supported: ")
 
 
+def test_the_warning_names_an_exec_lookup_without_its_command() -> None:
+    (notice,) = load(options={"server.retry_join": ["exec=/bin/servers --token canary"]}).notices
+    assert notice.endswith("not supported: exec=***")
+
+
 def test_plain_addresses_survive_next_to_a_cloud_lookup() -> None:
     assert split_addresses("a, provider=aws key=b,c,10.0.0.1:1") == ["a", "10.0.0.1:1", "provider=aws key=b,c"]
 

@@ -203,6 +203,16 @@ async def test_the_line_says_what_an_event_means(event: NodeEvent, line: str) ->
     assert line in stream.getvalue()
 
 
+async def test_an_agent_does_not_claim_that_it_has_kept_its_own_name() -> None:
+    logs, stream = open_logs()
+    event_log = EventLog(logs.logger("serf"), own_name=WEB.name)
+    namesake = Member(WEB.name, Address.parse("10.0.0.9", 4648), 1, SwimStatus.ALIVE)
+    for _ in range(2):
+        event_log(NameConflict(WEB, namesake))
+    (line,) = stream.getvalue().splitlines()
+    assert line.endswith("another member has this agent's name: name=web other=10.0.0.9:4648")
+
+
 async def test_mistakes_in_what_a_member_advertises_are_reported() -> None:
     logs, stream = open_logs()
     event_log = EventLog(logs.logger("serf"), own_name="me")

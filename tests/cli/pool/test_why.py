@@ -384,6 +384,10 @@ def test_a_force_leave_is_advised_only_for_a_member_that_is_gone_for_good() -> N
     assert {"gone for good" in each.advice for each in forcing} == {True}
 
 
+def test_a_moot_client_says_that_only_servers_report_details() -> None:
+    assert "events, lost packets and keys, which only moot servers report" in _unchecked(facts(product="moot"))
+
+
 @pytest.mark.parametrize(("product", "has_raft"), [("nomad", True), ("consul", True), ("moot", False)])
 def test_replication_is_named_as_not_checked(product: str, has_raft: bool) -> None:
     assert any("/v1/operator/autopilot/health" in line for line in _unchecked(facts(product=product))) == has_raft
