@@ -125,6 +125,13 @@ def test_the_workers_with_a_lease_pass_their_test_unless_they_have_the_bug(tmp_p
 
 
 @pytest.mark.usefixtures("user_namespaces")
+def test_the_example_for_tags_and_versions_passes(tmp_path: Path) -> None:
+    require_tool("serf", "Debian's package serf")
+    shutil.copytree(DOCS.parent / "examples" / "members", tmp_path / "my members")
+    subprocess.run([sys.executable, "-m", "pytest", "-q", "my members"], cwd=tmp_path, check=True)
+
+
+@pytest.mark.usefixtures("user_namespaces")
 @pytest.mark.parametrize("name", ["reference/checkers", "reference/recipes"])
 def test_the_examples_of_a_reference_work(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     shutil.copy(EXAMPLE_SERVICE / "service.py", tmp_path)
