@@ -102,8 +102,8 @@ def test_any_other_exit_is_only_named(code: int, log: str, how: str) -> None:
 CASES: dict[str, tuple[list[Record], list[str]]] = {
     "a pause and a resume": (pause(10, 15, "moot-3"), ["10: pause moot-3", "15: resume moot-3"]),
     "a pause is too brief for a step's time": (
-        pause(10, 10.04, "moot-3"),
-        ["10: pause moot-3, may fail", "10: resume moot-3"],
+        [*pause(10, 10.04, "moot-3"), life(10.1, "moot-2", "paused")],
+        ["10: pause moot-3, may fail", "10: resume moot-3", "10.1: pause moot-2"],
     ),
     "a user ends an operation's pause at once": (
         [did(10, 10.01, "pause moot-3"), *pause(10.01, 10.04, "moot-3")],
