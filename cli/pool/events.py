@@ -53,7 +53,7 @@ def _timeout(text: str) -> float:
 def event(name: str, payload: str, coalesce: bool, client: ApiClient, as_json: bool) -> None:
     """Send a user event to every member of the pool.
 
-    PAYLOAD is text, or - for standard input. Name and payload are limited to about 470 bytes (512 once encoded).
+    PAYLOAD is text, or - for standard input. By default, name and payload can have about 470 bytes (512 encoded).
     The command does not wait for delivery.
     """
     sent = client.event(name, input_of(payload), coalesce=coalesce)

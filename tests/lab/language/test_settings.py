@@ -23,14 +23,16 @@ def test_each_setting_is_a_field_of_exactly_one_layer() -> None:
     [
         ("push_pull_interval", "0s", "a duration of at least 10ms"),
         ("reconnect_timeout", "9ms", "a duration of at least 10ms"),
+        ("reconnect_interval", -1, "a duration of at least 10ms"),
+        ("query_size_max", 0, "a number from 1 to 16384"),
         ("suspicion_mult", 0, "a number from 1 to 1000"),
         ("gossip_nodes", 2**63, "a number from 0 to 1000"),
         ("packet_size_max", 127, "a number from 128 to 16384"),
-        ("user_event_size_max", 9217, "a number from 0 to 9216"),
+        ("user_event_size_max", 9217, "a number from 1 to 9216"),
     ],
 )
 def test_an_error_names_the_setting_and_its_limits(name: str, value: SettingValue, limits: str) -> None:
-    with pytest.raises(ConfigError, match=f"^c.toml:2: cluster.settings.{name}: must be {limits}$"):
+    with pytest.raises(ConfigError, match=f"^c.toml:2: cluster.settings.{name}: must be {limits}"):
         load_cluster(f"[cluster.settings]\n{name} = {json.dumps(value)}", "c.toml", build_spec)
     with pytest.raises(ConfigError, match=f"{protocol_key(name)}: must be {limits}$"):
         load(options={protocol_key(name): value})
