@@ -57,17 +57,28 @@ def test_each_start_records_the_timing_of_its_process(tmp_path: Path) -> None:
         until(lambda: "Tuning: probe_interval=3s, suspicion_mult=7" in log.read_text(), "the banner")
         do(cluster, f"add 1 config {probing_every('4s', other)}")
         do(cluster, f"restart 1 config {probing_every('500ms', other)}")
-
-        other.write_text("moot {")
-        with pytest.raises(ClusterError, match=r"other\.hcl"):
-            do(cluster, "restart 2")
-        other.unlink()
-        with pytest.raises(ClusterError, match=r"other\.hcl"):
-            do(cluster, "start 2")
         other.write_text("")
-        do(cluster, "start 2")
-        reach(cluster, "2 alive")
+        do(cluster, "restart 2")
 
         starts = [life for life in cluster.history().of(Life) if life.what is LifeEvent.STARTED]
         intervals = [(life.agent, life.timing and life.timing.probe_interval) for life in starts]
         assert intervals == [("moot-1", 3.0), ("moot-2", 4.0), ("moot-1", 0.5), ("moot-2", 2.0)]
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("own_state_folder")
+def test_a_broken_file_keeps_only_its_own_member_down_until_it_is_repaired(tmp_path: Path) -> None:
+    file = tmp_path / "agent.hcl"
+    with run_cluster(size=3) as cluster:
+        do(cluster, f"restart 2 config {probing_every('2s', file)}")
+        file.write_text("moot {")
+        with pytest.raises(ClusterError, match=r"agent\.hcl"):
+            do(cluster, "restart 2,3")
+        assert [agent.name for agent in cluster.status().agents if agent.has_ended] == ["moot-2"]
+        file.unlink()
+        with pytest.raises(ClusterError, match=r"agent\.hcl"):
+            do(cluster, "start 2")
+        file.write_text("")
+        do(cluster, "start 2")
+        reach(cluster, "2,3 alive")
