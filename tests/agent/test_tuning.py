@@ -1,4 +1,4 @@
-"""What a tuned agent says about its settings. The agents run inside the test."""
+"""A tuned agent shows its settings, and warns if its leave times out. The agents run inside the test."""
 
 import re
 import signal
