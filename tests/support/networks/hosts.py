@@ -98,6 +98,8 @@ class HostProcess:
 
     def pause(self) -> None:
         self._signal_all(signal.SIGSTOP)
+        if self.is_running():  # if nsenter stopped only after this process had died, nothing would resume it
+            os.waitid(os.P_PID, self._nsenter.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def resume(self) -> None:
         self._signal_all(signal.SIGCONT)
