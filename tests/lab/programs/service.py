@@ -5,6 +5,7 @@ It writes a heartbeat file into a shared folder, and lists the members whose fil
 
 import json
 import os
+import signal
 import sys
 import threading
 import time
@@ -46,6 +47,8 @@ class Handler(BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
+    # Die of the signal. After a KeyboardInterrupt, Python may abort or exit with 1 if a thread is handling a request.
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
     server = ThreadingHTTPServer((sys.argv[2], int(sys.argv[3])), Handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     while True:
