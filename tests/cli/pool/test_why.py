@@ -391,3 +391,88 @@ def test_a_moot_client_says_that_only_servers_report_details() -> None:
 @pytest.mark.parametrize(("product", "has_raft"), [("nomad", True), ("consul", True), ("moot", False)])
 def test_replication_is_named_as_not_checked(product: str, has_raft: bool) -> None:
     assert any("/v1/operator/autopilot/health" in line for line in _unchecked(facts(product=product))) == has_raft
+
+
+def advice_for(known: Facts) -> str:
+    (problem,) = find_problems(known)
+    return problem.advice(known)
+
+
+SILENT_B: dict[str, Any] = {"unanswered": ["b"], "view": view("b", NO_ANSWER, NO_ANSWER)}
+B_AT_A = {**HOSTS, "b": HOSTS["a"]}
+B_AT_C = {**HOSTS, "b": HOSTS["c"]}
+
+
+@pytest.mark.parametrize(
+    ("known", "command"),
+    [
+        (facts(**SILENT_B), "moot join 10.0.0.2:4648"),
+        (facts(**SILENT_B, hosts=B_AT_C, c="left"), "moot join 10.0.0.3:4648"),
+        (facts(unanswered=["b", "c", "d"], address="x"), "moot join 10.0.0.2:4648 --address x"),
+    ],
+)
+def test_a_silent_member_may_have_restarted_alone(known: Facts, command: str) -> None:
+    assert "restarts without a data directory" in advice_for(known)
+    assert f"if b lists only itself, run `{command}`" in advice_for(known)
+
+
+@pytest.mark.parametrize(
+    "known",
+    [
+        pytest.param(facts(b="failed"), id="it has failed"),
+        pytest.param(facts(**SILENT_B, processes=processes()), id="a supervisor has started it"),
+        pytest.param(facts(unanswered=["a"], view=view("a", ANSWER, ANSWER)), id="it is the observer"),
+    ],
+)
+def test_other_members_are_not_suspected_of_a_restart(known: Facts) -> None:
+    assert "restart" not in advice_for(known)
+
+
+def test_a_single_agent_has_no_problem_but_may_have_forgotten_its_pool() -> None:
+    own = view("a", ANSWER, ANSWER)
+    single = facts(ids="1", view=own)
+    assert find_problems(single) == []
+    (line,) = _unchecked(single)
+    assert "restarted without a data directory, run `moot join ADDRESS`" in line
+    assert _unchecked(facts(ids="12", view=own | view("b", ANSWER, ANSWER))) == []
+    assert _unchecked(facts(ids="1", view=own, missing=missing("b"))) == []
+    assert _unchecked(facts(ids="1", view=own, processes=processes())) == []
+    assert "join" not in " ".join(_unchecked(nomad_servers(1, raft="a")))
+
+
+@pytest.mark.parametrize(
+    ("known", "names"),
+    [
+        (facts(hosts=B_AT_A, **SILENT_B), "a and b"),
+        (facts(hosts=B_AT_A, b="failed", ports={"b": PortState.OPEN}), "a and b"),
+        (facts(hosts=B_AT_C, unanswered=["b", "c", "d"]), "b and c"),
+        (facts(hosts=B_AT_C, b="failed", c="failed"), "b and c"),
+        (facts(hosts=B_AT_C, b="failed", c="failed", ports=dict.fromkeys("bc", PortState.OPEN)), "b and c"),
+    ],
+)
+def test_members_that_advertise_the_same_address_are_named(known: Facts, names: str) -> None:
+    advice = advice_for(known)
+    assert f"{names} advertise the same address, {known.members['b']['Addr']}:4648" in advice
+    assert "its own --advertise" in advice
+    assert "data directory" not in advice
+
+
+def test_a_member_that_used_to_answer_at_a_shared_address_was_replaced() -> None:
+    used_to_answer = Contact(state="silent", tried=TIME, answered=TIME, reason="")
+    replaced = facts(hosts=B_AT_C, b="failed", view=view("b", used_to_answer, NO_ANSWER))
+    assert advice_for(replaced) == advice_for(facts(b="failed"))
+
+
+def test_members_on_one_host_do_not_share_an_address_if_their_ports_differ() -> None:
+    known = facts(hosts=B_AT_C, b="failed")
+    known.members["b"]["Port"] = 5648
+    assert advice_for(known) == advice_for(facts(b="failed"))
+
+
+@pytest.mark.parametrize("name", REAL_SERVERS)
+def test_neither_a_restart_nor_a_shared_address_is_a_reason_to_join_real_servers(name: str) -> None:
+    product, tags = REAL_SERVERS[name]
+    silent = advice_for(with_tags(tags, product=product, **SILENT_B))
+    sharing = advice_for(with_tags(tags, product=product, hosts=B_AT_A, b="failed"))
+    assert "advertise the same address" in sharing
+    assert "join" not in silent + sharing
