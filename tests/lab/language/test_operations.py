@@ -103,6 +103,8 @@ def test_operations_on_links_are_faults(text: str, fault: LinkFault) -> None:
         ("clock 3", "clock MEMBERS"),
         ("clock 3 drift -100%", "drift"),
         ("heal thyself", "heal .KIND"),
+        ("cut '1>2'", "only a shell needs them"),
+        ('kill "!3"', "only a shell needs them"),
         ("kill", "kill MEMBERS"),
         ("kill 3 via 1", "kill MEMBERS"),
         ("key forge x", "install KEY"),
