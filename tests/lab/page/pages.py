@@ -50,3 +50,12 @@ async def shows(browser: Chromium, selector: str, expected: str) -> None:
 async def text(browser: Chromium, selector: str) -> str:
     """The visible text of an element, with single spaces."""
     return " ".join(str(await browser.run(f"return document.querySelector('{selector}').innerText")).split())
+
+
+async def show_metrics_above_members(browser: Chromium) -> None:
+    """Switch the metrics on, and wait until the members have room below at least three rows of them."""
+    await until(browser, "page.timeline.rows.top")
+    before = await browser.run("page.toggleMetrics(); return page.timeline.rows.top")
+    await until(browser, f"page.timeline.rows.top >= {before} + 90")
+    await until(browser, "page.timeline.canvas.clientHeight - page.timeline.rows.top >= 45")
+    assert await browser.run("return page.timeline.canvas.getBoundingClientRect().bottom <= innerHeight")

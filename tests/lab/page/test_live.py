@@ -14,7 +14,7 @@ from moot.lab.language.scenario import Step
 from moot.lab.language.syntax import format_operation, parse_operation
 from moot.lab.programs.description import local_spec
 from moot.lab.runs.scenario_file import load
-from tests.lab.page.pages import ERROR_EVENTS, shows, text, until
+from tests.lab.page.pages import ERROR_EVENTS, show_metrics_above_members, shows, text, until
 from tests.support.agents import run_cluster
 from tests.support.chromium import Chromium
 from tests.support.processes import is_running
@@ -37,6 +37,13 @@ async def position(browser: Chromium, agent: int) -> tuple[float, float]:
     """
     x, y = await browser.run(script)
     return x, y
+
+
+async def test_metrics_leave_room_for_the_members_on_a_small_screen(browser: Chromium, cluster: Cluster) -> None:
+    await browser.size(1280, 720)
+    await browser.open(cluster.page())
+    await shows(browser, "#time", "Metrics")
+    await show_metrics_above_members(browser)
 
 
 async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser: Chromium, cluster: Cluster) -> None:

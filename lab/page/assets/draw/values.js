@@ -34,11 +34,6 @@ function rowsOf(model, name, { series, deviations }, selected) {
   return [title, ...agents.filter((agent) => chosen.includes(agent)).map(ownRow), shared];
 }
 
-// In pixels.
-export function heightOf(lanes) {
-  return lanes.reduce((height, { rows }) => height + rows.length * ROW + GAP, 0);
-}
-
 // Draw the lanes below `top`, and return their bottom edge.
 export function drawValues(c, timeline, model, lanes, end, top) {
   const { text, faint, font } = colours();
