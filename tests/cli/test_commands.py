@@ -343,6 +343,13 @@ def test_responses_are_printed_without_control_characters() -> None:
     assert text(payload="/w==") == "n1: 1 byte; see --json"
 
 
+@pytest.mark.parametrize(("given", "sent"), [("err", "error"), ("ERR", "error"), ("debug", "debug")])
+def test_monitor_accepts_serfs_names_for_levels(given: str, sent: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ApiClient, "log", lambda _, query: [dict(query)["log_level"]])
+    monkeypatch.setattr(ApiClient, "request", lambda *_: b'{"product": "moot"}')
+    assert moot("monitor", "--log-level", given, "--address", "x").stdout == f"{sent}\n"
+
+
 def test_a_view_shows_suspicions(monkeypatch: pytest.MonkeyPatch) -> None:
     joined = Change(kind=EventKind.JOINED, time="2026-11-23T23:47:26.123Z", accuser="")
     silent = Contact(state="silent", tried=TIME, answered=None, reason="")
