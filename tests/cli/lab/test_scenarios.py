@@ -273,8 +273,12 @@ def test_an_interrupted_simulation_reports_all_runs(monkeypatch: pytest.MonkeyPa
 def test_a_history_without_a_scenario_needs_one() -> None:
     history = replace(run(load(SOUND), 1).history, scenario="")
     Path("saved.jsonl").write_text("".join(f"{line}\n" for line in history.dump()))
-    assert "saved.jsonl was not recorded from a scenario" in moot("lab", "judge", "saved.jsonl").stderr
+    error = moot("lab", "judge", "saved.jsonl").stderr
+    assert "saved.jsonl was not recorded from a scenario" in error
+    assert "`moot cluster save saved.toml`, and then `moot lab judge saved.jsonl`" in error
     lab_prints(0, "judge", "saved.jsonl", "--scenario", "sound")
+    Path("saved.toml").write_text(SOUND)
+    lab_prints(0, "judge", "saved.jsonl")
 
 
 def test_a_saved_history_is_judged_again() -> None:
