@@ -281,6 +281,11 @@ def test_a_history_without_a_scenario_needs_one() -> None:
     lab_prints(0, "judge", "saved.jsonl")
 
 
+def test_a_scenario_may_begin_with_a_byte_order_mark() -> None:
+    Path("marked.toml").write_text(SOUND, "utf-8-sig")
+    assert library.scenario("marked.toml").name == "sound"
+
+
 def test_a_saved_history_is_judged_again() -> None:
     history = Path("sound.jsonl")
     history.write_text("".join(f"{line}\n" for line in run(load(SOUND), 1).history.dump()))

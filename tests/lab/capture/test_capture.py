@@ -114,7 +114,7 @@ def test_a_stream_is_reassembled_and_decrypted_with_the_key_of_the_scenario(tmp_
     assert sum("bytes, encrypted" in row for row in traced(run)) == 3
     (tmp_path / "checks.py").write_text("raise SystemExit('a checker has run')")
     scenario = '[cluster]\nkeys = ["first"]\nprogram = "missing.toml"\n[[expect]]\ncheck = "checks.py:any"'
-    run.with_suffix(".toml").write_text(scenario)
+    run.with_suffix(".toml").write_text(scenario, "utf-8-sig")  # with a byte order mark
     assert traced(run) == [
         "●────✗ connect (tcp, lost)",
         "●────▶ PushPull (join) 0 members (tcp, retransmitted)",
