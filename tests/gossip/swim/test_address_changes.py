@@ -8,10 +8,11 @@ import pytest
 from moot.gossip.address import Address
 from moot.gossip.config import LAN
 from moot.gossip.messages.member import SwimStatus
-from moot.gossip.messages.swim import Ack, Alive, Dead, Ping
-from moot.gossip.swim.address_changes import ATTEMPTS, CHECKS_MAX, RECHECK_INTERVAL, REFUTE_TIME
+from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, short_ping
+from moot.gossip.swim.address_changes import ATTEMPTS, CHANGES_MAX, CHECKS_MAX, RECHECK_INTERVAL, REFUTE_TIME
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import NameConflict
+from moot.gossip.swim.validation import STREAM_PINGS_MAX
 from tests.support.swim import ME, SwimDriver, alive, member
 
 OLD, NEW, NEWER = (Address.parse(f"10.0.0.{number}", 7946) for number in (2, 3, 4))
@@ -53,6 +54,29 @@ def node() -> Pool:
     return Pool()
 
 
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_a_check_pings_both_addresses_by_name_and_sends_them_a_recorded_death(node: Pool, has_failed: bool) -> None:
+    node.receive(*[Dead(5, "b", "c")] * has_failed, alive("b", at=NEW))
+    seqs = {to: ping.seq for to, ping in node.sent(Ping)}
+    assert {packet.to: packet.messages for packet in node.packets} == {
+        to: (short_ping(seqs[to], "b"), *[Dead(5, "b", "me")] * has_failed) for to in (OLD, NEW)
+    }
+    assert {stream.to: (stream.first, stream.timeout) for stream in node.streams} == {
+        to: (Ping(seqs[to], "b"), LAN.probe_timeout) for to in (OLD, NEW)
+    }
+
+
+def test_an_ack_with_another_sequence_number_is_no_answer(node: Pool) -> None:
+    node.receive(Dead(5, "b", "c"), alive("b", at=NEW))
+    stream = node.streams.pop(0)
+    assert stream.to == NEW
+    wrong = Ack(dict(node.sent(Ping))[NEW].seq + 1)
+    node.reply(stream, wrong)
+    node.receive(wrong)
+    node.wait(SOON, {})
+    assert node.address() == OLD
+
+
 @pytest.mark.parametrize("transport", ["udp", "tcp"])
 @pytest.mark.parametrize("failure_after", [0.0, 0.2, 4.0, 35.0])
 def test_a_replacement_gets_the_name_soon_after_the_old_member_fails(
@@ -67,13 +91,25 @@ def test_a_replacement_gets_the_name_soon_after_the_old_member_fails(
     assert node.take(NameConflict) == []
 
 
-def test_a_replacement_is_made_to_outrank_the_dead_message(node: Pool) -> None:
-    node.receive(Dead(5, "b", "c"), alive("b", at=NEW))
+@pytest.mark.parametrize("dies_during_the_check", [False, True])
+def test_a_replacement_is_made_to_outrank_the_dead_message(node: Pool, dies_during_the_check: bool) -> None:
+    if dies_during_the_check:
+        node.receive(alive("b", at=NEW), Dead(5, "b", "c"))
+        node.wait(LAN.probe_timeout, {NEW: "udp"})
+    else:
+        node.receive(Dead(5, "b", "c"), alive("b", at=NEW))
     assert (NEW, Dead(5, "b", "me")) in node.sent(Dead)
     node.receive(alive("b", 6, at=NEW))
     node.wait(SOON, {NEW: "udp"})
     node.receive(Dead(5, "b", "c"))
     assert node.member("b") == member("b", 6, at=NEW)
+
+
+def test_only_a_higher_incarnation_replaces_a_claim_from_the_same_address(node: Pool) -> None:
+    node.receive(Dead(5, "b", "c"), alive("b", 1, at=NEW), alive("b", 3, at=NEW))
+    node.receive(alive("b", 3, at=NEW, meta=b"other"), alive("b", 2, at=NEW))
+    node.wait(SOON, {NEW: "udp"})
+    assert node.member("b") == member("b", 3, at=NEW)
 
 
 def test_a_replacement_sends_its_refutation_straight_to_the_checker(node: Pool) -> None:
@@ -112,6 +148,17 @@ def test_the_latest_of_two_replacements_gets_the_name(node: Pool) -> None:
     assert node.address() == NEWER
 
 
+@pytest.mark.parametrize("old", ["udp", "stalls"])
+def test_a_waiting_replacement_is_the_successor_while_only_it_answers(node: Pool, old: Behaviour) -> None:
+    node.receive(alive("b", at=NEW))
+    node.wait(RECHECK_INTERVAL, {OLD: old, NEW: "udp"})
+    assert (node.swim.address_changes.successor("b"), node.dialled.count(NEW)) == (None, 1)
+    node.wait(2 * SOON, {NEW: "udp"})
+    assert node.swim.address_changes.successor("b") == member("b", at=NEW)
+    node.wait(RECHECK_INTERVAL, {})
+    assert node.swim.address_changes.successor("b") is None
+
+
 @pytest.mark.parametrize("after", [0.2, SOON], ids=["during a check", "between checks"])
 @pytest.mark.parametrize("answers", [True, False])
 def test_a_third_address_must_answer_for_itself(node: Pool, after: float, answers: bool) -> None:
@@ -144,6 +191,38 @@ def test_a_paused_member_keeps_its_name(node: Pool, has_failed: bool) -> None:
     node.wait(25.0, {OLD: "stalls", NEW: "udp"})
     assert (node.address(), node.swim.address_changes.successor("b")) == (OLD, None)
     assert node.take(NameConflict) == []
+
+
+def test_a_stall_at_another_address_does_not_delay_a_move(node: Pool) -> None:
+    node.receive(Dead(5, "b", "c"), alive("b", at=NEW))
+    node.swim.on_stalled(node.now, Address(OLD.ip, 7947))
+    node.wait(SOON, {NEW: "udp"})
+    assert node.address() == NEW
+
+
+def test_an_answer_over_udp_outweighs_a_stalled_connection(node: Pool) -> None:
+    node.receive(alive("b", at=NEW))
+    node.receive(*(Ack(ping.seq) for _, ping in node.sent(Ping)))
+    node.run(LAN.probe_timeout, Timer.ADDRESS_CHANGE)
+    node.wait(0.1, {OLD: "stalls"})
+    assert len(node.take(NameConflict)) == 1
+
+
+@pytest.mark.parametrize("after", [0.2, SOON], ids=["during the check", "while the old member may refute"])
+def test_a_replacement_gets_the_name_of_a_member_that_is_forgotten(node: Pool, after: float) -> None:
+    node.receive(Dead(5, "b", "c"), alive("b", at=NEW))
+    node.wait(after, {OLD: "udp", NEW: "udp"})
+    node.swim.members.drop("b")
+    node.wait(REFUTE_TIME, {})
+    assert node.member("b") == member("b", at=NEW)
+
+
+def test_a_member_that_gets_its_name_during_a_check_is_not_in_conflict_with_itself(node: Pool) -> None:
+    node.receive(Dead(5, "b", "c"), alive("b", at=NEW))
+    node.swim.members.drop("b")
+    node.receive(alive("b", at=NEW))
+    node.wait(2 * SOON, {OLD: "udp", NEW: "udp"})
+    assert (node.address(), node.take(NameConflict)) == (NEW, [])
 
 
 @pytest.mark.parametrize(("old", "new", "conflicts"), [("udp", "tcp", 1), ("tcp", "udp", 1), ("udp", "silent", 0)])
@@ -182,6 +261,12 @@ def test_we_do_not_answer_for_a_former_address_of_our_own(node: Pool) -> None:
     assert (node.sent(Ack), node.request(stream.first)) == ([], None)
 
 
+def test_a_leaving_member_starts_no_check(node: Pool) -> None:
+    node.leave()
+    node.receive(alive("b", at=NEW))
+    assert (node.packets, node.streams) == ([], [])
+
+
 def test_an_outdated_message_does_not_revive_a_dead_member(node: Pool) -> None:
     node.receive(Dead(5, "b", "c"), alive("b", 9, at=NEW))
     node.wait(30.0, {})
@@ -191,8 +276,24 @@ def test_an_outdated_message_does_not_revive_a_dead_member(node: Pool) -> None:
 @pytest.mark.parametrize(("first", "seconds"), [(NEW, SOON), (NEWER, 2 * SOON)], ids=["second", "third"])
 def test_a_member_that_left_moves_without_an_answer(node: Pool, first: Address, seconds: float) -> None:
     node.receive(Dead(5, "b", "b"), alive("b", at=first), alive("b", 6, at=NEW))
+    node.receive(Dead(5, "b", "b"))  # the old leave is still being gossiped
     node.wait(seconds, {OLD: "stalls"})
     assert node.member("b") == member("b", 6, at=NEW)
+
+
+def test_members_that_left_move_without_waiting_for_connections() -> None:
+    node = SwimDriver(validate_addresses=True)
+    names = [f"n{number}" for number in range(STREAM_PINGS_MAX + 1)]
+    for name in names:
+        node.receive(alive(name, at=OLD), Dead(1, name, name), alive(name, 2, at=NEW))
+    node.run(LAN.probe_timeout, Timer.ADDRESS_CHANGE)
+    assert {node.swim.members[name].address for name in names} == {NEW}
+
+
+def test_a_silent_address_is_no_successor_if_its_claim_is_as_old_as_the_leave(node: Pool) -> None:
+    node.receive(Dead(5, "b", "b"), alive("b", 5, at=NEW), alive("b", 6, at=OLD))
+    node.wait(SOON, {})
+    assert node.swim.address_changes.successor("b") is None
 
 
 def test_a_member_that_left_but_still_answers_does_not_move_to_a_silent_address(node: Pool) -> None:
@@ -207,8 +308,9 @@ def test_a_member_that_left_but_still_answers_does_not_move_to_a_silent_address(
     [
         [alive("b", 9, at=NEW), Dead(5, "b", "b")],
         [Dead(5, "b", "b"), alive("b", 9, at=NEW), alive("b", 6, at=OLD), Dead(6, "b", "b")],
+        [Dead(5, "b", "b"), alive("b", 9, at=NEW), Dead(6, "b", "b")],
     ],
-    ids=["before the leave", "between two leaves"],
+    ids=["before the leave", "between two leaves", "between two leaves, and we missed the return"],
 )
 def test_a_claim_that_may_be_older_than_a_leave_needs_an_answer(
     node: Pool, messages: list[Alive | Dead], is_running: bool
@@ -240,11 +342,23 @@ def test_an_old_address_that_answers_keeps_the_name_only_by_refuting(node: Pool,
     assert (node.address(), len(node.take(NameConflict))) == ((OLD, 1) if refutes else (NEW, 0))
 
 
-@pytest.mark.slow
-def test_forged_messages_open_a_limited_number_of_connections(node: Pool) -> None:
-    names = [f"n{number}" for number in range(2000)]
-    node.receive(*(alive(name, at=OLD) for name in names))
-    node.receive(*(alive(name, at=Address(NEW.ip, port)) for name in names for port in (1, 2, 3)))
+def test_forged_messages_cause_a_limited_number_of_changes_and_connections(node: Pool) -> None:
+    names = [f"n{number}" for number in range(CHANGES_MAX + 1)]
+    node.receive(*(alive(name, at=at) for name in names for at in (OLD, NEW)))
+    assert sum(map(node.swim.address_changes.is_pending, names)) == CHANGES_MAX
     assert len(node.streams) == 2 * CHECKS_MAX
-    node.wait(60.0, {})
+
+
+def test_forged_addresses_of_one_name_are_checked_one_at_a_time_and_then_dropped(node: Pool) -> None:
+    node.receive(alive("b", at=NEW), alive("b", at=NEWER))
+    assert len(node.streams) == 2
+    node.wait(4.0, {})
     assert not any(timer.kind is Timer.ADDRESS_CHANGE for timer in node.timers)
+
+
+def test_changes_above_the_limit_on_checks_wait_for_their_turn(node: Pool) -> None:
+    names = [f"n{number}" for number in range(2 * CHECKS_MAX)]
+    for name in names:
+        node.receive(alive(name, at=OLD), Dead(1, name, name), alive(name, 2, at=NEW))
+    node.run(2 * LAN.probe_timeout, Timer.ADDRESS_CHANGE)
+    assert {node.swim.members[name].address for name in names} == {NEW}
