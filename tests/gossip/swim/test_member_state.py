@@ -6,18 +6,21 @@ from msgspec.structs import replace
 from moot.gossip.address import MAPPED_IPV4, Address
 from moot.gossip.config import LAN
 from moot.gossip.messages.member import Member, SwimStatus
-from moot.gossip.messages.swim import Alive, Dead, Suspect
+from moot.gossip.messages.swim import Alive, Dead, Ping, Suspect
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import (
     MemberGone,
     MemberJoined,
     MemberSuspected,
     MemberUpdated,
+    Origin,
     Refutation,
+    SuspicionExpired,
     SuspicionLifted,
 )
-from moot.gossip.swim.member_state import Decision, decide_alive, decide_dead, decide_suspect
-from tests.support.swim import ME, SwimDriver, address, alive, member
+from moot.gossip.swim.member_state import OLD_LEAVES_PER_SECOND, Decision, decide_alive, decide_dead, decide_suspect
+from moot.gossip.swim.members import TABLE_BYTES_MAX, entry_bytes
+from tests.support.swim import ME, PEER, SwimDriver, address, alive, member
 
 A, S, D, L = SwimStatus.ALIVE, SwimStatus.SUSPECT, SwimStatus.DEAD, SwimStatus.LEFT
 STALE, APPLY, REFUTE, CONFLICT = Decision.STALE, Decision.APPLY, Decision.REFUTE, Decision.CONFLICT
@@ -49,6 +52,7 @@ def test_only_the_reclaimable_name_of_a_dead_or_left_member_moves(status: SwimSt
     for at in (MOVED, Address(MAPPED_IPV4 + known.address.ip, 7946)):  # addresses are compared as bytes
         decisions = [decide_alive(known, member("b", inc, at=at), "me", reclaimable) for inc in (0, 1, 9)]
         assert decisions == [STALE, moves, moves]
+        assert decide_alive(known, member("b", 9, at=at), "b", reclaimable) is CONFLICT  # our own name never moves
 
 
 @pytest.mark.parametrize(
@@ -75,6 +79,15 @@ def test_a_refutation_has_the_next_higher_incarnation() -> None:
     assert node.swim.health_score == node.swim.counters.refutations == 3
 
 
+def test_new_meta_has_the_next_incarnation_and_is_kept_by_a_refutation() -> None:
+    node = SwimDriver("b")
+    node.set_meta(b"new")
+    assert node.swim.me == replace(ME, incarnation=2, meta=b"new")
+    node.receive(Suspect(2, "me", "x"))
+    node.run(0.0)
+    assert (member("b").address, alive("me", 3, at=ME.address, meta=b"new")) in node.sent(Alive)
+
+
 def test_a_member_that_left_stops_refuting_but_still_learns_of_others() -> None:
     node = SwimDriver()
     node.leave()
@@ -83,30 +96,92 @@ def test_a_member_that_left_stops_refuting_but_still_learns_of_others() -> None:
     assert node.take(Refutation) == []
 
 
-def test_each_change_of_a_member_is_an_event() -> None:
-    node = SwimDriver()
+def test_each_change_of_a_member_is_an_event_with_its_new_record() -> None:
+    node, origin = SwimDriver(), Origin(PEER, "packet")
     for message, event in (
-        (alive("b", 1), MemberJoined),
-        (alive("b", 2, meta=b"new"), MemberUpdated),
-        (Suspect(2, "b", "x"), MemberSuspected),
-        (alive("b", 3, meta=b"new"), SuspicionLifted),
-        (Dead(3, "b", "x"), MemberGone),
-        (alive("b", 4), MemberJoined),
-        (Dead(4, "b", "b"), MemberGone),
+        (alive("b", 1, meta=b"old"), MemberJoined(member("b", 1, meta=b"old"))),
+        (alive("b", 2), MemberUpdated(member("b", 2), member("b", 1, meta=b"old"))),
+        (Suspect(3, "b", "x"), MemberSuspected(member("b", 3, S), "x", origin)),
+        (alive("b", 4), SuspicionLifted(member("b", 4), origin)),
+        (Dead(5, "b", "b"), MemberGone(member("b", 5, L), "b")),
+        (alive("b", 6), MemberJoined(member("b", 6))),
+        (Dead(7, "b", "x"), MemberGone(member("b", 7, D), "x")),
+        (Dead(7, "b", "b"), MemberGone(member("b", 7, L), "b")),
     ):
         node.events.clear()
         node.receive(message)
-        assert list(map(type, node.events)) == [event]
-    assert (node.status("b"), node.swim.counters.suspicions) == (L, 1)
+        assert (node.events, node.member("b")) == ([event], event.member)
+    assert node.swim.counters.suspicions == 1
+
+
+@pytest.mark.parametrize("before", [[], [Suspect(1, "b", "y")]], ids=["alive", "suspect"])
+@pytest.mark.parametrize("message", [alive("b", 5), Suspect(5, "b", "x"), Dead(5, "b", "x"), Dead(5, "b", "b")])
+def test_an_accepted_message_is_gossiped_unchanged_in_place_of_the_previous_one(
+    before: list[Suspect], message: Alive | Suspect | Dead
+) -> None:
+    node = SwimDriver(*"bcd")
+    node.receive(*before, message)
+    node.run(0.0)
+    assert {sent for _, sent in node.sent(object)} == {Alive(ME), alive("c"), alive("d"), message}
+
+
+def test_a_second_leave_changes_only_the_incarnation() -> None:
+    node = SwimDriver("b")
+    node.receive(Dead(1, "b", "b"))
+    node.run(0.1)
+    node.receive(Dead(3, "b", "b"))
+    assert node.member("b") == member("b", 3, L)
+    assert (len(node.take(MemberGone)), node.swim.members.gone_at) == (1, {"b": 0.0})
+
+
+def test_a_member_whose_return_is_refused_is_not_sent_its_old_leave() -> None:
+    node = SwimDriver("b")
+    node.receive(Dead(1, "b", "b"), alive("b", 2, versions=bytes((3, 5, 3, 2, 5, 5))))
+    assert (node.status("b"), node.packets) == (L, [])
+
+
+def test_the_members_of_a_host_share_its_limit_on_old_leaves() -> None:
+    node = SwimDriver()
+    for port in range(1, OLD_LEAVES_PER_SECOND + 2):
+        name, at = f"n{port}", address(2, port)
+        node.receive(alive(name, at=at), Dead(1, name, name), alive(name, at=at))
+    assert len(node.sent(Dead)) == OLD_LEAVES_PER_SECOND
+
+
+def test_a_full_table_accepts_a_refutation_but_no_larger_record() -> None:
+    node = SwimDriver("b")
+    room = TABLE_BYTES_MAX - node.swim.members.wire_bytes - entry_bytes(member("filler"))
+    node.swim.members.put(0.0, member("filler", meta=bytes(room)))
+    node.receive(Suspect(1, "b", "x"), alive("b", 2), alive("b", 3, meta=b"x"))
+    assert node.member("b") == member("b", 2)
+
+
+def test_the_limit_on_names_counts_bytes() -> None:
+    node = SwimDriver("ä" * 128, "ä" * 129, validate_addresses=True)
+    assert list(node.swim.members) == [ME, member("ä" * 128)]
+
+
+def test_a_member_without_a_port_gets_ours_even_if_that_is_not_the_default() -> None:
+    node = SwimDriver(me=member("me", at=address(1, 8301)))
+    node.receive(alive("b", at=address(2, 0)))
+    assert node.member("b") == member("b", at=address(2, 8301))
+
+
+def test_a_new_incarnation_at_the_same_address_keeps_the_contacts() -> None:
+    node = SwimDriver("b")
+    node.contacts.record(0.0, "b", "packet", answered=True)
+    node.alive("b", inc=2)
+    assert node.contacts.get("b", "packet") is not None
 
 
 def test_a_dead_members_name_is_free_only_after_the_reclaim_time() -> None:
     node = SwimDriver(dead_node_reclaim_time=10.0, gossip_to_the_dead_time=1000.0)
+    node.now = 100.0
     node.receive(alive("b", 5), Dead(5, "b", "x"))
-    node.run(9)
+    node.now += 9
     node.receive(alive("b", 9, at=MOVED))
     assert node.status("b") is D
-    node.run(2)
+    node.now += 2
     node.receive(alive("b", 1, at=MOVED))
     assert node.member("b") == member("b", at=MOVED)
 
@@ -119,6 +194,14 @@ def test_new_versions_replace_the_old_ones() -> None:
 
 
 # suspicions
+
+
+def without_probes(*, validate_addresses: bool = False) -> SwimDriver:
+    """A member with three peers, whose suspicions last 24 s, or 11.381 s with one confirmation."""
+    node = SwimDriver(*"bcd", validate_addresses=validate_addresses)
+    node.swim.prober.discard()  # no probes will run, which must not look like a pause
+    node.timers = [timer for timer in node.timers if timer.kind is not Timer.PROBE]
+    return node
 
 
 @pytest.mark.parametrize("lifeguard", [True, False])
@@ -136,15 +219,59 @@ def test_with_lifeguard_a_suspicion_lasts_longer_until_it_is_confirmed(lifeguard
     assert node.status("b") is D
 
 
-@pytest.mark.parametrize("is_confirmed", [True, False])
-def test_an_unconfirmed_suspect_gets_a_last_warning(is_confirmed: bool) -> None:
-    node = SwimDriver(*"bcdef")
-    node.swim.prober.discard()  # no probes will run, which must not look like a pause
-    node.receive(Suspect(1, "b", "x"), *[Suspect(1, "b", "y")] * is_confirmed)
-    due = node.swim.member_states.suspicions["b"].due
-    node.run(due - LAN.probe_timeout, Timer.SUSPICION)
-    assert node.sent(Suspect) == [(member("b").address, Suspect(1, "b", "me"))] * (not is_confirmed)
+@pytest.mark.parametrize(
+    ("sources", "timeout", "is_valid", "is_warned"),
+    [("x", 24.0, True, True), ("xy", 11.381, True, False), ("x", 24.0, False, False)],
+    ids=["unconfirmed", "confirmed", "its host has never answered"],
+)
+def test_an_unconfirmed_suspect_gets_a_last_warning(
+    sources: str, timeout: float, is_valid: bool, is_warned: bool
+) -> None:
+    node = without_probes(validate_addresses=not is_valid)
+    node.receive(*(Suspect(5, "b", source) for source in sources))
+    node.run(timeout - LAN.probe_timeout, Timer.SUSPICION)
+    warning = (Ping(1, "b", ME.address, "me"), Suspect(5, "b", "me"))
+    assert [(packet.to, packet.messages) for packet in node.packets] == [(member("b").address, warning)] * is_warned
     node.run(LAN.probe_timeout, Timer.SUSPICION)
+    assert node.status("b") is D
+
+
+def test_an_earlier_suspicion_does_not_bring_the_last_warning_forward() -> None:
+    node = without_probes()
+    node.receive(Suspect(1, "b", "x"))
+    node.run(10.0, Timer.SUSPICION)
+    node.receive(alive("b", 2), Suspect(2, "b", "x"))
+    node.run(23.0, Timer.SUSPICION)
+    assert node.sent(Suspect) == []
+    node.run(0.5)
+    assert node.sent(Suspect) == [(member("b").address, Suspect(2, "b", "me"))]
+
+
+def test_we_declare_a_suspect_dead_in_our_own_name_and_at_the_suspected_incarnation() -> None:
+    node = without_probes()
+    node.receive(Suspect(5, "b", "x"), Suspect(7, "b", "y"))  # a confirmation does not change the incarnation
+    node.run(11.4)
+    assert node.take(SuspicionExpired) == [SuspicionExpired(member("b", 5, S), confirmed=1)]
+    assert {message for _, message in node.sent(Dead)} == {Dead(5, "b", "me")}
+
+
+def test_dead_members_count_towards_the_pool_size_that_decides_the_timeout() -> None:
+    node = without_probes()
+    node.receive(Dead(1, "c", "x"), Suspect(1, "b", "x"))
+    node.run(23.9, Timer.SUSPICION)
+    assert node.status("b") is S
+
+
+@pytest.mark.parametrize(("confirmations", "timeout"), [("", 24.0), ("y", 11.381)])
+def test_a_pause_does_not_count_towards_the_timeout(confirmations: str, timeout: float) -> None:
+    node = without_probes()
+    node.receive(Suspect(1, "b", "x"))
+    node.now += 60.0
+    node.swim.on_slept(node.now, 60.0)
+    node.receive(*(Suspect(1, "b", source) for source in confirmations))
+    node.run(timeout - 0.01, Timer.SUSPICION)
+    assert node.status("b") is S
+    node.run(0.02)
     assert node.status("b") is D
 
 
