@@ -7,14 +7,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from moot.gossip.address import MAPPED_IPV4, Address
 from moot.gossip.config import SerfConfig
-from moot.gossip.messages.member import SwimStatus
+from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.serf.members import MemberStatus, SerfMember, SerfTable
 from moot.gossip.sim import VirtualPool
-from moot.gossip.swim.members import PAGE, MemberTable, NameIndex, Pages, ProbeOrder
+from moot.gossip.swim.members import PAGE, TABLE_BYTES_MAX, MemberTable, NameIndex, Pages, ProbeOrder
 from moot.gossip.swim.push_pull import versions_conflict
-from tests.support.swim import member
+from tests.support.swim import address, member
 
+WITHOUT_CRC = bytes((1, 4, 2, 2, 5, 5))
 Puts = list[tuple[int, int | None]]
 PUTS = st.lists(st.tuples(st.integers(0, 3 * PAGE), st.none() | st.integers(0, 5)), max_size=40)
 
@@ -70,6 +72,43 @@ def test_a_copied_table_is_independent_and_rows_are_reused_when_no_table_needs_t
     assert table_of(index=index).get("b") is None
 
 
+def test_a_copy_replaces_the_members_and_the_totals_of_a_table() -> None:
+    index = NameIndex(shared=True)
+    copy, original = table_of("replaced", index=index), table_of(index=index)
+    original.put(7.0, member("old", 1, SwimStatus.DEAD, versions=WITHOUT_CRC))
+    original.copy_to([copy])
+    copy.check_invariants()
+    assert list(index.rows) == ["old"]
+    with pytest.raises(KeyError):
+        copy["replaced"]
+
+
+@pytest.mark.parametrize(("shared", "dropped", "rows"), [(False, 79, 1), (False, 40, 80), (True, 79, 80)])
+def test_a_table_is_compacted_only_if_it_is_mostly_empty_and_has_its_own_index(
+    shared: bool, dropped: int, rows: int
+) -> None:
+    names = [str(number) for number in range(80)]
+    table = table_of(*names, index=NameIndex(shared=shared))
+    for name in names[:dropped]:
+        table.drop(name)
+    table.compact()
+    assert (table.rows.length, list(table)) == (rows, [member(name) for name in names[dropped:]])
+
+
+def test_a_table_has_room_for_80_000_typical_members() -> None:
+    table = table_of()
+    table.put(0.0, member("ip-10-20-30-40.ec2.internal", meta=bytes(50)))
+    assert 80_000 * table.wire_bytes <= TABLE_BYTES_MAX
+
+
+def test_an_address_matches_in_its_ipv6_form_but_not_with_another_port() -> None:
+    table, old = table_of(), member("old", at=address(2), versions=WITHOUT_CRC)
+    table.put(0.0, old)
+    mapped, other = Address(MAPPED_IPV4 + old.address.ip, 7946), address(2, 7947)
+    assert (table.find("old", mapped), table.accepts_crc(mapped)) == (old, False)
+    assert (table.find("old", other), table.accepts_crc(other)) == (None, True)
+
+
 def test_a_snapshot_keeps_the_members_that_have_versions() -> None:
     table = MemberTable(NameIndex())
     for name, versions in (("a", member("a").versions), ("b", b"\1"), ("c", bytes((1, 5, 9, 2, 5, 5)))):
@@ -78,7 +117,16 @@ def test_a_snapshot_keeps_the_members_that_have_versions() -> None:
     table.drop("a")
     assert [known.name for known in snapshot] == ["a", "c"]
     assert len(snapshot) == 2
+    assert table_of().differing(snapshot) == list(snapshot)
     assert versions_conflict(snapshot, snapshot) == versions_conflict(list(snapshot), list(snapshot)) is not None
+
+
+@pytest.mark.parametrize(("put", "is_equal"), [(member("a"), True), (member("a", 2), False), (member("b"), False)])
+def test_snapshots_are_equal_until_the_table_changes(put: Member, is_equal: bool) -> None:
+    table = table_of("a")
+    before = table.snapshot()
+    table.put(0.0, put)
+    assert (table.snapshot() == before) is is_equal
 
 
 def test_a_snapshot_of_lamport_times_does_not_change_when_rows_are_reused() -> None:
@@ -162,4 +210,15 @@ def test_the_ring_skips_dead_and_removed_members() -> None:
     assert table.after("a", 1) is second
     table.drop(second.name)
     assert table.after("a", 1) not in (first, second, None)
+    assert table.after("a", 3) is None
+
+
+def test_the_ring_contains_new_returned_and_suspect_members_once() -> None:
+    table = table_of("a", "b")
+    assert table.after("a", 1) == member("b")
+    table.drop("b")
+    added = (member("b", 2), member("c", 1, SwimStatus.SUSPECT))
+    for each in added:
+        table.put(1.0, each)
+    assert {table.after("a", 1), table.after("a", 2)} == set(added)
     assert table.after("a", 3) is None
