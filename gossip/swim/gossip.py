@@ -245,7 +245,7 @@ class Gossip:
     def piggyback(self, now: float, to: Member, message: PacketMessage) -> None:
         """Send one message now, and fill the packet with broadcasts."""
         messages = [message]
-        if self._scheduled and self.validation.is_valid(to):  # if no round is scheduled, nothing is queued
+        if self.validation.is_valid(to):
             messages += self.get_broadcasts(now, self._room - COMPOUND_OVERHEAD - size_of(message))
         self._state.send(to.address, *messages)
 

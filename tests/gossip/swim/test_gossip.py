@@ -187,8 +187,9 @@ def test_a_message_above_the_packet_size_is_sent_alone() -> None:
     assert packets == [(large,)] * (LAN.retransmit_mult + 2)  # and the late copies
 
 
-def test_a_ping_carries_broadcasts() -> None:
-    node = SwimDriver("b", gossip_interval=60.0)
+@pytest.mark.parametrize("gossip_nodes", [3, 0])
+def test_a_ping_carries_broadcasts(gossip_nodes: int) -> None:
+    node = SwimDriver("b", gossip_interval=60.0, gossip_nodes=gossip_nodes)
     node.run(1.1)
     packet = next(p for p in node.packets if isinstance(p.messages[0], Ping))
     assert any(isinstance(message, Alive) for message in packet.messages[1:])
