@@ -11,9 +11,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from moot.common.errors import ConfigError
+from moot.gossip.address import Address
 from moot.gossip.config import LAN, WireConfig
 from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Ping, Suspect, User
+from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.gossip import BroadcastQueue
 from moot.gossip.swim.late_copies import COPIES_MAX
@@ -97,9 +99,26 @@ def test_gossip_starts_immediately_and_stops_at_the_retransmit_limit(idle: SwimD
     idle.alive("b", inc=2)
     idle.run(0.0)
     assert len(idle.sent(Alive)) == LAN.gossip_nodes
+    idle.run(LAN.gossip_interval / 11)  # rounds are at least a tenth of the interval apart
+    assert len(idle.sent(Alive)) == LAN.gossip_nodes
     idle.run(1.0)
     assert len(idle.sent(Alive)) == LAN.retransmit_mult
     assert not any(timer.kind is Timer.GOSSIP for timer in idle.timers)
+
+
+@pytest.mark.parametrize(("gossip_nodes", "rounds"), [(2, 3), (3, 2)])
+def test_each_round_of_a_broadcast_includes_another_of_the_nearest_successors(gossip_nodes: int, rounds: int) -> None:
+    node = SwimDriver(*"bcdefghi", gossip_nodes=gossip_nodes, retransmit_mult=6)
+    node.run(0.5, Timer.GOSSIP)
+    successors = [node.swim.members.after("me", 1 + number) for number in range(rounds)]
+    assert {packet.to for packet in node.packets[::gossip_nodes]} == {peer.address for peer in successors if peer}
+
+
+def test_suspects_still_receive_gossip() -> None:
+    node = SwimDriver(*"bcd")
+    node.receive(*(Suspect(1, name, "x") for name in "bcd"))
+    node.run(0.0)
+    assert {packet.to for packet in node.packets} == {member(name).address for name in "bcd"}
 
 
 def test_the_successor_and_one_other_peer_get_a_late_copy_of_the_latest_message(idle: SwimDriver) -> None:
@@ -114,6 +133,30 @@ def test_the_successor_and_one_other_peer_get_a_late_copy_of_the_latest_message(
     assert first == (successor.address, alive("b", 3))
     assert (second[0] != successor.address, second[1]) == (True, alive("b", 3))
     assert not any(timer.kind is Timer.LATE_COPY for timer in idle.timers)
+
+
+def test_a_withdrawn_message_is_neither_gossiped_nor_copied(idle: SwimDriver) -> None:
+    idle.alive("b", inc=2)
+    idle.swim.gossip.withdraw(idle.now, "b")
+    idle.run(2.0)
+    assert idle.packets == []
+
+
+def test_a_user_message_does_not_replace_the_late_copy_about_a_member(idle: SwimDriver) -> None:
+    queue: BroadcastQueue[User] = BroadcastQueue(4, lambda: 6)
+    intent = User("intent", b"raw")
+    idle.alive("b", inc=2)
+    idle.swim.gossip.enqueue(idle.now, queue, intent, "b", None)
+    idle.run(2.0, Timer.LATE_COPY)
+    assert [packet.messages for packet in idle.packets] == [(alive("b", 2), intent)] * 2
+
+
+def test_a_message_that_is_too_long_ends_at_once_and_still_replaces_the_older_one(idle: SwimDriver) -> None:
+    ended: list[float] = []
+    idle.alive("b", inc=2)
+    idle.swim.gossip.broadcast(idle.now, Dead(2, "b", "x" * 1400), "b", ended.append)
+    idle.run(0.0)
+    assert (ended, idle.packets) == ([idle.now], [])
 
 
 @pytest.mark.parametrize("refutes", [True, False])
@@ -148,18 +191,33 @@ def test_constant_changes_cause_one_round_per_interval(idle: SwimDriver) -> None
     assert len(idle.packets) <= (rounds + 1) * LAN.gossip_nodes
 
 
-def test_dead_members_receive_gossip_for_a_while_and_left_members_none() -> None:
-    node = SwimDriver()
-    node.receive(alive("dead"), alive("left"), Dead(1, "dead", "x"), Dead(1, "left", "left"))
-    node.run(1.0)
-    reached = {packet.to for packet in node.packets}
-    assert member("dead").address in reached
-    assert member("left").address not in reached
-    node.run(LAN.gossip_to_the_dead_time)
+def test_full_packets_are_sent_at_the_pace_of_memberlist(idle: SwimDriver) -> None:
+    idle.receive(*(alive(f"n{number}", meta=bytes(512)) for number in range(10)))  # two fill a packet
+    idle.run(0.9)
+    assert len(idle.packets) == 5 * 3  # a round every 0.2 s
+
+
+def test_the_delegate_gets_the_room_that_membership_messages_leave() -> None:
+    class Filler(Delegate):
+        def get_broadcasts(self, now: float, overhead: int, limit: int, /) -> list[User]:
+            return [User("filler", bytes(limit - overhead - 1))]  # the type takes one byte
+
+    node = SwimDriver("b", delegate=Filler)
+    node.run(0.0)
+    (packet,) = node.packets
+    assert list(map(type, packet.messages)) == [Alive, Alive, User]
+    assert len(PacketCodec(WireConfig(), None).encode(packet.messages, packet.crc)) == 1232
+
+
+@pytest.mark.parametrize(("after", "reached"), [(29.9, {member("dead").address}), (30.1, set())])
+def test_dead_members_receive_gossip_for_a_while_and_left_members_none(after: float, reached: set[Address]) -> None:
+    node = SwimDriver("dead", "left", probe_interval=1e6, push_pull_interval=1e6)
+    node.receive(Dead(1, "dead", "x"), Dead(1, "left", "left"))
+    node.run(after)
     node.packets.clear()
     node.receive(Suspect(1, "me", "x"))
     node.run(2.0)
-    assert node.packets == []
+    assert {packet.to for packet in node.packets} == reached
 
 
 def test_packets_stay_within_their_budget() -> None:
@@ -222,11 +280,13 @@ def test_a_ping_leaves_room_for_the_checksum() -> None:
 @pytest.mark.parametrize(("peers", "timeout", "seconds"), [("b", 5.0, 2.0), ("", 5.0, 0.0), ("b", 0.01, 0.02)])
 def test_a_leave_ends_after_its_broadcast_or_its_timeout(peers: str, timeout: float, seconds: float) -> None:
     node = SwimDriver(*peers)
+    node.receive(Suspect(4, "me", "x"))
     ticket = node.leave(timeout)
     assert (node.status("me"), node.take(BroadcastFinished)) == (SwimStatus.LEFT, [])
+    assert node.swim.has_live_peers() is bool(peers)
     node.run(seconds)
     assert node.take(BroadcastFinished) == [BroadcastFinished(ticket, timeout < seconds)]
-    assert set(node.sent(Dead)) == {(member(name).address, Dead(1, "me", "me")) for name in peers}
+    assert set(node.sent(Dead)) == {(member(name).address, Dead(5, "me", "me")) for name in peers}
 
 
 def test_long_meta_and_names_are_refused() -> None:
@@ -235,3 +295,6 @@ def test_long_meta_and_names_are_refused() -> None:
     for me, error in ((member("me", meta=bytes(513)), "512"), (member("m" * 700), "too long")):
         with pytest.raises(ConfigError, match=error):
             SwimDriver(me=me)
+    node = SwimDriver(me=member("m" * 500), packet_overhead=340)  # its leave fits, but not its meta
+    with pytest.raises(ConfigError, match="too long"):
+        node.set_meta(bytes(512))
