@@ -66,14 +66,13 @@ def test_removed_members_are_no_longer_gossiped() -> None:
     assert len(node.swim.gossip.queue) <= 1
 
 
-@pytest.mark.slow
 def test_a_flood_of_names_leaves_no_rows_behind() -> None:
     node = SwimDriver()
-    names = [f"n{number}" for number in range(5000)]
+    names = [f"n{number}" for number in range(120)]
     node.receive(*(alive(name) for name in names), alive("b"))
     node.receive(*(Dead(1, name, "x") for name in names))
     node.run(LAN.gossip_to_the_dead_time + 5)
-    assert node.swim.members.rows.length < 100
+    assert node.swim.members.rows.length == 2
     assert node.member("b") == member("b", 1, SwimStatus.SUSPECT)
 
 

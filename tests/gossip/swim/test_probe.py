@@ -4,15 +4,18 @@ from typing import Any
 
 import pytest
 
-from moot.gossip.address import Address
+from moot.gossip.address import MAPPED_IPV4, Address
 from moot.gossip.config import LAN
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Nack, Ping, Suspect, short_ping
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import ProbeFailed, StreamPingOnly
+from moot.gossip.swim.events import MemberForgotten, ProbeFailed, StreamPingOnly
 from moot.gossip.swim.state import Contact
 from tests.support.swim import ME, PEER, Sent, SwimDriver, address, alive, member
+
+B = member("b").address
+MAPPED_B = Address(MAPPED_IPV4 + B.ip, B.port)
 
 
 class Payloads(Delegate):
@@ -27,13 +30,14 @@ class Payloads(Delegate):
 
 def test_a_direct_ack_improves_health_and_yields_a_round_trip_time() -> None:
     node = SwimDriver("b", delegate=Payloads)
-    node.receive(Suspect(1, "me", "x"))
+    node.receive(Suspect(1, "me", "x"), Suspect(2, "me", "x"))
     ping = node.next_probe()
     assert node.contacts.get("b", "packet") is None
     node.run(0.1)
     node.receive(Ack(ping.seq, b"remote"))
     ((rtt, payload),) = node.take(tuple)
-    assert (rtt, payload, node.swim.health_score) == (pytest.approx(0.1), b"remote", 0)
+    assert (rtt, payload, node.swim.health_score) == (pytest.approx(0.1), b"remote", 1)
+    assert sum(node.swim.counters.probe_rtts.counts) == 1
     assert node.contacts.get("b", "packet") == Contact(node.now, True, node.now, rtt)
     cancelled = [timer.kind for timer in node.timers if not node.swim.is_pending(timer.kind, timer.token)]
     assert cancelled == [Timer.PROBE_TIMEOUT, Timer.PROBE_DEADLINE]
@@ -52,14 +56,27 @@ def test_a_member_that_has_left_answers_probes_but_no_check_for_its_return() -> 
 
 
 def test_indirect_and_tcp_pings_follow_at_the_probe_timeout() -> None:
-    node = SwimDriver(*"bcdef")
+    node = SwimDriver(*"bcdef", gossip_nodes=2)
+    node.receive(Suspect(1, "me", "x"))  # doubles the time until the deadline, but not the timeout
     ping = node.next_probe()
     target = member(ping.node).address
-    node.run(LAN.probe_timeout)
+    assert node.sent(Ping) == [(target, Ping(ping.seq, ping.node, ME.address, "me"))]
+    node.run(0.49)
+    assert (node.sent(IndirectPing), node.streams) == ([], [])
+    node.run(0.02)
     requests = dict(node.sent(IndirectPing))
     assert list(requests.values()) == [IndirectPing(ping.seq, target, ping.node, True, ME.address, "me")] * 3
     assert target not in requests
     assert [(stream.to, stream.first) for stream in node.streams] == [(target, ping)]
+    assert node.streams[0].timeout == pytest.approx(1.5)
+
+
+def test_a_suspect_is_not_asked_to_relay() -> None:
+    node = SwimDriver("b", "c")
+    node.next_probe()
+    node.receive(Suspect(1, "b", "x"), Suspect(1, "c", "x"))
+    node.run(0.6)
+    assert node.sent(IndirectPing) == []
 
 
 @pytest.mark.parametrize(
@@ -80,18 +97,39 @@ def test_nacks_and_tcp_pings_need_support(protocol: int, settings: dict[str, Any
     assert ([request.nack for _, request in node.sent(IndirectPing)], len(node.streams)) == ([nack], streams)
 
 
-@pytest.mark.parametrize(("peers", "nacks"), [("bcd", 1), ("b", 0)])
-def test_a_failed_probe_starts_a_suspicion_and_missing_nacks_worsen_health(peers: str, nacks: int) -> None:
+@pytest.mark.parametrize(("peers", "nacks", "worse"), [("bcde", 1, 2), ("bc", 1, 0), ("bc", 2, 0), ("b", 0, 1)])
+def test_a_failed_probe_causes_suspicion_and_missing_nacks_worsen_health(peers: str, nacks: int, worse: int) -> None:
     node = SwimDriver(*peers)
+    node.receive(Suspect(1, "me", "x"))  # the score is now 1, so a probe takes two seconds
     node.receive(Ack(99), Nack(99))  # these belong to no probe
     ping = node.next_probe()
-    node.run(0.95)
-    node.receive(*[Nack(ping.seq)] * nacks)
+    node.run(1.95)
+    node.receive(Nack(ping.seq - 1), Nack(ping.seq + 1), *[Nack(ping.seq)] * nacks)
     assert (node.swim.counters.probes, node.swim.counters.probes_failed) == (1, 0)
     node.run(0.1)
     assert node.status(ping.node) is SwimStatus.SUSPECT
     assert node.take(ProbeFailed) == [ProbeFailed(member(ping.node), len(peers) - 1, nacks)]
-    assert node.swim.health_score == node.swim.counters.probes_failed == 1
+    assert (node.swim.health_score, node.swim.counters.probes_failed) == (1 + worse, 1)
+
+
+@pytest.mark.parametrize(("incarnation", "gossip"), [(5, {Suspect(5, "b", "me")}), (6, set())])
+def test_a_failed_probe_accuses_only_the_probed_incarnation(incarnation: int, gossip: set[Suspect]) -> None:
+    node = SwimDriver(buddy=False)
+    node.alive("b", inc=5)
+    node.next_probe()
+    node.alive("b", inc=incarnation)
+    node.run(1.3)
+    assert {message for _, message in node.sent(Suspect)} == gossip
+
+
+def test_a_failed_probe_does_not_accuse_a_member_that_has_moved() -> None:
+    node, moved = SwimDriver("b", dead_node_reclaim_time=0.1), member("b", at=Address(B.ip, 5000))
+    node.next_probe()
+    node.receive(Dead(1, "b", "x"))
+    node.run(0.2)
+    node.receive(Alive(moved))
+    node.run(1.0)
+    assert (node.member("b"), node.take(ProbeFailed)) == (moved, [])
 
 
 @pytest.mark.parametrize("on", [True, False])
@@ -121,16 +159,19 @@ def test_a_late_ack_ends_the_probe_without_a_round_trip_time(direct: bool) -> No
 @pytest.mark.parametrize(("offset", "status"), [(0, SwimStatus.ALIVE), (1, SwimStatus.SUSPECT)])
 def test_a_tcp_ack_with_the_right_sequence_number_keeps_a_member_alive(offset: int, status: SwimStatus) -> None:
     node = SwimDriver("b")
+    node.receive(Suspect(1, "me", "x"), Suspect(2, "me", "x"))
     ping = node.next_probe()
     node.run(0.6)
     node.reply(node.streams[0], Ack(ping.seq + offset))
-    node.run(0.6)
+    node.run(2.6)
+    assert node.swim.health_score == (1 if status is SwimStatus.ALIVE else 3)
     assert node.status("b") is status
     assert len(node.take(StreamPingOnly)) == (status is SwimStatus.ALIVE)
 
 
 def test_failed_contacts_keep_the_last_success_until_the_member_is_forgotten() -> None:
     node = SwimDriver("b")
+    node.contacts.record(-9.0, "b", "packet", True, 0.07)
     node.contacts.record(-5.0, "b", "packet", True, 0.02)
     node.next_probe()
     node.run(1.0)
@@ -154,22 +195,55 @@ def test_recording_contacts_does_not_change_behaviour() -> None:
 @pytest.mark.parametrize("buddy", [True, False])
 def test_the_buddy_system_sends_the_suspicion_with_the_ping(buddy: bool) -> None:
     node = SwimDriver("b", buddy=buddy)
-    node.receive(Suspect(1, "b", "x"))
+    node.receive(Suspect(5, "b", "x"))
     ping = node.next_probe()
-    assert (Sent(member("b").address, (ping, Suspect(1, "b", "me")), True) in node.packets) is buddy
+    assert (Sent(member("b").address, (ping, Suspect(5, "b", "me")), True) in node.packets) is buddy
+
+
+def answer_probes(node: SwimDriver, count: int) -> list[str]:
+    """Answer the next probes, and return the names of their targets."""
+    names = []
+    for _ in range(count):
+        ping = node.next_probe()
+        node.receive(Ack(ping.seq))
+        names.append(ping.node)
+    return names
 
 
 def test_every_member_is_probed_once_per_pass() -> None:
     node = SwimDriver(*map(str, range(20)))
-    for _ in range(20):
-        node.receive(Ack(node.next_probe().seq))
-    assert sorted(int(ping.node) for _, ping in node.sent(Ping)) == list(range(20))
+    assert sorted(map(int, answer_probes(node, 20))) == list(range(20))
+
+
+MANY = [f"n{number}" for number in range(33)]
+
+
+@pytest.mark.parametrize(
+    ("urgent", "probed"),
+    [(["d", "b", "c"], ["d", "b", "c"]), (["current"], []), (["gone", "b"], ["b"]), (MANY, MANY[:32])],
+    ids=["in order", "not twice", "only live members", "at most 32"],
+)
+def test_urgent_probes_follow_the_current_one(urgent: list[str], probed: list[str]) -> None:
+    node = SwimDriver(*urgent, "current")
+    answer_probes(node, len({*urgent, "current"}))
+    node.alive("regular")  # the only member that is left in this pass
+    for name in ("current", *urgent):
+        node.swim.prober.probe_soon(node.now, member(name))
+    node.receive(Ack(node.sent(Ping)[-1][1].seq), Dead(1, "gone", "x"), Suspect(1, "b", "x"))
+    assert answer_probes(node, len(probed) + 1) == [*probed, "regular"]
+
+
+def test_departed_members_are_forgotten_after_a_while_but_never_the_local_one() -> None:
+    node = SwimDriver("dead", "left", gossip_to_the_dead_time=3.0)
+    node.receive(Dead(1, "dead", "x"), Dead(1, "left", "left"))
+    node.leave()
+    node.run(3.0)
+    assert node.take(MemberForgotten) == []
+    node.run(1.0)
+    assert [event.member.name for event in node.take(MemberForgotten)] == ["dead", "left"]
 
 
 # pings of other members
-
-B = member("b").address
-
 
 FULL, SHORT = Ack(7, b"coordinate"), Ack(7)
 
@@ -179,9 +253,12 @@ FULL, SHORT = Ack(7, b"coordinate"), Ack(7)
     [
         (Ping(7, "me", B, "b"), B, [(B, FULL)], [(B, FULL)]),
         (Ping(7, "", None, "b"), B, [(B, FULL)], [(B, FULL)]),
+        (Ping(7, "me", B, "b"), MAPPED_B, [(B, FULL)], [(B, FULL)]),
         (Ping(7, "me", B, "b"), PEER, [(B, FULL), (PEER, SHORT)], [(B, FULL), (PEER, FULL)]),
         (Ping(7, "me", address(9), "b"), PEER, [(PEER, SHORT)], [(PEER, FULL)]),
         (Ping(7, "me"), B, [(B, FULL)], [(B, FULL)]),
+        (short_ping(7, "me"), B, [(B, SHORT)], [(B, FULL)]),
+        (Ping(7, "me", None, "x"), B, [(B, SHORT)], [(B, FULL)]),
         (Ping(7, "me"), PEER, [(PEER, SHORT)], [(PEER, FULL)]),
         (Ping(7, ""), PEER, [], [(PEER, FULL)]),
         (Ping(7, "other"), PEER, [], []),
@@ -189,9 +266,12 @@ FULL, SHORT = Ack(7, b"coordinate"), Ack(7)
     ids=[
         "member",
         "no address",
+        "mapped IPv4",
         "behind NAT",
         "forged address",
         "old memberlist",
+        "short ping",
+        "unknown sender",
         "stranger",
         "no names",
         "another name",
@@ -203,8 +283,9 @@ def test_without_encryption_only_a_members_own_address_gets_a_payload(
     for validates, expected in ((True, plain), (False, encrypted)):
         node = SwimDriver("b", delegate=Payloads, validate_addresses=validates)
         node.swim.gossip.validation.mark_valid(0.0, B)
+        node.packets.clear()
         node.receive(ping, source=source)
-        assert node.sent(Ack) == expected
+        assert node.sent(object) == expected
 
 
 def test_a_relay_answers_a_member_at_the_address_that_it_advertises() -> None:
@@ -218,10 +299,11 @@ def test_a_tcp_ping_for_another_name_is_ignored() -> None:
     assert [SwimDriver().request(Ping(7, name)) for name in ("me", "other")] == [Ack(7), None]
 
 
-def test_the_ack_to_a_dead_member_carries_the_dead_message() -> None:
+@pytest.mark.parametrize(("source", "attached"), [("c", [Dead(3, "b", "me")]), ("b", [])], ids=["dead", "left"])
+def test_the_ack_to_a_dead_member_carries_the_dead_message(source: str, attached: list[Dead]) -> None:
     node = SwimDriver("b")
-    node.receive(Dead(3, "b", "c"), Ping(7, "me", None, "b"), source=B)
-    assert [packet.messages for packet in node.packets] == [(Ack(7), Dead(3, "b", "me"))]
+    node.receive(Dead(3, "b", source), Ping(7, "me", None, "b"), source=B)
+    assert [packet.messages for packet in node.packets] == [(Ack(7), *attached)]
 
 
 def test_an_old_dead_message_is_corrected_once_and_only_after_the_ack_of_a_probe() -> None:
@@ -235,6 +317,40 @@ def test_an_old_dead_message_is_corrected_once_and_only_after_the_ack_of_a_probe
     assert node.packets == [Sent(B, (Alive(node.swim.me),), True)]
 
 
+@pytest.mark.parametrize(
+    ("message", "has_left"),
+    [
+        (Dead(5, "me", "b"), False),
+        (Dead(4, "me", "c"), False),
+        (Dead(4, "c", "b"), False),
+        (Dead(4, "me", "b"), True),
+    ],
+    ids=["current", "from another member", "about another member", "after a leave"],
+)
+def test_other_dead_messages_with_an_ack_get_no_direct_answer(message: Dead, has_left: bool) -> None:
+    node = SwimDriver("b", me=member("me", 5))
+    ping = node.next_probe()
+    if has_left:
+        node.leave()
+    node.packets.clear()
+    node.receive(Ack(ping.seq), message)
+    assert node.packets == []
+
+
+@pytest.mark.parametrize(
+    ("accuser", "has_left", "answered"),
+    [("b", False, [B]), ("b", True, []), ("me", False, []), ("unvalidated", False, [])],
+)
+def test_a_suspicion_in_a_ping_is_refuted_directly(accuser: str, has_left: bool, answered: list[Address]) -> None:
+    node = SwimDriver("b", "unvalidated", validate_addresses=True)
+    node.swim.gossip.validation.mark_valid(0.0, B)
+    if has_left:
+        node.leave()
+    node.packets.clear()
+    node.receive(Ping(7, "me"), Suspect(5, "me", accuser))
+    assert node.sent(Alive) == [(to, alive("me", 6, at=ME.address)) for to in answered]
+
+
 def test_a_datagram_is_answered_once() -> None:
     node = SwimDriver("b")
     node.receive(*(Ping(number, "me") for number in range(9)), *(IndirectPing(9, PEER, "b", True) for _ in range(9)))
@@ -244,13 +360,14 @@ def test_a_datagram_is_answered_once() -> None:
 
 def test_a_relay_sends_a_short_ping_and_forwards_the_ack() -> None:
     node = SwimDriver()
-    node.receive(alive("far"), IndirectPing(40, address(60), "far", True, address(50), "origin"))
+    node.receive(alive("far"), IndirectPing(40, address(60, 5000), "far", True, address(50), "origin"))
     (packet,) = node.packets
     (ping,) = packet.messages
     assert isinstance(ping, Ping)
-    assert (packet.to, ping) == (address(60), short_ping(ping.seq, "far"))
+    assert (packet.to, ping) == (address(60, 5000), short_ping(ping.seq, "far"))
     node.receive(Ack(ping.seq, b"payload"))
     assert node.sent(Ack) == [(PEER, Ack(40))]
+    assert Timer.RELAY_TIMEOUT not in [t.kind for t in node.timers if node.swim.is_pending(t.kind, t.token)]
     node.run(1.0)
     assert node.sent(Nack) == []
 
