@@ -1,5 +1,6 @@
 """When refused packets and connections prove a crash."""
 
+import tracemalloc
 from typing import Any
 
 import pytest
@@ -10,7 +11,8 @@ from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Nack, PacketMessage, Ping, Suspect
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import CrashProven, MemberGone, MemberSuspected, ProbeFailed
-from moot.gossip.swim.port_unreachable import CHECKS_MAX, PAUSE, REPORTS_MAX
+from moot.gossip.swim.port_unreachable import PAUSE
+from moot.gossip.swim.state import Contact
 from tests.support.swim import ME, PEER, SwimDriver, address, alive, member
 
 B = Address.parse("10.0.0.2", 7946)
@@ -20,11 +22,11 @@ WAIT = 3.0
 
 
 class Pool(SwimDriver):
-    """Knows `b` at B and four other members."""
+    """Knows `b` at B, with incarnation 5, and four other members."""
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
-        self.receive(alive("b", at=B), *map(alive, "cdef"))
+        self.receive(alive("b", 5, at=B), *map(alive, "cdef"))
 
     def refuse(self, *transports: Transport, at: Address = B) -> None:
         for transport in transports:
@@ -35,6 +37,12 @@ class Pool(SwimDriver):
 
     def dials(self) -> int:
         return sum(stream.to == B for stream in self.streams)
+
+    def first_tcp_ping(self) -> Ping:
+        """The ping of a check that a refused packet has started. Probes have other sequence numbers."""
+        ping = self.streams[0].first
+        assert isinstance(ping, Ping)
+        return ping
 
     def keep_refusing(self, seconds: float, at: Address = B) -> None:
         """Refuse both transports now, and ten times a second from then on."""
@@ -58,15 +66,16 @@ def test_a_member_is_dead_when_both_transports_keep_refusing(node: Pool) -> None
     assert node.status("b") is SwimStatus.DEAD
     (gone,) = node.take(MemberGone)
     assert (gone.member.name, gone.source) == ("b", "me")
-    assert len(node.take(CrashProven)) == node.swim.counters.crashes_proven == 1
+    assert len(node.take(CrashProven)) == node.swim.counters.crashes_proven == node.swim.counters.refusals == 1
     node.run(LAN.gossip_interval)
-    assert Dead(1, "b", "me") in [message for _, message in node.sent(Dead)]
+    assert Dead(5, "b", "me") in [message for _, message in node.sent(Dead)]
 
 
 @pytest.mark.parametrize(("transport", "pings", "dials"), [("packet", 1, 1), ("stream", 2, 0)])
 def test_one_transport_only_starts_a_probe(node: Pool, transport: Transport, pings: int, dials: int) -> None:
     node.refuse(transport)
     assert (node.pings(), node.dials()) == (pings, dials)
+    assert [stream.timeout for stream in node.streams] == [LAN.probe_timeout] * dials
     for _ in range(20):
         node.run(0.1)
         node.refuse(transport)
@@ -100,6 +109,60 @@ def test_the_final_attempt_is_repeated_because_icmp_errors_are_rate_limited(node
     assert len(node.take(CrashProven)) == 1
 
 
+@pytest.mark.parametrize(
+    ("news", "attempts", "indirect"),
+    [((), 5, 9), ((alive("b", 6, at=B),), 0, 3), ((Dead(5, "b", "c"),), 0, 3)],
+    ids=["silent", "refuted", "dead"],
+)
+def test_a_check_makes_five_more_attempts_unless_it_is_obsolete(
+    node: Pool, news: tuple[PacketMessage, ...], attempts: int, indirect: int
+) -> None:
+    node.refuse("packet", "stream")
+    node.receive(*news)
+    node.run(6.0)
+    seq = node.first_tcp_ping().seq
+    assert node.sent(Ping).count((B, Ping(seq, "b", ME.address, "me"))) == attempts
+    requests = [request for _, request in node.sent(IndirectPing) if request.seq == seq]
+    assert requests == [IndirectPing(seq, B, "b", False, ME.address, "me")] * indirect  # none in the last three
+
+
+@pytest.mark.parametrize(("ending", "seconds"), [("timeout", 1.5), ("ack", 1.0), ("packet", 1.0)])
+def test_a_new_check_may_start_one_probe_interval_after_the_last(node: Pool, ending: str, seconds: float) -> None:
+    node.refuse("packet")
+    if ending != "timeout":
+        node.receive(Ack(node.first_tcp_ping().seq) if ending == "ack" else Nack(77), source=B)
+    for after, checks in ((seconds - 0.1, 1), (0.2, 2)):
+        node.run(after)
+        node.refuse("packet")
+        assert node.swim.counters.refusals == checks
+
+
+def test_a_refutation_during_the_final_attempt_saves_the_member(node: Pool) -> None:
+    node.refuse("packet", "stream")
+    node.run(WAIT)
+    node.receive(alive("b", 6, at=B))
+    node.refuse("packet", "stream")
+    assert node.status("b") is SwimStatus.ALIVE
+
+
+def test_failed_connections_and_unrelated_acks_do_not_end_the_check(node: Pool) -> None:
+    node.refuse("packet", "stream")
+    node.fail(*node.streams)
+    node.receive(Ack(node.first_tcp_ping().seq + 1))
+    node.crash()
+    assert node.status("b") is SwimStatus.DEAD
+
+
+@pytest.mark.parametrize(("probed", "failed"), [("b", []), ("c", ["c"])])
+def test_a_proven_crash_ends_only_the_probe_of_that_member(probed: str, failed: list[str]) -> None:
+    node = Pool(config=LOCAL)
+    node.swim.prober.probe_soon(0.0, node.swim.members[probed])
+    node.keep_refusing(PAUSE)
+    assert node.contacts.get("b", "packet") == Contact(PAUSE, False, None, None)
+    node.run(0.9)
+    assert [event.member.name for event in node.take(ProbeFailed)] == failed
+
+
 def test_two_firewall_reloads_do_not_add_up_to_a_crash(node: Pool) -> None:
     node.keep_refusing(0.5)
     node.packets.clear()
@@ -110,18 +173,22 @@ def test_two_firewall_reloads_do_not_add_up_to_a_crash(node: Pool) -> None:
     assert node.take(CrashProven) == []
 
 
-def test_a_suspect_gets_the_suspicion_with_each_attempt(node: Pool) -> None:
+@pytest.mark.parametrize("buddy", [True, False])
+def test_only_a_suspect_gets_a_suspicion_with_each_attempt(buddy: bool) -> None:
+    node = Pool(buddy=buddy)
+    node.refuse("stream")
+    assert node.sent(Suspect) == []
     node.keep_refusing(1.5)
     assert node.status("b") is SwimStatus.SUSPECT
     node.packets.clear()
     node.run(1.0, Timer.PORT_CHECK)
-    assert node.sent(Suspect) == [(B, Suspect(1, "b", "me"))]
+    assert node.sent(Suspect) == [(B, Suspect(5, "b", "me"))] * buddy
 
 
 @pytest.mark.parametrize("after", [0.0, 1.5, WAIT - 0.1])
 @pytest.mark.parametrize(
     ("message", "source"),
-    [(Nack(77), B), (Ping(77, "me", B, "b"), PEER), (alive("b", 2, at=B), PEER)],
+    [(Nack(77), B), (Ping(77, "me", B, "b"), PEER), (alive("b", 6, at=B), PEER)],
     ids=["any packet", "a ping through NAT", "a gossiped refutation"],
 )
 def test_a_sign_of_life_ends_the_check(node: Pool, after: float, message: PacketMessage, source: Address) -> None:
@@ -129,6 +196,20 @@ def test_a_sign_of_life_ends_the_check(node: Pool, after: float, message: Packet
     node.receive(message, source=source)
     node.keep_refusing(WAIT + 0.5 - after)
     assert node.take(CrashProven) == []
+
+
+@pytest.mark.parametrize(
+    ("message", "source"),
+    [(Nack(77), Address(MAPPED_IPV4 + B.ip, B.port)), (IndirectPing(77, PEER, "x", True, B, "b"), PEER)],
+    ids=["a mapped address", "an indirect ping through NAT"],
+)
+def test_a_member_is_recognised_when_it_sends_from_another_address(message: PacketMessage, source: Address) -> None:
+    node = SwimDriver()
+    node.receive(alive("b", at=B))
+    node.swim.on_refused(0.0, B, "packet")
+    node.receive(message, source=source)
+    (timer,) = [timer for timer in node.timers if timer.kind is Timer.PORT_CHECK]
+    assert not node.swim.is_pending(timer.kind, timer.token)
 
 
 def test_a_tcp_ping_from_the_member_ends_the_check(node: Pool) -> None:
@@ -145,11 +226,16 @@ def test_a_pause_of_the_process_ends_the_check(node: Pool) -> None:
     assert node.dials() == 1
 
 
+def test_a_new_check_may_start_right_after_a_pause(node: Pool) -> None:
+    node.refuse("packet")
+    node.swim.on_slept(node.now, 8.0)
+    node.refuse("packet")
+    assert node.dials() == 2
+
+
 def test_a_tcp_ack_ends_the_check(node: Pool) -> None:
     node.refuse("packet")
-    (stream,) = [stream for stream in node.streams if stream.to == B]
-    assert isinstance(stream.first, Ping)
-    node.reply(stream, Ack(stream.first.seq))
+    node.reply(node.streams[0], Ack(node.first_tcp_ping().seq))
     node.crash()
     assert node.take(CrashProven) == []
 
@@ -161,15 +247,13 @@ def test_after_an_indirect_ack_refusals_are_ignored_for_a_minute(node: Pool) -> 
     assert {(request.node, request.target) for _, request in asked} == {("b", B)}
     to, request = asked[0]
     node.receive(Ack(request.seq), source=to)
-    node.run(PAUSE)
-    node.refuse("packet", "stream")
-    for _ in range(50):
-        node.streams.clear()
-        node.receive(*(Ack(ping.seq) for _, ping in node.sent(Ping)))
-        node.run(1.0)
+    node.receive(Ack(node.sent(Ping)[0][1].seq), source=to)  # answers the probe, too
+    while node.now < 60.0:
         node.refuse("packet", "stream")
-        assert node.dials() == 0
-    assert node.status("b") is SwimStatus.ALIVE
+        node.receive(Ack(node.next_probe().seq))
+    assert (node.dials(), node.status("b")) == (1, SwimStatus.ALIVE)
+    node.refuse("packet")
+    assert node.dials() == 2
 
 
 def test_a_relay_does_not_check_its_target(node: Pool) -> None:
@@ -185,15 +269,22 @@ def test_detection_can_be_disabled_or_only_start_a_suspicion() -> None:
     assert (off.pings(), off.dials(), off.status("b")) == (0, 0, SwimStatus.ALIVE)
     mild = Pool(config=LOCAL, crash_evidence="suspect")
     mild.keep_refusing(0.3)
-    assert mild.status("b") is SwimStatus.SUSPECT
+    assert mild.member("b") == member("b", 5, SwimStatus.SUSPECT, at=B)
     (suspected,) = mild.take(MemberSuspected)
     assert suspected.source == "me"
+
+
+def test_a_suspect_is_not_checked_if_that_could_only_start_a_suspicion() -> None:
+    node = Pool(crash_evidence="suspect")
+    node.receive(Suspect(5, "b", "c"))
+    node.refuse("packet")
+    assert node.dials() == 0
 
 
 def test_only_addresses_of_live_peers_are_checked(node: Pool) -> None:
     for at in (Address.parse("10.9.9.9", 7946), ME.address, NEW):
         node.refuse("packet", "stream", at=at)
-    node.receive(Dead(1, "b", "b"))
+    node.receive(Dead(5, "b", "b"))
     node.refuse("packet", "stream")
     assert (node.status("b"), node.streams) == (SwimStatus.LEFT, [])
 
@@ -213,12 +304,35 @@ def test_forged_reports_start_a_limited_number_of_checks(node: Pool) -> None:
     for _ in range(3):
         for at in addresses:
             node.refuse("packet", at=at)
-    assert len(node.streams) == min(CHECKS_MAX, REPORTS_MAX)
+        node.run(0.1)
+    assert len(node.streams) == 32
+
+
+@pytest.mark.parametrize(("addresses", "dials"), [(31, 1), (32, 0)])
+def test_only_32_addresses_are_looked_up_at_once(node: Pool, addresses: int, dials: int) -> None:
+    for port in range(addresses):
+        node.refuse("packet", "stream", at=Address(B.ip, port))
+    node.refuse("packet")
+    assert node.dials() == dials
+
+
+def test_reports_about_unknown_addresses_do_not_accumulate() -> None:
+    node = SwimDriver()
+    tracemalloc.start()
+    try:
+        for second in range(20):
+            node.run(1.0)
+            for port in range(30):
+                node.swim.on_refused(node.now, address(second, port), "packet")
+        kept = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, "*/port_unreachable.py")])
+    finally:
+        tracemalloc.stop()
+    assert sum(trace.size for trace in kept.traces) < 15_000  # all 600 would take about twice as much
 
 
 def test_reports_are_ignored_for_a_while_after_a_proven_crash(node: Pool) -> None:
     node.crash()
-    node.receive(alive("b", 2, at=B))
+    node.receive(alive("b", 6, at=B))
     node.keep_refusing(2 * WAIT)
     assert len(node.take(CrashProven)) == 1
     node.run(5.0)
