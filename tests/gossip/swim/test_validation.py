@@ -2,7 +2,7 @@
 
 import pytest
 
-from moot.gossip.address import Address
+from moot.gossip.address import MAPPED_IPV4, Address
 from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, PushPull, User
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.member_state import OLD_LEAVES_PER_SECOND, UNENCRYPTED_NAME_MAX
@@ -35,8 +35,11 @@ def test_gossip_and_answers_follow_when_the_member_has_answered(source: Address)
     answer, gossip = node.packets[1:]
     assert answer.messages == (User("answer"),)
     assert alive("b", at=THIRD_PARTY) in gossip.messages
+    assert answer.to == gossip.to == THIRD_PARTY
     node.swim.send_user(0.0, B, User("second"))
     assert node.packets[-1].messages == (User("second"),)
+    node.run(0.5, Timer.VALIDATION)
+    assert node.streams == []
 
 
 def test_a_host_whose_ack_is_lost_is_validated_over_tcp() -> None:
@@ -46,9 +49,90 @@ def test_a_host_whose_ack_is_lost_is_validated_over_tcp() -> None:
     node.run(node.swim.config.probe_timeout)
     (stream,) = node.opened(Ping)
     assert isinstance(stream.first, Ping)
-    assert node.sent(User) == []
+    assert (stream.timeout, node.sent(User)) == (node.swim.config.probe_interval, [])
     node.reply(stream, Ack(stream.first.seq))
     assert node.sent(User) == [(THIRD_PARTY, User("answer"))]
+
+
+def test_a_silent_host_is_pinged_every_five_seconds_while_gossip_waits_for_it() -> None:
+    node = SwimDriver("b", validate_addresses=True, probe_interval=1e6)
+    node.run(4.9)
+    assert len(node.sent(Ping)) == 1
+    node.run(0.4)
+    assert len(node.sent(Ping)) == 2
+
+
+def test_an_attacker_cannot_guess_the_sequence_number() -> None:
+    node = SwimDriver(validate_addresses=True)
+    node.swim.send_user(0.0, B, User("answer"))
+    node.receive(Ack(0), Ack(1), Ack(2))
+    assert node.sent(User) == []
+
+
+def test_a_mapped_ipv4_address_is_the_same_host_as_its_plain_form() -> None:
+    node, mapped = SwimDriver(validate_addresses=True), member("c", at=Address(MAPPED_IPV4 + THIRD_PARTY.ip, 81))
+    for peer in (mapped, B):
+        node.swim.send_user(0.0, peer, User("answer"))
+    ((_, ping),) = node.sent(Ping)
+    node.receive(Ack(ping.seq))
+    assert [to for to, _ in node.sent(User)] == [mapped.address, THIRD_PARTY]
+
+
+def test_only_the_latest_256_messages_wait_for_an_answer() -> None:
+    node = SwimDriver(validate_addresses=True)
+    for peer in (B, member("c")):
+        node.packets.clear()
+        for number in range(257):
+            node.swim.send_user(0.0, peer, User(number))
+        node.receive(Ack(node.sent(Ping)[0][1].seq))
+        assert [user.body for _, user in node.sent(User)] == list(range(1, 257))
+
+
+def test_a_tcp_ack_of_a_probe_validates_the_host() -> None:
+    node = SwimDriver(validate_addresses=True, gossip_nodes=0)
+    node.receive(Alive(B))
+    ping = node.next_probe()
+    node.run(0.6)
+    node.reply(node.streams[0], Ack(ping.seq))
+    assert (THIRD_PARTY, Alive(B)) in node.sent(Alive)
+
+
+@pytest.mark.parametrize(("case", "packets"), [("new", 1), ("encrypted", 0), ("assumed valid", 0), ("no gossip", 0)])
+def test_only_the_first_answer_of_a_new_host_triggers_gossip(case: str, packets: int) -> None:
+    node = SwimDriver(validate_addresses=case != "encrypted")
+    if case == "assumed valid":
+        node.swim.gossip.validation.assume_valid(frozenset({THIRD_PARTY.ip}))
+    if case == "no gossip":
+        node.swim.gossip.withdraw(0.0, "me")
+    for _ in range(2):
+        node.swim.gossip.validation.mark_valid(0.0, THIRD_PARTY)
+    assert len(node.packets) == packets
+
+
+def test_gossip_that_found_no_peer_resumes_when_a_host_answers() -> None:
+    node = SwimDriver(validate_addresses=True)
+    node.run(2.0)
+    node.receive(alive("b", at=THIRD_PARTY, versions=b""))  # this message is not gossiped, so it starts no round
+    node.receive(Ack(node.next_probe().seq))
+    node.run(0.9)
+    assert node.sent(Alive) == [(THIRD_PARTY, Alive(node.swim.me))] * 4
+
+
+@pytest.mark.slow
+def test_a_flood_of_hosts_displaces_those_with_the_oldest_ping_or_answer() -> None:
+    node = SwimDriver(validate_addresses=True)
+    validation = node.swim.gossip.validation
+    hosts = [member("b", at=Address(number.to_bytes(4), 80)) for number in range(1, 66_000)]
+    for host in hosts[:1000]:
+        validation.check(0.0, host)
+    recent, forgotten = [Ack(ping.seq) for _, ping in node.sent(Ping)[:2]]
+    node.receive(recent)
+    for host in hosts[1000:]:
+        validation.check(0.0, host)
+    node.packets.clear()
+    node.receive(forgotten)
+    assert [validation.check(0.0, host) for host in hosts[:2]] == [True, False]
+    assert [to for to, _ in node.sent(Ping)] == [hosts[1].address]
 
 
 def test_forged_hosts_cause_few_connections() -> None:
