@@ -1,13 +1,15 @@
 """After a pause of the process, expired timers do not count against other members."""
 
+from collections.abc import Callable
+
 import pytest
 
 from moot.gossip.config import LAN
 from moot.gossip.messages.member import SwimStatus
-from moot.gossip.messages.swim import Ack, Nack, Ping, Suspect
+from moot.gossip.messages.swim import Ack, Dead, IndirectPing, Nack, Ping, Suspect
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import MemberGone, MemberSuspected, Paused, ProbeFailed
-from tests.support.swim import SwimDriver
+from tests.support.swim import PEER, SwimDriver
 
 
 def pause(node: SwimDriver, seconds: float) -> None:
@@ -34,6 +36,48 @@ def test_the_current_probe_is_discarded_and_probing_continues(node: SwimDriver, 
     node.run(2.5)
     assert node.take(MemberSuspected)
     assert sum(timer.kind is Timer.PROBE for timer in node.timers) == 1
+
+
+@pytest.mark.parametrize(
+    "first_input",
+    [
+        lambda node: node.receive(Nack(7)),
+        lambda node: node.request(Ping(7, "me")),
+        lambda node: node.fail(*node.streams),
+        lambda node: node.swim.on_refused(node.now, PEER, "packet"),
+    ],
+    ids=["packet", "stream", "end of a stream", "refusal"],
+)
+def test_the_first_input_after_a_pause_detects_it(first_input: Callable[[SwimDriver], object]) -> None:
+    node = SwimDriver()
+    node.swim.join(0.0, [PEER])
+    (tick,) = [timer for timer in node.timers if timer.kind is Timer.PROBE]
+    node.now = tick.at + 0.6
+    first_input(node)
+    assert [paused.seconds for paused in node.take(Paused)] == [pytest.approx(0.6)]
+    assert node.swim.counters.pauses == 1
+
+
+@pytest.mark.parametrize(("kind", "pauses"), [(Timer.SUSPICION, 1), (Timer.REAP, 0)])
+def test_only_swims_own_timers_detect_a_pause(kind: Timer, pauses: int) -> None:
+    node = SwimDriver()
+    node.swim.on_timer(8.0, kind, node.swim.timers.set(1.0, lambda now: None, kind))
+    assert len(node.take(Paused)) == pauses
+
+
+@pytest.mark.parametrize("claim", [Suspect, Dead])
+def test_the_probe_is_repeated_unless_its_target_is_dead(node: SwimDriver, claim: type[Suspect | Dead]) -> None:
+    ((_, ping),) = node.sent(Ping)
+    node.receive(claim(1, ping.node, "x"))
+    pause(node, 8.0)
+    _, (_, following) = node.sent(Ping)
+    assert (following.node == ping.node) is (claim is Suspect)
+
+
+def test_a_relay_sends_no_nack_after_a_pause(node: SwimDriver) -> None:
+    node.receive(IndirectPing(40, PEER, "b", True))
+    pause(node, 8.0)
+    assert node.sent(Nack) == []
 
 
 def test_an_ack_that_waited_yields_no_round_trip_time(node: SwimDriver) -> None:
