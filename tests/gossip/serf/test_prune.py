@@ -1,6 +1,8 @@
 """Pruned members: when they are removed, and how they return if they are running."""
 
 from dataclasses import replace
+from types import SimpleNamespace
+from typing import cast
 from unittest.mock import ANY
 
 import pytest
@@ -9,14 +11,15 @@ from moot.gossip.address import Address
 from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent
-from moot.gossip.messages.swim import Ack, PacketMessage, Ping, User
+from moot.gossip.messages.swim import Ack, PacketMessage, Ping, Suspect, User
 from moot.gossip.serf import membership
 from moot.gossip.serf.lamport import LTIME_MAX
-from moot.gossip.serf.members import MemberStatus
+from moot.gossip.serf.members import MemberStatus, encode_tags
 from moot.gossip.serf.membership import PRUNED_MAX, Pruned
-from moot.gossip.serf.returns import ATTEMPTS
+from moot.gossip.serf.returns import ATTEMPTS, Returns
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.pings import PINGS_MAX, RETRYING_MAX, RETRYING_PER_NAME_MAX, UNVALIDATED_PER_SECOND
+from moot.gossip.swim.pings import PINGS_MAX, RETRYING_MAX, RETRYING_PER_NAME_MAX, UNVALIDATED_PER_SECOND, Pings
+from moot.gossip.swim.state import Contacts
 from tests.support.serf import SERF_TIMERS, SerfDriver, push_pull
 from tests.support.swim import Opened, address, alive, member
 
@@ -35,6 +38,7 @@ def after_prune(prune_memory: float = 24 * 3600.0) -> SerfDriver:
     node = SerfDriver(config=SerfConfig(prune_memory=prune_memory))
     node.alive("b", inc=3)
     node.dies("b")
+    node.sync(push_pull(ltime=50))  # the clock is ahead of all intents about `b`
     node.leave_intent("b", 9, prune=True)
     node.serf.swim.members.drop("b")
     node.gossip_all()
@@ -93,6 +97,27 @@ def test_a_prune_is_cancelled_when_the_member_returns(back: str) -> None:
     assert node.status("b") is LEAVING
 
 
+def test_a_member_that_is_reaped_before_its_prune_is_due_is_removed_once() -> None:
+    node = SerfDriver("b", config=SerfConfig(tombstone_timeout=1, reap_interval=2))
+    node.leave_intent("b", 9, prune=True)
+    node.leaves("b")
+    node.run(DELAY + 1, *SERF_TIMERS)
+    assert node.changes() == [("member-leave", "b"), ("member-reap", "b")]
+
+
+def test_contacts_are_kept_until_neither_serf_nor_swim_lists_the_member() -> None:
+    node = SerfDriver("pruned", "failed", contacts=Contacts())
+    node.leave_intent("pruned", 9, prune=True)
+    node.run(DELAY + 1)
+    node.fail(*node.opened(Ping))  # the probes end after the prune
+    assert node.serf.inspect("pruned").stream_contact is not None
+    node.run(60.0)
+    pruned, failed = map(node.serf.inspect, ("pruned", "failed"))
+    assert pruned.record is failed.record is None
+    assert (pruned.packet_contact, pruned.stream_contact) == (None, None)
+    assert None not in (failed.packet_contact, failed.stream_contact)
+
+
 def test_the_local_member_is_never_removed(node: SerfDriver) -> None:
     node.serf.leave(0.0)
     node.leave_intent("me", 90, prune=True)
@@ -106,6 +131,8 @@ def test_the_number_of_entries_is_limited_and_the_oldest_are_dropped() -> None:
         pruned.add(f"n{number}", Pruned(1, 0.0))
     assert len(pruned) == PRUNED_MAX
     assert "n0" not in pruned
+    pruned.add("n2", Pruned(2, 0.0))  # replacing an entry needs no room
+    assert "n1" in pruned
 
 
 # return
@@ -147,13 +174,30 @@ def test_a_late_message_with_a_higher_incarnation_does_not_undo_a_removal(node: 
     node.run(1.0)
     node.fail(pings(node)[-1])
     assert node.status("b") is (None if prune else LEFT)
+    node.receive(alive("b", 6))
+    node.answers("b")
+    assert node.ltime("b") == 9
 
 
 def test_a_member_that_has_left_returns_with_the_latest_incarnation_when_it_answers(node: SerfDriver) -> None:
     node.in_status("b", LEFT)
-    node.receive(alive("b", 5), alive("b", 7), alive("b", 6))
+    node.receive(alive("b", 5), alive("b", 7), alive("b", 7, meta=b"no newer"), alive("b", 6))
     node.answers("b")
-    assert (node.status("b"), node.serf.swim.members["b"].incarnation) == (ALIVE, 7)
+    assert (node.status("b"), node.serf.swim.members["b"]) == (ALIVE, member("b", 7))
+
+
+@pytest.mark.parametrize("incarnation", [1, 4])
+def test_an_earlier_return_does_not_count_after_the_next_prune(incarnation: int) -> None:
+    node = after_prune()
+    node.receive(alive("b", 4))
+    node.answers("b")
+    node.dies("b")
+    node.leave_intent("b", 20, prune=True)
+    node.serf.swim.members.drop("b")
+    node.receive(alive("b", incarnation))
+    assert node.status("b") is None
+    node.answers("b")
+    assert node.member("b").record == member("b", incarnation)
 
 
 @pytest.mark.parametrize("order", [1, -1])
@@ -227,6 +271,9 @@ def test_a_late_answer_from_another_address_does_not_move_a_member_that_has_retu
     node.dies("b")
     node.answers("b", OTHER)
     assert (node.status("b"), node.member("b").address) == (FAILED, HERE)
+    node.packets.clear()
+    node.run(0.1)
+    assert node.sent(Ping) == []
 
 
 def test_the_other_addresses_of_a_member_that_has_returned_are_not_pinged_again() -> None:
@@ -258,15 +305,34 @@ def test_a_join_intent_does_not_vouch_for_an_old_address(node: SerfDriver, inten
     assert (node.status("b"), node.member("b").address) == (ALIVE, HERE)
 
 
-def test_a_member_that_does_not_answer_is_pinged_again_a_few_times() -> None:
-    node = after_prune()
-    node.receive(alive("b", 4))
-    failed = 0
-    for _ in range(40):
+def refuse_pings(node: SerfDriver, seconds: int) -> int:
+    """Let time pass in which `b` does not answer. Returns how often it was pinged."""
+    count = 0
+    for _ in range(seconds // 5):
         node.run(5.0, *SERF_TIMERS)
-        node.fail(*pings(node)[failed:])
-        failed = len(pings(node))
-    assert failed == ATTEMPTS
+        count += len(pings(node))
+        node.fail(*pings(node))
+        node.streams.clear()
+    return count
+
+
+def test_a_member_that_does_not_answer_is_pinged_a_few_times_after_its_last_alive_message() -> None:
+    node = after_prune()
+    for seconds, count in ((20, 2), (200, ATTEMPTS)):
+        node.receive(alive("b", 4))
+        assert refuse_pings(node, seconds) == count
+    node.receive(alive("b", 1))  # the unconfirmed incarnation is forgotten by now
+    node.answers("b")
+    assert node.member("b").record == member("b", 1)
+
+
+def test_a_limited_number_of_returns_are_awaited_and_the_oldest_is_dropped() -> None:
+    endless_pings = cast("Pings", SimpleNamespace(begin=lambda *_: None))
+    returns = Returns(endless_pings, removed_at=lambda _: 9, on_return=lambda *_: None)
+    names = [f"n{number}" for number in range(PINGS_MAX + 1)]
+    for name in names:
+        returns.check(0.0, member(name, at=HERE))
+    assert set(names) - returns.awaited() == {"n0"}
 
 
 def test_an_answer_from_before_a_newer_leave_does_not_count() -> None:
@@ -312,16 +378,30 @@ def test_a_prune_is_not_repeated_while_the_member_is_being_pinged() -> None:
     node.receive(alive("b", 4))
     node.sync(push_pull({"b": 20}), [member("b", 3, SwimStatus.DEAD)])
     assert node.gossip() == []
+    refuse_pings(node, 5)
+    node.sync(push_pull({"b": 20}), [member("b", 3, SwimStatus.DEAD)])
+    assert node.gossip() == [LeaveIntent(21, "b", True)]
 
 
-@pytest.mark.parametrize(("at_peer", "reported"), [(SwimStatus.ALIVE, 5), (SwimStatus.DEAD, 20)])
+def test_a_prune_is_not_repeated_while_a_new_address_of_the_member_is_checked(node: SerfDriver) -> None:
+    node.in_status("b", FAILED)
+    node.leave_intent("b", 9, prune=True)
+    node.gossip_all()
+    node.receive(alive("b", 2, at=OTHER))
+    node.sync(push_pull({"b": 20}))
+    assert node.gossip() == []
+
+
+@pytest.mark.parametrize(
+    ("at_peer", "reported"), [(SwimStatus.ALIVE, 5), (SwimStatus.SUSPECT, 5), (SwimStatus.DEAD, 20)]
+)
 def test_a_leave_takes_a_later_time_only_from_a_peer_that_lists_the_member_as_dead(
     node: SerfDriver, at_peer: SwimStatus, reported: int
 ) -> None:
     """Serf's agents take the reported time plus one for a leave intent, even about a member that is alive."""
     node.in_status("b", LEFT)
     node.join_intent("b", 20)
-    node.sync(push_pull({"b": 20}), [member("b", 2, at_peer)])
+    node.sync(push_pull({"b": 20}, ltime=50), [member("b", 2, at_peer)])
     assert (node.state().left_members, node.state().status_ltimes["b"]) == (["b"], reported)
 
 
@@ -362,7 +442,27 @@ def test_a_later_time_undoes_a_prune_only_if_the_member_answers() -> None:
     node.sync(push_pull({"b": PRUNED_AT + 1}), [member("b")])
     assert node.status("b") is None
     node.answers("b")
-    assert node.status("b") is ALIVE
+    assert (node.status("b"), node.ltime("b")) == (ALIVE, PRUNED_AT + 1)
+
+
+def test_a_running_member_is_listed_with_its_latest_tags_when_the_prune_expires() -> None:
+    node = SerfDriver("b", config=SerfConfig(prune_memory=10))
+    node.leave_intent("b", 9, prune=True)
+    node.run(DELAY + 9, *SERF_TIMERS)
+    node.receive(alive("b", 2, meta=encode_tags({"role": "db"})))
+    assert node.changes() == [("member-reap", "b")]
+    node.run(15.0, Timer.REAP)
+    assert (node.status("b"), node.member("b").tags) == (ALIVE, {"role": "db"})
+
+
+def test_a_member_that_was_pinged_as_a_suspect_returns_as_alive() -> None:
+    node = after_unnoticed_prune()
+    node.receive(Suspect(1, "b", "observer"))
+    node.join_intent("b", PRUNED_AT + 1)
+    node.dies("b")
+    node.serf.swim.members.drop("b")
+    node.answers("b")
+    assert node.member("b").record.status is SwimStatus.ALIVE
 
 
 def test_a_running_member_is_not_listed_again_without_room(monkeypatch: pytest.MonkeyPatch) -> None:
