@@ -22,7 +22,7 @@ from moot.gossip.swim.effects import Timer
 from moot.gossip.wire.codec import size_of
 from moot.gossip.wire.serf_codec import encode_serf
 from tests.support.serf import ORIGIN, SerfDriver, answer_join, push_pull
-from tests.support.swim import address, member
+from tests.support.swim import ME, address, member
 
 
 def events(node: SerfDriver) -> list[tuple[int, str, bytes]]:
@@ -64,6 +64,7 @@ def test_a_full_buffer_drops_its_oldest_slots_and_accepts_nothing_older() -> Non
     assert [recent.add(ltime, 0, 40) for ltime in (10, 11, 12, 10)] == [True, True, True, False]
     assert not recent.add(9, 0, 40)
     assert [slot.ltime for slot in recent] == [11, 12]
+    recent.ignore_before(5)
     assert recent.minimum == 11
     recent = RecentMessages(512, 100, 9, 100)
     assert [recent.add(ltime, 0, 50) for ltime in (10, 11, 9)] == [True, True, False]
@@ -137,6 +138,19 @@ def test_events_of_exactly_the_limit_can_be_sent(node: SerfDriver) -> None:
     assert len(events(node)) == len(node.gossip()) == 1
 
 
+def test_a_sent_event_has_the_time_of_the_event_clock(node: SerfDriver) -> None:
+    node.sync(push_pull(event_ltime=7))
+    node.serf.user_events.send(0.0, "deploy", b"v2", coalesce=True)
+    assert (node.gossip(), node.clock("event")) == ([UserEvent(7, "deploy", b"v2", True)], 8)
+
+
+def test_an_unsent_event_expires_when_peers_would_reject_it_as_too_old() -> None:
+    node = SerfDriver("b", config=SerfConfig(event_buffer=2))
+    for expired in (0, 0, 1):
+        node.serf.user_events.send(0.0, "deploy")
+        assert node.serf.user_events.expired == expired
+
+
 # push/pulls and joins
 
 
@@ -164,8 +178,40 @@ WAYS = ("join", "join by a peer", "periodic push/pull")
 def test_a_new_member_ignores_only_the_events_from_before_its_first_push_pull(first: str, second: str) -> None:
     node = SerfDriver()
     assert merge(node, first, state_with("old", "older")) == []
+    assert node.state().events == []
     assert merge(node, second, state_with("old", "older", "missed")) == ["missed"]
     assert merge(node, second, state_with("old", "older", "missed")) == []
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_member_whose_pool_had_no_events_ignores_no_later_ones(node: SerfDriver, way: str) -> None:
+    merge(node, way, state_with())
+    assert merge(node, way, state_with("missed")) == ["missed"]
+
+
+def test_a_member_is_new_until_it_has_merged_the_state_of_another(node: SerfDriver) -> None:
+    node.serf.restore(1, 0, 0)
+    node.serf.rejoin(0.0, {"me": address(1)}, {})
+    node.serf.join(0.0, [address(1), address(2)])
+    node.reply(node.streams[0], PushPull(True, [ME], push_pull()))
+    node.fail(node.streams[1])
+    assert merge(node, "join", state_with("old")) == []
+
+
+def test_the_first_reply_with_events_decides_which_ones_are_old(node: SerfDriver) -> None:
+    node.event(9, "newest")
+    node.serf.join(0.0, [address(2), address(3)])
+    answer_join(node, state_with("old"))
+    answer_join(node, state_with("old", "missed"), index=1)
+    assert [name for _, name, _ in events(node)] == ["newest", "missed"]
+
+
+@pytest.mark.parametrize("ltime", [4, 6, 5 + 512])
+def test_a_push_pull_delivers_an_event_that_differs_only_in_its_time(ltime: int) -> None:
+    node = SerfDriver(config=SerfConfig(replay=True))
+    node.event(5)
+    node.sync(push_pull(events=[EventSlot(ltime, (("deploy", b""),))], event_ltime=max(5, ltime) + 1))
+    assert events(node) == [(5, "deploy", b""), (ltime, "deploy", b"")]
 
 
 @pytest.mark.parametrize("way", WAYS)
@@ -208,6 +254,30 @@ def test_gossiped_events_wait_for_the_reply_to_a_join(node: SerfDriver) -> None:
     assert len(events(node)) == WAITING_MAX
 
 
+def test_gossiped_events_wait_only_for_the_first_reply_to_any_join(node: SerfDriver) -> None:
+    for last in (2, 3, 4):
+        node.serf.join(0.0, [address(last)])
+    node.event(5)
+    node.fail(node.streams[0])
+    assert events(node) == []
+    answer_join(node, push_pull(), index=1)
+    assert events(node) == [(5, "deploy", b"")]
+
+
+def test_with_replay_gossiped_events_do_not_wait(node: SerfDriver) -> None:
+    node.serf.join(0.0, [address(2)], replay=True)
+    node.event(5)
+    assert events(node) == [(5, "deploy", b"")]
+
+
+def test_known_events_count_towards_the_limit_of_a_push_pull(node: SerfDriver) -> None:
+    node.event(1, "known")
+    known = EventSlot(1, [("known", b"")] * (EVENTS_MAX - 1))
+    new = [("a", b""), ("b", b"")]
+    node.sync(push_pull(events=[known, EventSlot(2, new), EventSlot(3, new)]))
+    assert events(node) == [(1, "known", b""), (2, "a", b"")]
+
+
 @pytest.mark.slow
 def test_a_push_pull_delivers_a_limited_number_of_events() -> None:
     node = SerfDriver(config=SerfConfig(replay=True))
@@ -223,8 +293,8 @@ def test_a_push_pull_delivers_a_limited_number_of_events() -> None:
 
 def test_intents_are_gossiped_before_queries_and_those_before_events(node: SerfDriver) -> None:
     node.event(3)
-    node.event(4)
-    node.receive_serf(Query(3, 1, ORIGIN, "origin", (), 0, 0, 10**9, "load"))
+    node.serf.user_events.send(0.0, "own")
+    node.receive_serf(Query(3, 1, ORIGIN, "origin", [], 0, 0, 10**9, "load"))
     node.join_intent("b", 3)
     messages = node.serf.get_broadcasts(0.0, 2, 1400)
     assert [type(user.body).__name__ for user in messages] == ["JoinIntent", "Query", "UserEvent", "UserEvent"]
@@ -232,7 +302,7 @@ def test_intents_are_gossiped_before_queries_and_those_before_events(node: SerfD
     assert len(node.serf.get_broadcasts(0.0, 2, size - 1)) == 3
 
 
-def test_long_queues_are_reported_and_truncated(node: SerfDriver) -> None:
+def test_long_queues_are_reported(node: SerfDriver) -> None:
     for number in range(127):
         node.event(1 + number)
     node.run(31, Timer.QUEUE_CHECK)
@@ -240,12 +310,16 @@ def test_long_queues_are_reported_and_truncated(node: SerfDriver) -> None:
     node.event(200)
     node.run(31, Timer.QUEUE_CHECK)
     assert node.take(QueueBacklog) == [QueueBacklog("event", 128, 0)]
-    for number in range(9000):
-        node.event(201 + number // 100, payload=number.to_bytes(4, "big"))
-    assert 4096 < node.serf.stats().event_queue <= 2 * 4096
-    node.run(31, Timer.QUEUE_CHECK)
-    (report,) = node.take(QueueBacklog)
-    assert (node.serf.stats().event_queue, report.depth - report.dropped) == (4096, 4096)
+
+
+def test_a_queue_is_truncated_at_each_check_and_when_it_reaches_twice_its_limit() -> None:
+    assert SerfConfig().queue_depth_max == 4096
+    node = SerfDriver(config=SerfConfig(queue_depth_max=3, queue_depth_warning=1, queue_check_interval=7))
+    for ltime, depth in enumerate((1, 2, 3, 4, 5, 3, 4, 5)):
+        node.event(ltime)
+        assert node.serf.stats().event_queue == depth
+    node.run(7.0, Timer.QUEUE_CHECK)
+    assert (node.take(QueueBacklog), node.serf.stats().event_queue) == ([QueueBacklog("event", 5, 2)], 3)
 
 
 def test_a_message_that_fits_into_no_packet_is_processed_but_not_queued(node: SerfDriver) -> None:
