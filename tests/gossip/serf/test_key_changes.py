@@ -51,9 +51,17 @@ def test_a_change_that_cannot_be_saved_has_no_effect() -> None:
     assert member.keyring.keys == [OLD]
 
 
+def test_without_encryption_a_change_fails_and_nothing_is_saved() -> None:
+    member = Member()
+    member.changes = KeyChanges(None, member.saves.append)
+    member.request("install", NEW)
+    assert (member.saves, [response.result for response in member.responses]) == ([], [False])
+
+
 def test_changes_are_refused_while_the_disk_stalls() -> None:
     member = Member()
     member.request("install", NEW)
+    member.request("install", NEW, now=WAIT_MAX)
     member.request("use", NEW, now=WAIT_MAX + 1)
     (refusal,) = member.responses
     assert not refusal.result

@@ -14,6 +14,7 @@ from moot.gossip.messages.serf import (
     QUERY_ACK,
     QUERY_NO_BROADCAST,
     RESPONSE_ACK,
+    ConflictMember,
     ConflictResponse,
     Filter,
     KeyRequest,
@@ -35,7 +36,7 @@ from moot.gossip.serf.received_queries import (
 )
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.serf_codec import decode_serf, encode_filter, encode_serf
-from tests.support.serf import ORIGIN, Responder, SerfDriver
+from tests.support.serf import ORIGIN, SERF_TIMERS, Responder, SerfDriver, push_pull
 from tests.support.swim import Sent, address, alive
 
 
@@ -98,19 +99,23 @@ def matches(node: SerfDriver, *filters: Filter | bytes) -> bool:
 
 
 @pytest.mark.parametrize(
-    ("filters", "expected"),
+    ("filters", "expected", "is_invalid"),
     [
-        ((NodeFilter(()),), False),
-        ((NodeFilter(("me",)), TagFilter("role", "web")), True),
-        ((b"",), False),
-        ((b"\x00\x99",), False),
-        ((NodeFilter(("me",)),) * FILTERS_MAX, True),
-        ((NodeFilter(("me",)),) * (FILTERS_MAX + 1), False),
+        ((NodeFilter(()),), False, False),
+        ((NodeFilter(("me",)), TagFilter("role", "web")), True, False),
+        ((b"",), False, True),
+        ((b"\x00\x99",), False, True),
+        ((NodeFilter(("me",)),) * FILTERS_MAX, True, False),
+        ((NodeFilter(("me",)),) * (FILTERS_MAX + 1), False, True),
     ],
 )
-def test_a_query_is_delivered_if_all_filters_match(filters: tuple[Filter | bytes, ...], expected: bool) -> None:
+def test_a_query_is_delivered_if_all_filters_match(
+    filters: tuple[Filter | bytes, ...], expected: bool, is_invalid: bool
+) -> None:
     """tests/gossip/golden/test_serf_traces.py has the common cases."""
-    assert matches(Responder(tags={"role": "web"}), *filters) is expected
+    node = Responder(tags={"role": "web"})
+    assert matches(node, *filters) is expected
+    assert node.serf.counters.refused["query-filter"] == is_invalid
 
 
 @pytest.mark.parametrize("expression", ["^(?:.?.?.?.?){60}$", "(?:(?:a?){10}){99}b*$", r"\pL{20}"])
@@ -129,7 +134,9 @@ def test_the_most_expensive_expression_is_evaluated_occasionally() -> None:
     node = Responder(tags={"role": "a" * 480})
     for now in (0.0, 0.2):
         node.now = now
-        assert 0 < sum(matches(node, TagFilter("role", "(?:.?.?.?.?){60}")) for _ in range(20)) < 5
+        delivered = sum(matches(node, TagFilter("role", "(?:.?.?.?.?){60}")) for _ in range(20))
+        assert 0 < delivered < 5
+        assert node.serf.counters.refused.pop("query-effort") == 20 - delivered
         assert matches(node, TagFilter("role", "a$"))
 
 
@@ -138,18 +145,20 @@ def test_the_most_expensive_expression_is_evaluated_occasionally() -> None:
 
 def test_the_sender_receives_an_ack_if_it_wants_one_and_one_response() -> None:
     node = Responder()
+    node.now = 10.0
+    node.sync(push_pull(query_ltime=50))
     node.receive_serf(query(3, 7))
     assert responses(node) == [QueryResponse(3, 7, "me", RESPONSE_ACK)]
     node.packets.clear()
     node.receive_serf(query(4, 7, flags=0))
     (first, second) = node.take(QueryReceived)
-    assert second.deadline == pytest.approx(3.2)
-    node.now = 3.2
+    assert second.deadline == pytest.approx(13.2)
+    node.now = 13.2
     respond(node, second.query, b"up")
     assert responses(node) == [QueryResponse(4, 7, "me", 0, b"up")]
     with pytest.raises(CommandError, match=r"^response already sent$"):
         respond(node, second.query, b"up")
-    node.now = 3.3
+    node.now = 13.3
     for late in (first.query, query(9)):
         with pytest.raises(CommandError, match=r"^response is past the deadline$"):
             respond(node, late)
@@ -208,6 +217,8 @@ def test_the_program_can_respond_to_a_limited_number_of_queries() -> None:
     with pytest.raises(CommandError, match="past the deadline"):
         respond(node, oldest)
     respond(node, others[0])
+    node.receive_serf(query(5, flags=0))  # replaces the one that has its response
+    respond(node, others[1])
 
 
 # relays
@@ -230,6 +241,18 @@ def test_replies_are_also_sent_through_live_members_that_support_it() -> None:
     node.packets.clear()
     node.receive_serf(query(5, 7, relay_factor=7))  # needs a larger pool
     assert relays(node) == []
+    node.receive_serf(query(6, 7, relay_factor=6))
+    assert relays(node) != []
+
+
+def test_a_pruned_member_is_no_relay() -> None:
+    node = Responder()
+    node.alive("pruned")
+    node.in_status("b", MemberStatus.FAILED)
+    node.leave_intent("pruned", 1, prune=True)
+    node.run(6.0, *SERF_TIMERS)
+    node.receive_serf(query(relay_factor=2))
+    assert {to for to, _ in node.sent(User)} == {ORIGIN}
 
 
 def test_a_response_that_is_too_large_for_a_relay_is_only_sent_directly() -> None:
@@ -261,9 +284,12 @@ def test_a_relayed_message_is_forwarded_unchanged() -> None:
 def answer(node: SerfDriver, name: str, payload: bytes) -> object | None:
     """The answer to a query between agents, None if there is none."""
     node.packets.clear()
-    node.receive_serf(query(node.clock("query"), flags=0, name=name, payload=payload))
+    ltime = node.clock("query")
+    node.sync(push_pull(query_ltime=ltime + 5))  # the answer must have the time of its query
+    node.receive_serf(query(ltime, 7, flags=0, name=name, payload=payload))
     for response in responses(node):
         assert isinstance(response, QueryResponse)
+        assert response == QueryResponse(ltime, 7, "me", 0, response.payload)
         assert len(encode_serf(response)) <= 1024
         return decode_serf(response.payload)
     return None
@@ -279,12 +305,12 @@ def conflict(node: SerfDriver, name: bytes) -> object | None:
 )
 def test_a_conflict_query_is_answered_with_the_known_member(status: MemberStatus, number: int) -> None:
     node = Responder()
+    tags, versions = {"role": "db"}, bytes((1, 4, 2, 2, 5, 4))
+    node.receive(alive("b", meta=encode_tags(tags), versions=versions))
     node.in_status("b", status)
-    response = conflict(node, b"b")
-    assert isinstance(response, ConflictResponse)
-    assert response.member is not None
-    assert (response.member.name, response.member.address) == ("b", node.member("b").address)
-    assert response.member.status == number
+    assert conflict(node, b"b") == ConflictResponse(
+        ConflictMember("b", node.member("b").address, tags, number, versions)
+    )
 
 
 def test_a_serf_agent_that_replaces_a_silent_member_gets_our_vote() -> None:
@@ -299,6 +325,9 @@ def test_a_serf_agent_that_replaces_a_silent_member_gets_our_vote() -> None:
     assert isinstance(vote, ConflictResponse)
     assert vote.member is not None
     assert vote.member.address == ORIGIN
+    node.packets.clear()
+    node.receive_serf(replace(query(4), source=address(9, 7947)))  # neither its old nor its new address
+    assert node.packets == []
 
 
 def test_an_old_serf_agent_that_gives_no_name_is_answered_once_its_host_is_validated() -> None:
@@ -307,7 +336,7 @@ def test_an_old_serf_agent_that_gives_no_name_is_answered_once_its_host_is_valid
     for number, expected in ((1, []), (2, [elsewhere])):
         node.packets.clear()
         node.receive_serf(replace(query(number=number), source=elsewhere, source_node=""))
-        assert [to for to, _ in node.sent(User)] == expected
+        assert [packet.to for packet in node.packets] == [to for to, _ in node.sent(User)] == expected
         node.serf.swim.gossip.validation.mark_valid(node.now, elsewhere)
 
 
@@ -320,7 +349,9 @@ def test_a_conflict_query_about_an_unknown_name_or_the_local_member() -> None:
     assert conflict(node, b"n" * 500) is None  # too large
     # The answer about the sender is delayed, so that gossip about its new address can arrive first.
     assert conflict(node, b"origin") is None
-    node.run(LAN.probe_timeout + CONFLICT_DELAY)
+    node.run(LAN.probe_timeout, *SERF_TIMERS)
+    assert responses(node) == []
+    node.run(CONFLICT_DELAY)
     assert len([message for message in responses(node) if isinstance(message, QueryResponse)]) == 1
 
 

@@ -4,11 +4,13 @@ from collections.abc import Mapping
 
 import pytest
 
+from moot.gossip.config import SerfConfig
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.serf import (
     QUERY_ACK,
     RESPONSE_ACK,
     KeyOperation,
+    KeyRequest,
     KeyResponse,
     NodeFilter,
     Query,
@@ -59,6 +61,7 @@ def test_a_query_has_the_contents_of_the_question(node: SerfDriver) -> None:
 @pytest.mark.parametrize(("others", "seconds"), [(8, 3.2), (9, 6.4), (99, 9.6)])
 def test_the_default_timeout_grows_with_the_pool(others: int, seconds: float) -> None:
     node = SerfDriver(*(f"m{number}" for number in range(others)))
+    node.in_status("not counted", MemberStatus.FAILED)
     assert send(node, QueryParams("load")).timeout_ns == pytest.approx(seconds * 1e9)
 
 
@@ -167,8 +170,9 @@ def test_invalid_queries_are_refused(node: SerfDriver, params: QueryParams, erro
     assert node.gossip() == []
 
 
-def test_a_query_of_exactly_the_limit_can_be_sent(node: SerfDriver) -> None:
-    room = 800 + 1024 - len(encode_serf(send(node, QueryParams("load", bytes(800)))))
+def test_a_query_of_exactly_the_limit_can_be_sent() -> None:
+    node = SerfDriver(config=SerfConfig(query_size_max=1000))
+    room = 800 + 1000 - len(encode_serf(send(node, QueryParams("load", bytes(800)))))
     send(node, QueryParams("load", bytes(room)))
     with pytest.raises(CommandError, match="exceeds"):
         send(node, QueryParams("load", bytes(room + 1)))
@@ -217,6 +221,8 @@ def key_report(answers: Mapping[str, bytes], wait: float = 0.0) -> KeyReport:
     node.dies("failed")
     ticket = node.serf.sent_queries.key_operation(0.0, KeyOperation.INSTALL, bytes(16))
     (query,) = [body for body in node.gossip() if isinstance(body, Query)]
+    assert (query.name, query.payload) == ("_serf_install-key", encode_serf(KeyRequest(bytes(16))))
+    reply(node, query, "c", RESPONSE_ACK)  # is not an answer
     node.alive("new")
     for sender, payload in answers.items():
         reply(node, query, sender, payload=payload)
