@@ -1,5 +1,7 @@
 """Coalescing: what is delivered, when, and in which order."""
 
+import pytest
+
 from moot.gossip.messages.serf import UserEvent
 from moot.gossip.serf.events import (
     PERIOD,
@@ -7,6 +9,7 @@ from moot.gossip.serf.events import (
     WAITING_MAX,
     Coalescer,
     MemberChange,
+    MemberEvent,
     MemberEvents,
     MemberLeaving,
     UserEventReceived,
@@ -62,6 +65,13 @@ def test_each_kind_of_change_is_one_event_in_the_order_of_the_changes() -> None:
     assert "d" not in coalescer._reported
 
 
+@pytest.mark.parametrize(("status", "change"), [(MemberStatus.FAILED, FAILED), (MemberStatus.LEAVING, LEAVE)])
+def test_a_reaped_member_has_left_unless_it_had_failed(status: MemberStatus, change: MemberChange) -> None:
+    coalescer = Coalescer()
+    coalescer.add(0.0, MemberEvent(REAP, SerfMember(member("a"), status)))
+    assert members(coalescer.close()) == [(change.value, ["a"]), ("member-reap", ["a"])]
+
+
 def test_only_the_newest_user_events_of_each_name_are_delivered() -> None:
     coalescer = Coalescer()
     old, x, y, cache = user("deploy", 5), user("deploy", 7, b"x"), user("deploy", 7, b"y"), user("cache", 1)
@@ -83,6 +93,7 @@ def test_members_and_user_events_are_due_independently() -> None:
     coalescer.add(0.0, user("deploy", 5))
     coalescer.add(0.9, member_event(JOIN, "a"))
     assert coalescer.due == 1.0
+    assert coalescer.flush(0.9) == []
     assert coalescer.flush(1.0) == [user("deploy", 5)]
     assert coalescer.due == 1.9
     coalescer.add(1.5, user("deploy", 6))

@@ -42,6 +42,13 @@ def test_a_round_trip_time_of_zero_is_accepted() -> None:
     assert moved.coordinate.adjustment * 40 == pytest.approx(-distance(now_at, here), abs=5e-8)
 
 
+def test_members_at_the_same_point_move_apart_in_random_directions() -> None:
+    one, other = client(1), client(2)
+    for node in (one, other):
+        node.update("b", ORIGIN, 0.01)
+    assert one.coordinate.vec != other.coordinate.vec
+
+
 INVALID = [
     *(at(x) for x in (NAN, INF, -INF, 1e308, -1e308)),
     *(at(error=error) for error in (NAN, INF, 1e308, -0.1)),
@@ -103,3 +110,10 @@ def test_acks_carry_the_current_coordinate_and_those_of_others_are_kept() -> Non
     node.serf.on_rtt(0.0, record, 0.05, b"")  # from a member without coordinates
     assert node.serf.coordinate("b") == kept == replace(at(0.1), vec=list(at(0.1).vec))
     assert node.serf.counters.refused["coordinate"] == 4
+
+
+def test_probes_do_not_move_a_fixed_coordinate() -> None:
+    node = SerfDriver("b")
+    node.serf.moves_coordinate = False
+    node.serf.on_rtt(0.0, node.member("b").record, 0.05, encode_coordinate(at(0.1)))
+    assert node.serf.coordinate("me") == ORIGIN

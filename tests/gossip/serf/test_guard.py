@@ -2,10 +2,19 @@
 
 import pytest
 
-from moot.gossip.config import LAN
+from moot.common.errors import ConfigError
+from moot.gossip.config import LAN, WireConfig
 from moot.gossip.messages.member import Member
 from moot.gossip.serf.members import MemberStatus, encode_tags
-from moot.gossip.serf.pools import is_nomad_server, nomad_guard, serf_guard
+from moot.gossip.serf.pools import (
+    PoolKind,
+    check_own_tags,
+    is_nomad_server,
+    nomad_guard,
+    pool_label,
+    pool_wire,
+    serf_guard,
+)
 from moot.gossip.swim.events import MergeRefused
 from tests.support.serf import SerfDriver, push_pull
 from tests.support.swim import address, alive, member
@@ -62,14 +71,30 @@ def test_gossip_about_a_member_that_is_not_a_server_is_refused() -> None:
     [
         ("s1.global", SERVER, False),
         ("web", {"role": "nomad"}, True),
+        ("web.dc1", {"role": "web", "dc": "dc1"}, True),
         ("c1", {"role": "consul", "dc": "dc1"}, True),
         ("c1.dc1", {"role": "consul", "dc": "dc1", "wan_join_port": "8302"}, True),
         ("c1.dc1", {"role": "consul", "dc": "dc1"}, False),
     ],
-    ids=["Nomad", "only the role", "Consul's LAN", "Consul's LAN with a long name", "Consul's WAN"],
+    ids=["Nomad", "only the role", "only the name", "Consul's LAN", "Consul's LAN with a long name", "Consul's WAN"],
 )
 def test_a_serf_pool_refuses_pools_of_servers(name: str, tags: dict[str, str], is_admitted: bool) -> None:
     assert (serf_guard([member("plain"), member(name, meta=encode_tags(tags))]) is None) is is_admitted
+
+
+@pytest.mark.parametrize(
+    ("pool", "given", "used"), [("nomad", "", "moot"), ("nomad", "east", "east"), ("serf", "", "")]
+)
+def test_a_nomad_pool_always_sends_a_label(pool: PoolKind, given: str, used: str) -> None:
+    assert pool_wire(pool, WireConfig(label=given.encode())).label.decode() == pool_label(pool, given) == used
+
+
+def test_a_member_may_have_some_tags_of_a_consul_server_but_not_all() -> None:
+    tags = {"role": "consul", "port": "8300", "vsn": "2"}
+    for omitted in tags:
+        check_own_tags("serf", {key: value for key, value in tags.items() if key != omitted})
+    with pytest.raises(ConfigError, match="not allowed together"):
+        check_own_tags("serf", tags)
 
 
 @pytest.mark.parametrize(

@@ -53,6 +53,10 @@ def test_the_last_line_about_a_member_or_clock_counts() -> None:
     assert restored == Restored(alive, {"b": B}, clock=3, event_clock=6, query_clock=2**64 - 1)
 
 
+def test_members_are_restored_in_the_order_of_their_last_lines() -> None:
+    assert list(read(*(f"alive: {name} 127.0.0.1:7946" for name in "aba")).alive) == ["b", "a"]
+
+
 def test_names_may_contain_blanks_and_any_bytes() -> None:
     restored = read("alive:  two  words  127.0.0.1:7946", b"alive: \xff\r 127.0.0.1:7946", "alive:  127.0.0.1:7946")
     assert list(restored.alive) == [" two  words ", "\udcff\r", ""]
@@ -80,6 +84,7 @@ def test_an_invalid_line_is_skipped_and_reported(line: str, error: str) -> None:
 
 def test_warnings_are_short_few_and_printable() -> None:
     assert read(b"\x1b[31m\xff").warnings == ["line 1 skipped, unknown line type: '\\x1b[31m\\xff'"]
+    assert [warning[-2:] for warning in read("x" * 60, "x" * 61).warnings] == ["x'", "'…"]
     restored = read(*["junk" * 100] * 1000, "clock: 4")
     assert restored.clock == 4
     assert len(restored.warnings) == WARNINGS_MAX + 1
@@ -101,6 +106,7 @@ def test_long_and_incomplete_lines_are_skipped() -> None:
     assert (restored.clock, restored.torn_size) == (4, 64 * 65536)
     assert restored.warnings[0].startswith(f"line 2 skipped, longer than {LINE_MAX} bytes: 'xxx")
     assert restored.warnings[1:] == ["incomplete last line skipped, probably from a crash"]
+    assert read("#" * LINE_MAX).warnings == []
 
 
 def test_the_oldest_of_too_many_members_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -109,7 +115,9 @@ def test_the_oldest_of_too_many_members_are_dropped(monkeypatch: pytest.MonkeyPa
     assert list(read(*(f"alive: {name} 127.0.0.1:7946" for name in names)).alive) == names[-10:]
     recorder = SnapshotRecorder()
     recorded(*(member_event(JOIN, name) for name in names), recorder=recorder)
-    assert list(replay([recorder.content()], rejoin_after_leave=False).alive) == names[-10:]
+    assert list(replay([recorder.content()], rejoin_after_leave=False).alive.items()) == [
+        (name, A) for name in names[-10:]
+    ]
 
 
 # writing
@@ -132,8 +140,8 @@ def test_members_without_a_valid_address_or_name_are_not_recorded_as_alive() -> 
         events = (member_event(JOIN, "a"), member_event(JOIN, "a", invalid), member_event(FAILED, "b", invalid))
         assert recorded(*events)[1:] == ["not-alive: a", "not-alive: b"]
     recorder = SnapshotRecorder()
-    forged = "a 127.0.0.1:7946\nalive: evil"
-    assert recorded(*(member_event(change, forged) for change in MemberChange), recorder=recorder) == []
+    for forged in ("a 127.0.0.1:7946\nalive: evil", "a\0alive: evil"):
+        assert recorded(*(member_event(change, forged) for change in MemberChange), recorder=recorder) == []
     assert b"evil" not in recorder.content()
     line = recorder.record(member_event(JOIN, "ü \udcff\r\t"), 1)
     assert line == b"alive: \xc3\xbc \xff\r\t 127.0.0.1:7946\n"
