@@ -453,7 +453,7 @@ def test_a_single_agent_has_no_problem_but_may_have_forgotten_its_pool() -> None
 def test_members_that_advertise_the_same_address_are_named(known: Facts, names: str) -> None:
     advice = advice_for(known)
     assert f"{names} advertise the same address, {known.members['b']['Addr']}:4648" in advice
-    assert "its own --advertise" in advice
+    assert "restart them with --advertise" in advice
     assert "data directory" not in advice
 
 
@@ -474,5 +474,10 @@ def test_neither_a_restart_nor_a_shared_address_is_a_reason_to_join_real_servers
     product, tags = REAL_SERVERS[name]
     silent = advice_for(with_tags(tags, product=product, **SILENT_B))
     sharing = advice_for(with_tags(tags, product=product, hosts=B_AT_A, b="failed"))
-    assert "advertise the same address" in sharing
+    assert "do not force any to leave" in sharing
     assert "join" not in silent + sharing
+
+
+def test_servers_without_a_leader_may_share_an_address() -> None:
+    known = consul_servers(hosts=B_AT_A, b="failed", leader_problem="no leader")
+    assert "a and b advertise the same address" in advice_for(known)
