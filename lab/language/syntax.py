@@ -122,9 +122,7 @@ def _read_mtu(args: _Arguments) -> op.Mtu:
 def _read_drop(args: _Arguments) -> op.Drop:
     kind = args.one_of(MESSAGE_KINDS)
     if kind is None:
-        raise ConfigError(
-            f"name the kind of message, as in drop alive 'all>2'; choose from {', '.join(MESSAGE_KINDS)}"
-        )
+        raise ConfigError(f"name the kind of message, as in drop alive 2; choose from {', '.join(MESSAGE_KINDS)}")
     return op.Drop(kind, links=args.links())
 
 
