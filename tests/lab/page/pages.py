@@ -56,6 +56,6 @@ async def show_metrics_above_members(browser: Chromium) -> None:
     """Switch the metrics on, and wait until the members have room below at least three rows of them."""
     await until(browser, "page.timeline.rows.top")
     before = await browser.run("page.toggleMetrics(); return page.timeline.rows.top")
-    await until(browser, f"page.timeline.rows.top >= {before} + 90")
+    await until(browser, f"page.timeline.rows.top >= {before} + 3 * 24")
     await until(browser, "page.timeline.canvas.clientHeight - page.timeline.rows.top >= 45")
     assert await browser.run("return page.timeline.canvas.getBoundingClientRect().bottom <= innerHeight")

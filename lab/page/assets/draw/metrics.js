@@ -2,7 +2,7 @@
 import { colours, drawText, strokePath } from "moot/draw/paint.js";
 import { duration } from "moot/format.js";
 
-const ROW = 30; // pixels
+const ROW = 24; // pixels
 const amount = (value) => (value < 1000 ? `${Math.round(value)}` : `${(value / 1000).toFixed(1)} k`);
 
 const METRICS = [
