@@ -129,16 +129,6 @@ def test_a_distant_replacement_gets_more_time(node: Pool) -> None:
     assert node.address() == NEW
 
 
-def test_probes_of_the_old_address_say_nothing_about_the_new_one(node: Pool) -> None:
-    node.swim.prober.probe_soon(node.now, member("b", 5, at=OLD))
-    node.contacts.record(node.now, "b", "stream", answered=False)
-    node.receive(Dead(5, "b", "c"))
-    node.swim.member_states.apply_alive(node.now, alive("b", at=NEW), vacated=True)
-    node.run(LAN.probe_interval, Timer.PROBE_DEADLINE)
-    assert node.status("b") is SwimStatus.ALIVE
-    assert node.contacts.get("b", "packet") is node.contacts.get("b", "stream") is None
-
-
 def test_the_latest_of_two_replacements_gets_the_name(node: Pool) -> None:
     node.receive(alive("b", at=NEW))
     node.wait(SOON, {NEW: "udp"})

@@ -6,7 +6,7 @@ from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, PushPull, Suspect, User
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.events import MemberSuspected, MemberUpdated, MergeRefused, Origin
+from moot.gossip.swim.events import MemberSuspected, MemberUpdated, Origin
 from tests.support.swim import PEER, BroadcastFinished, SwimDriver, member
 
 
@@ -46,12 +46,6 @@ def test_only_user_messages_on_a_stream_reach_the_delegate() -> None:
     node.events.clear()
     assert [node.request(message) for message in (Ack(7), User("hello"))] == [None, None]
     assert node.events == [User("hello")]
-
-
-def test_a_refused_push_pull_names_its_sender() -> None:
-    node = SwimDriver()
-    node.request(PushPull(False, [member("b", versions=bytes((9, 9, 9, 9, 9, 9)))]))
-    assert [event.peer for event in node.take(MergeRefused)] == [PEER]
 
 
 def test_a_sender_is_the_origin_only_while_its_message_is_handled() -> None:

@@ -18,7 +18,6 @@ from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Ping, Susp
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.gossip import BroadcastQueue
-from moot.gossip.swim.late_copies import COPIES_MAX
 from moot.gossip.wire.codec import size_of
 from moot.gossip.wire.keyring import Keyring
 from moot.gossip.wire.packet import CRC_SIZE, PacketCodec
@@ -86,15 +85,6 @@ def test_messages_end_once_and_within_the_limit(steps: list[tuple[str | None, in
     assert len(queue) + len(ended) == queued
 
 
-@pytest.fixture
-def idle() -> SwimDriver:
-    """A member with five peers, no probes and nothing to gossip."""
-    node = SwimDriver(*"bcdef", probe_interval=1e6, push_pull_interval=1e6)
-    node.run(60.0)
-    node.packets.clear()
-    return node
-
-
 def test_gossip_starts_immediately_and_stops_at_the_retransmit_limit(idle: SwimDriver) -> None:
     idle.alive("b", inc=2)
     idle.run(0.0)
@@ -121,34 +111,11 @@ def test_suspects_still_receive_gossip() -> None:
     assert {packet.to for packet in node.packets} == {member(name).address for name in "bcd"}
 
 
-def test_the_successor_and_one_other_peer_get_a_late_copy_of_the_latest_message(idle: SwimDriver) -> None:
-    idle.alive("b", inc=2)
-    idle.alive("b", inc=3)
-    idle.run(1.0)
-    idle.packets.clear()
-    idle.run(10.0)
-    successor = idle.swim.members.after("me", 1)
-    assert successor is not None
-    first, second = idle.sent(object)
-    assert first == (successor.address, alive("b", 3))
-    assert (second[0] != successor.address, second[1]) == (True, alive("b", 3))
-    assert not any(timer.kind is Timer.LATE_COPY for timer in idle.timers)
-
-
 def test_a_withdrawn_message_is_neither_gossiped_nor_copied(idle: SwimDriver) -> None:
     idle.alive("b", inc=2)
     idle.swim.gossip.withdraw(idle.now, "b")
     idle.run(2.0)
     assert idle.packets == []
-
-
-def test_a_user_message_does_not_replace_the_late_copy_about_a_member(idle: SwimDriver) -> None:
-    queue: BroadcastQueue[User] = BroadcastQueue(4, lambda: 6)
-    intent = User("intent", b"raw")
-    idle.alive("b", inc=2)
-    idle.swim.gossip.enqueue(idle.now, queue, intent, "b", None)
-    idle.run(2.0, Timer.LATE_COPY)
-    assert [packet.messages for packet in idle.packets] == [(alive("b", 2), intent)] * 2
 
 
 def test_a_message_that_is_too_long_ends_at_once_and_still_replaces_the_older_one(idle: SwimDriver) -> None:
@@ -157,30 +124,6 @@ def test_a_message_that_is_too_long_ends_at_once_and_still_replaces_the_older_on
     idle.swim.gossip.broadcast(idle.now, Dead(2, "b", "x" * 1400), "b", ended.append)
     idle.run(0.0)
     assert (ended, idle.packets) == ([idle.now], [])
-
-
-@pytest.mark.parametrize("refutes", [True, False])
-def test_a_suspect_that_has_not_refuted_is_sent_the_suspicion(idle: SwimDriver, refutes: bool) -> None:
-    idle.receive(Suspect(1, "b", "c"), *[alive("b", 2)] * refutes)
-    idle.run(2.0, Timer.LATE_COPY)
-    assert idle.sent(Suspect)[2:] == [(member("b").address, Suspect(1, "b", "c"))] * (not refutes)
-
-
-def test_late_copies_wait_until_a_backlog_is_over(idle: SwimDriver) -> None:
-    rounds_before = idle.swim.counters.gossip_rounds
-    idle.alive(*(f"n{number}" for number in range(200)))
-    idle.run(3.0)
-    assert len(idle.packets) == (idle.swim.counters.gossip_rounds - rounds_before) * LAN.gossip_nodes
-    idle.run(60.0)
-    assert not any(timer.kind is Timer.LATE_COPY for timer in idle.timers)
-
-
-def test_late_copies_of_a_flood_are_limited_and_paced(idle: SwimDriver) -> None:
-    idle.alive(*(f"n{number}" for number in range(5000)))
-    idle.run(3.0, Timer.LATE_COPY)
-    assert len(idle.packets) <= 2 * 2.0 / LAN.gossip_interval
-    idle.run(60.0, Timer.LATE_COPY)
-    assert len(idle.sent(Alive)) == 2 * COPIES_MAX
 
 
 def test_constant_changes_cause_one_round_per_interval(idle: SwimDriver) -> None:

@@ -143,12 +143,12 @@ def test_incomplete_versions_are_not_gossiped_and_do_not_replace_complete_ones(l
 
 
 def test_port_zero_stands_for_the_local_port() -> None:
-    node = SwimDriver()
+    node = SwimDriver(me=member("me", at=address(1, 8301)))
     node.receive(alive("b", at=address(7, 0)), IndirectPing(40, address(60, 0), "b", False))
-    assert node.member("b") == member("b", at=address(7))
-    assert [to for to, _ in node.sent(Ping)] == [address(60)]
-    node.run(0.3)
-    assert {message.member.address for _, message in node.sent(Alive)} == {ME.address, address(7)}
+    assert node.member("b") == member("b", at=address(7, 8301))
+    assert [to for to, _ in node.sent(Ping)] == [address(60, 8301)]
+    node.run(0.0)
+    assert {message.member.address for _, message in node.sent(Alive)} == {address(1, 8301), address(7, 8301)}
 
 
 def test_a_ping_to_a_removed_member_leaves_no_contact() -> None:

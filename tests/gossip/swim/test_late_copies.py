@@ -1,5 +1,8 @@
 """Which broadcasts get a late copy, when it is sent, and to which members."""
 
+import pytest
+
+from moot.gossip.config import LAN
 from moot.gossip.messages.swim import Alive, Dead, Suspect, User
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.gossip import BroadcastQueue
@@ -30,16 +33,44 @@ def test_each_copy_is_sent_six_gossip_intervals_after_its_broadcast() -> None:
     assert copies(node, 0.02) == [User(b"first"), User(b"second")]
 
 
-def test_a_flood_displaces_the_oldest_copies() -> None:
-    node, flood = SwimDriver("b"), [User(b"flood")] * COPIES_MAX
+def test_the_successor_and_one_other_peer_get_a_late_copy_of_the_latest_message(idle: SwimDriver) -> None:
+    idle.alive("b", inc=2)
+    idle.alive("b", inc=3)
+    idle.run(1.0)
+    idle.packets.clear()
+    idle.run(10.0)
+    successor = idle.swim.members.after("me", 1)
+    assert successor is not None
+    first, second = idle.sent(object)
+    assert first == (successor.address, alive("b", 3))
+    assert (second[0] != successor.address, second[1]) == (True, alive("b", 3))
+    assert not any(timer.kind is Timer.LATE_COPY for timer in idle.timers)
+
+
+def test_a_user_message_does_not_replace_the_late_copy_about_a_member(idle: SwimDriver) -> None:
+    queue: BroadcastQueue[User] = BroadcastQueue(4, lambda: 6)
+    intent = User("intent", b"raw")
+    idle.alive("b", inc=2)
+    idle.swim.gossip.enqueue(idle.now, queue, intent, "b", None)
+    idle.run(2.0, Timer.LATE_COPY)
+    assert [packet.messages for packet in idle.packets] == [(alive("b", 2), intent)] * 2
+
+
+def test_late_copies_wait_until_a_backlog_is_over(idle: SwimDriver) -> None:
+    rounds_before = idle.swim.counters.gossip_rounds
+    idle.alive(*(f"n{number}" for number in range(200)))
+    idle.run(3.0)
+    assert len(idle.packets) == (idle.swim.counters.gossip_rounds - rounds_before) * LAN.gossip_nodes
+    idle.run(60.0)
+    assert not any(timer.kind is Timer.LATE_COPY for timer in idle.timers)
+
+
+def test_a_flood_displaces_the_oldest_copies_and_is_sent_at_one_packet_per_interval() -> None:
+    node, flood = SwimDriver("b"), [User("flood", bytes(20))] * COPIES_MAX
     broadcast(node, *flood)
-    assert copies(node, 10.0) == flood
-
-
-def test_a_withdrawn_message_gets_no_copy() -> None:
-    node = SwimDriver("b")
-    node.swim.gossip.withdraw(0.0, "me")
-    assert copies(node, 2.0) == [alive("b")]
+    first = copies(node, 1.7)
+    assert len(node.packets) == 3  # after 1.2, 1.4 and 1.6 s
+    assert first + copies(node, 10.0) == flood
 
 
 def test_only_live_members_get_copies() -> None:
@@ -47,6 +78,13 @@ def test_only_live_members_get_copies() -> None:
     node.receive(Dead(1, "dead", "x"))
     node.run(2.0, Timer.LATE_COPY)
     assert [packet.to for packet in node.packets] == [member("b").address]
+
+
+@pytest.mark.parametrize("refutes", [True, False])
+def test_a_suspect_that_has_not_refuted_is_sent_the_suspicion(idle: SwimDriver, refutes: bool) -> None:
+    idle.receive(Suspect(1, "b", "c"), *[alive("b", 2)] * refutes)
+    idle.run(2.0, Timer.LATE_COPY)
+    assert idle.sent(Suspect)[2:] == [(member("b").address, Suspect(1, "b", "c"))] * (not refutes)
 
 
 def test_a_host_that_has_never_answered_gets_neither_a_copy_nor_its_suspicion() -> None:

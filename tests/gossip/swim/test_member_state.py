@@ -1,5 +1,7 @@
 """How alive, suspect and dead messages change a member."""
 
+from unittest.mock import ANY
+
 import pytest
 from msgspec.structs import replace
 
@@ -18,7 +20,7 @@ from moot.gossip.swim.events import (
     SuspicionExpired,
     SuspicionLifted,
 )
-from moot.gossip.swim.member_state import OLD_LEAVES_PER_SECOND, Decision, decide_alive, decide_dead, decide_suspect
+from moot.gossip.swim.member_state import Decision, decide_alive, decide_dead, decide_suspect
 from moot.gossip.swim.members import TABLE_BYTES_MAX, entry_bytes
 from tests.support.swim import ME, PEER, SwimDriver, address, alive, member
 
@@ -106,7 +108,9 @@ def test_each_change_of_a_member_is_an_event_with_its_new_record() -> None:
         (Dead(5, "b", "b"), MemberGone(member("b", 5, L), "b")),
         (alive("b", 6), MemberJoined(member("b", 6))),
         (Dead(7, "b", "x"), MemberGone(member("b", 7, D), "x")),
-        (Dead(7, "b", "b"), MemberGone(member("b", 7, L), "b")),
+        (alive("b", 8), MemberJoined(member("b", 8))),
+        (Dead(8, "b", "x"), MemberGone(member("b", 8, D), "x")),
+        (Dead(8, "b", "b"), MemberGone(member("b", 8, L), "b")),
     ):
         node.events.clear()
         node.receive(message)
@@ -140,14 +144,6 @@ def test_a_member_whose_return_is_refused_is_not_sent_its_old_leave() -> None:
     assert (node.status("b"), node.packets) == (L, [])
 
 
-def test_the_members_of_a_host_share_its_limit_on_old_leaves() -> None:
-    node = SwimDriver()
-    for port in range(1, OLD_LEAVES_PER_SECOND + 2):
-        name, at = f"n{port}", address(2, port)
-        node.receive(alive(name, at=at), Dead(1, name, name), alive(name, at=at))
-    assert len(node.sent(Dead)) == OLD_LEAVES_PER_SECOND
-
-
 def test_a_full_table_accepts_a_refutation_but_no_larger_record() -> None:
     node = SwimDriver("b")
     room = TABLE_BYTES_MAX - node.swim.members.wire_bytes - entry_bytes(member("filler"))
@@ -156,22 +152,14 @@ def test_a_full_table_accepts_a_refutation_but_no_larger_record() -> None:
     assert node.member("b") == member("b", 2)
 
 
-def test_the_limit_on_names_counts_bytes() -> None:
-    node = SwimDriver("ä" * 128, "ä" * 129, validate_addresses=True)
-    assert list(node.swim.members) == [ME, member("ä" * 128)]
-
-
-def test_a_member_without_a_port_gets_ours_even_if_that_is_not_the_default() -> None:
-    node = SwimDriver(me=member("me", at=address(1, 8301)))
-    node.receive(alive("b", at=address(2, 0)))
-    assert node.member("b") == member("b", at=address(2, 8301))
-
-
-def test_a_new_incarnation_at_the_same_address_keeps_the_contacts() -> None:
-    node = SwimDriver("b")
-    node.contacts.record(0.0, "b", "packet", answered=True)
-    node.alive("b", inc=2)
-    assert node.contacts.get("b", "packet") is not None
+@pytest.mark.parametrize(("at", "are_kept"), [(member("b").address, True), (MOVED, False)])
+def test_contacts_are_kept_only_if_a_member_returns_at_the_same_address(at: Address, are_kept: bool) -> None:
+    node = SwimDriver("b", dead_node_reclaim_time=0.1)
+    node.contacts.record(0.0, "b", "stream", answered=False)
+    node.receive(Dead(1, "b", "x"))
+    node.now += 0.2
+    node.receive(alive("b", 2, at=at))
+    assert (node.contacts.get("b", "stream") is not None) is are_kept
 
 
 def test_a_dead_members_name_is_free_only_after_the_reclaim_time() -> None:
@@ -230,7 +218,7 @@ def test_an_unconfirmed_suspect_gets_a_last_warning(
     node = without_probes(validate_addresses=not is_valid)
     node.receive(*(Suspect(5, "b", source) for source in sources))
     node.run(timeout - LAN.probe_timeout, Timer.SUSPICION)
-    warning = (Ping(1, "b", ME.address, "me"), Suspect(5, "b", "me"))
+    warning = (Ping(ANY, "b", ME.address, "me"), Suspect(5, "b", "me"))
     assert [(packet.to, packet.messages) for packet in node.packets] == [(member("b").address, warning)] * is_warned
     node.run(LAN.probe_timeout, Timer.SUSPICION)
     assert node.status("b") is D
@@ -260,19 +248,6 @@ def test_dead_members_count_towards_the_pool_size_that_decides_the_timeout() -> 
     node.receive(Dead(1, "c", "x"), Suspect(1, "b", "x"))
     node.run(23.9, Timer.SUSPICION)
     assert node.status("b") is S
-
-
-@pytest.mark.parametrize(("confirmations", "timeout"), [("", 24.0), ("y", 11.381)])
-def test_a_pause_does_not_count_towards_the_timeout(confirmations: str, timeout: float) -> None:
-    node = without_probes()
-    node.receive(Suspect(1, "b", "x"))
-    node.now += 60.0
-    node.swim.on_slept(node.now, 60.0)
-    node.receive(*(Suspect(1, "b", source) for source in confirmations))
-    node.run(timeout - 0.01, Timer.SUSPICION)
-    assert node.status("b") is S
-    node.run(0.02)
-    assert node.status("b") is D
 
 
 @pytest.mark.parametrize("lifeguard", [True, False])

@@ -86,8 +86,21 @@ def test_an_ack_that_waited_yields_no_round_trip_time(node: SwimDriver) -> None:
     assert sum(node.swim.counters.probe_rtts.counts) == 0
 
 
+@pytest.mark.parametrize(("confirmations", "timeout"), [("", 24.0), ("y", 11.381)])
+def test_a_pause_does_not_count_towards_the_timeout_of_a_suspicion(confirmations: str, timeout: float) -> None:
+    node = SwimDriver(*"bcd")
+    node.receive(Suspect(1, "b", "x"))
+    node.now += 60.0
+    node.swim.on_slept(node.now, 60.0)
+    node.receive(*(Suspect(1, "b", source) for source in confirmations))
+    node.run(timeout - 0.01, Timer.SUSPICION)
+    assert node.status("b") is SwimStatus.SUSPECT
+    node.run(0.02)
+    assert node.status("b") is SwimStatus.DEAD
+
+
 @pytest.mark.parametrize(("after", "refutes"), [(3.5, False), (3.9, True)])
-def test_suspicions_are_extended(after: float, refutes: bool) -> None:
+def test_a_suspect_gets_at_least_one_more_probe_interval(after: float, refutes: bool) -> None:
     node = SwimDriver("b")
     node.receive(Suspect(1, "b", "x"))
     node.run(after)  # of 4 seconds

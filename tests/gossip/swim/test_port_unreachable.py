@@ -199,17 +199,22 @@ def test_a_sign_of_life_ends_the_check(node: Pool, after: float, message: Packet
 
 
 @pytest.mark.parametrize(
-    ("message", "source"),
-    [(Nack(77), Address(MAPPED_IPV4 + B.ip, B.port)), (IndirectPing(77, PEER, "x", True, B, "b"), PEER)],
-    ids=["a mapped address", "an indirect ping through NAT"],
+    ("message", "source", "goes_on"),
+    [
+        (Nack(77), Address(MAPPED_IPV4 + B.ip, B.port), False),
+        (IndirectPing(77, PEER, "x", True, B, "b"), PEER, False),
+        (Nack(77), NEW, True),
+    ],
+    ids=["a mapped address", "an indirect ping through NAT", "another port"],
 )
-def test_a_member_is_recognised_when_it_sends_from_another_address(message: PacketMessage, source: Address) -> None:
-    node = SwimDriver()
-    node.receive(alive("b", at=B))
-    node.swim.on_refused(0.0, B, "packet")
-    node.receive(message, source=source)
-    (timer,) = [timer for timer in node.timers if timer.kind is Timer.PORT_CHECK]
-    assert not node.swim.is_pending(timer.kind, timer.token)
+def test_a_packet_from_another_address_ends_the_check_only_if_it_identifies_the_member(
+    message: PacketMessage, source: Address, goes_on: bool
+) -> None:
+    node = Pool()
+    node.refuse("packet")
+    node.receive(Nack(76), message, source=source)
+    node.refuse("stream")
+    assert bool(node.sent(IndirectPing)) is goes_on
 
 
 def test_a_tcp_ping_from_the_member_ends_the_check(node: Pool) -> None:
@@ -327,7 +332,7 @@ def test_reports_about_unknown_addresses_do_not_accumulate() -> None:
         kept = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, "*/port_unreachable.py")])
     finally:
         tracemalloc.stop()
-    assert sum(trace.size for trace in kept.traces) < 15_000  # all 600 would take about twice as much
+    assert 0 < sum(trace.size for trace in kept.traces) < 15_000  # all 600 would take about twice as much
 
 
 def test_reports_are_ignored_for_a_while_after_a_proven_crash(node: Pool) -> None:

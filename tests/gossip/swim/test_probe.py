@@ -130,6 +130,7 @@ def test_a_failed_probe_does_not_accuse_a_member_that_has_moved() -> None:
     node.receive(Alive(moved))
     node.run(1.0)
     assert (node.member("b"), node.take(ProbeFailed)) == (moved, [])
+    assert node.contacts.get("b", "packet") is None
 
 
 @pytest.mark.parametrize("on", [True, False])

@@ -5,7 +5,7 @@ import pytest
 from moot.gossip.address import MAPPED_IPV4, Address
 from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, PushPull, User
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.member_state import OLD_LEAVES_PER_SECOND, UNENCRYPTED_NAME_MAX
+from moot.gossip.swim.member_state import OLD_LEAVES_PER_SECOND
 from moot.gossip.swim.validation import STREAM_PINGS_MAX
 from moot.gossip.wire.codec import size_of
 from tests.support.swim import PEER, SwimDriver, address, alive, member
@@ -168,7 +168,9 @@ def test_only_a_host_that_has_answered_is_sent_the_old_leave_of_its_member(has_a
         node.swim.gossip.validation.mark_valid(0.0, B.address)
     leave = Dead(5, "b", "b")
     node.receive(Alive(B), leave)
-    node.receive(*[Alive(B)] * 50)
+    node.receive(*[Alive(B)] * (OLD_LEAVES_PER_SECOND + 1))
+    same_host = alive("c", at=Address(THIRD_PARTY.ip, 81))  # shares the limit
+    node.receive(same_host, Dead(1, "c", "c"), same_host)
     assert node.sent(Dead) == [(B.address, leave)] * expected
 
 
@@ -184,10 +186,10 @@ def test_the_ack_of_a_probe_counts_until_indirect_pings_reveal_its_number(after:
     assert bool(node.sent(User)) is bool(node.opened(PushPull)) is valid
 
 
-def test_long_names_are_ignored() -> None:
-    node = SwimDriver(validate_addresses=True)
-    node.receive(alive("x" * UNENCRYPTED_NAME_MAX), alive("x" * (UNENCRYPTED_NAME_MAX + 1)))
-    assert [len(known.name) for known in node.swim.members] == [2, UNENCRYPTED_NAME_MAX]
+def test_names_of_more_than_256_bytes_are_ignored() -> None:
+    longest = "ä" * 128
+    node = SwimDriver(longest, longest + "x", validate_addresses=True)
+    assert [known.name for known in node.swim.members] == ["me", longest]
 
 
 def test_a_ping_in_the_name_of_a_forged_member_gets_only_a_short_ack() -> None:
