@@ -326,6 +326,12 @@ def test_a_member_that_does_not_answer_is_pinged_a_few_times_after_its_last_aliv
     assert node.member("b").record == member("b", 1)
 
 
+def test_each_silent_address_is_pinged_again_at_the_next_reap() -> None:
+    node = after_prune()
+    node.receive(alive("b", 9, at=FORGED), alive("b", 1, at=HERE))
+    assert [refuse_pings(node, 10), refuse_pings(node, 10)] == [2, 2]
+
+
 def test_a_limited_number_of_returns_are_awaited_and_the_oldest_is_dropped() -> None:
     endless_pings = cast("Pings", SimpleNamespace(begin=lambda *_: None))
     returns = Returns(endless_pings, removed_at=lambda _: 9, on_return=lambda *_: None)
@@ -373,6 +379,17 @@ def test_a_peer_that_lists_a_pruned_member_as_dead_gets_a_prune_that_it_accepts(
     assert node.gossip() == [LeaveIntent(repeated, "b", True)]
 
 
+def test_several_prunes_are_repeated_and_expire_together() -> None:
+    node = after_prune(prune_memory=10.0)
+    node.in_status("c", FAILED)
+    node.leave_intent("c", 9, prune=True)
+    node.gossip_all()
+    node.sync(push_pull({"b": 4, "c": 4}))
+    assert set(node.gossip()) == {LeaveIntent(9, "b", True), LeaveIntent(9, "c", True)}
+    node.run(15.0, Timer.REAP)
+    assert not any(node.serf.inspect(name).is_pruned for name in "bc")
+
+
 def test_a_prune_is_not_repeated_while_the_member_is_being_pinged() -> None:
     node = after_prune()
     node.receive(alive("b", 4))
@@ -393,7 +410,8 @@ def test_a_prune_is_not_repeated_while_a_new_address_of_the_member_is_checked(no
 
 
 @pytest.mark.parametrize(
-    ("at_peer", "reported"), [(SwimStatus.ALIVE, 5), (SwimStatus.SUSPECT, 5), (SwimStatus.DEAD, 20)]
+    ("at_peer", "reported"),
+    [(SwimStatus.ALIVE, 5), (SwimStatus.SUSPECT, 5), (SwimStatus.DEAD, 20), (SwimStatus.LEFT, 20)],
 )
 def test_a_leave_takes_a_later_time_only_from_a_peer_that_lists_the_member_as_dead(
     node: SerfDriver, at_peer: SwimStatus, reported: int

@@ -113,7 +113,8 @@ def test_a_query_is_delivered_if_all_filters_match(
     filters: tuple[Filter | bytes, ...], expected: bool, is_invalid: bool
 ) -> None:
     """tests/gossip/golden/test_serf_traces.py has the common cases."""
-    node = Responder(tags={"role": "web"})
+    node = Responder(tags={"role": "db"})
+    node.serf.set_tags(0.0, {"role": "web"})
     assert matches(node, *filters) is expected
     assert node.serf.counters.refused["query-filter"] == is_invalid
 
@@ -165,7 +166,7 @@ def test_the_sender_receives_an_ack_if_it_wants_one_and_one_response() -> None:
 
 
 def test_a_response_has_a_limited_size_and_a_shorter_one_may_follow() -> None:
-    node = Responder()
+    node = Responder(config=SerfConfig(query_size_max=500))
     node.receive_serf(query(flags=0))
     (question,) = received(node)
     room = 900 + 1024 - len(encode_serf(QueryResponse(3, 1, "me", 0, bytes(900))))
@@ -287,6 +288,7 @@ def answer(node: SerfDriver, name: str, payload: bytes) -> object | None:
     ltime = node.clock("query")
     node.sync(push_pull(query_ltime=ltime + 5))  # the answer must have the time of its query
     node.receive_serf(query(ltime, 7, flags=0, name=name, payload=payload))
+    assert len(responses(node)) <= 1
     for response in responses(node):
         assert isinstance(response, QueryResponse)
         assert response == QueryResponse(ltime, 7, "me", 0, response.payload)

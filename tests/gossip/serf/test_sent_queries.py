@@ -98,7 +98,7 @@ def test_replies_are_reported_once_per_member() -> None:
         (QueryParams("load"), ("me", "b", "c")),
         (QueryParams("_serf_ping", ack=True), ("me", "b", "c")),
         (QueryParams("load", nodes=("b", "c", "unknown")), ("b", "c")),
-        (QueryParams("load", tags={"role": "^w"}), ("me", "b")),
+        (QueryParams("load", tags={"zone": "^$", "role": "^w"}), ("me", "b")),
         (QueryParams("load", nodes=("b", "c"), tags={"role": "b$", "zone": "^$"}), ("b", "c")),
         (QueryParams("load", nodes=("b", "c"), tags={"role": "^web$"}, ack=True), ("b",)),
     ],
@@ -114,11 +114,13 @@ def test_a_query_ends_when_all_matching_members_have_replied(params: QueryParams
 
 def test_a_query_does_not_wait_for_members_that_are_gone() -> None:
     node = SerfDriver("b", "c")
+    node.in_status("left", MemberStatus.LEFT)
+    send(node, QueryParams("other", nodes=("c", "left")))
     query = send(node, QueryParams("load", nodes=("b", "c"), ack=True))
     assert not reply(node, query, "b", RESPONSE_ACK)
     assert not reply(node, query, "b")
     node.dies("c")
-    assert len(node.take(QueryDone)) == 1
+    assert len(node.take(QueryDone)) == 2
 
 
 @pytest.mark.parametrize("params", [QueryParams("load", nodes=("c",)), QueryParams("load", tags={"role": "["})])

@@ -151,6 +151,15 @@ def test_an_unsent_event_expires_when_peers_would_reject_it_as_too_old() -> None
         assert node.serf.user_events.expired == expired
 
 
+def test_events_that_were_gossiped_do_not_expire() -> None:
+    node = SerfDriver("b")
+    for name in ("first", "second"):
+        node.serf.user_events.send(0.0, name)
+    node.gossip()
+    node.event(1000)
+    assert node.serf.user_events.expired == 0
+
+
 # push/pulls and joins
 
 

@@ -7,8 +7,8 @@ import pytest
 
 from moot.gossip.address import Address
 from moot.gossip.config import LAN
-from moot.gossip.messages.member import SwimStatus
-from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, short_ping
+from moot.gossip.messages.member import Member, SwimStatus
+from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, Suspect, short_ping
 from moot.gossip.swim.address_changes import ATTEMPTS, CHANGES_MAX, CHECKS_MAX, RECHECK_INTERVAL, REFUTE_TIME
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import NameConflict
@@ -54,12 +54,16 @@ def node() -> Pool:
     return Pool()
 
 
-@pytest.mark.parametrize("has_failed", [False, True])
-def test_a_check_pings_both_addresses_by_name_and_sends_them_a_recorded_death(node: Pool, has_failed: bool) -> None:
-    node.receive(*[Dead(5, "b", "c")] * has_failed, alive("b", at=NEW))
+@pytest.mark.parametrize(
+    ("before", "attached"), [([], []), ([Suspect(5, "b", "c")], []), ([Dead(5, "b", "c")], [Dead(5, "b", "me")])]
+)
+def test_a_check_pings_both_addresses_by_name_and_sends_them_a_recorded_death(
+    node: Pool, before: list[Suspect | Dead], attached: list[Dead]
+) -> None:
+    node.receive(*before, alive("b", at=NEW))
     seqs = {to: ping.seq for to, ping in node.sent(Ping)}
     assert {packet.to: packet.messages for packet in node.packets} == {
-        to: (short_ping(seqs[to], "b"), *[Dead(5, "b", "me")] * has_failed) for to in (OLD, NEW)
+        to: (short_ping(seqs[to], "b"), *attached) for to in (OLD, NEW)
     }
     assert {stream.to: (stream.first, stream.timeout) for stream in node.streams} == {
         to: (Ping(seqs[to], "b"), LAN.probe_timeout) for to in (OLD, NEW)
@@ -94,7 +98,7 @@ def test_a_replacement_gets_the_name_soon_after_the_old_member_fails(
 @pytest.mark.parametrize("dies_during_the_check", [False, True])
 def test_a_replacement_is_made_to_outrank_the_dead_message(node: Pool, dies_during_the_check: bool) -> None:
     if dies_during_the_check:
-        node.receive(alive("b", at=NEW), Dead(5, "b", "c"))
+        node.receive(Suspect(5, "b", "c"), alive("b", at=NEW), Dead(5, "b", "c"))
         node.wait(LAN.probe_timeout, {NEW: "udp"})
     else:
         node.receive(Dead(5, "b", "c"), alive("b", at=NEW))
@@ -181,6 +185,25 @@ def test_a_paused_member_keeps_its_name(node: Pool, has_failed: bool) -> None:
     node.wait(25.0, {OLD: "stalls", NEW: "udp"})
     assert (node.address(), node.swim.address_changes.successor("b")) == (OLD, None)
     assert node.take(NameConflict) == []
+
+
+@pytest.mark.parametrize(("old", "successor", "conflicts"), [("silent", member("b", at=NEW), 0), ("udp", None, 1)])
+def test_a_suspect_keeps_its_name_like_an_alive_member(
+    node: Pool, old: Behaviour, successor: Member | None, conflicts: int
+) -> None:
+    node.receive(Suspect(5, "b", "c"), alive("b", at=NEW))
+    node.wait(SOON, {OLD: old, NEW: "udp"})
+    assert (node.address(), node.swim.address_changes.successor("b")) == (OLD, successor)
+    assert (len(node.take(NameConflict)), node.dialled.count(NEW)) == (conflicts, 1)
+
+
+def test_the_name_of_a_dead_member_does_not_move_while_its_tcp_ping_may_still_stall(node: Pool) -> None:
+    node.receive(alive("c"), alive("c", at=NEWER))  # an unrelated check
+    node.receive(Dead(5, "b", "c"), alive("b", at=NEW))
+    node.receive(Ack(dict(node.sent(Ping))[NEW].seq))
+    node.run(SOON, Timer.ADDRESS_CHANGE)
+    node.wait(0.1, {OLD: "stalls"})
+    assert node.address() == OLD
 
 
 def test_a_stall_at_another_address_does_not_delay_a_move(node: Pool) -> None:
@@ -308,6 +331,14 @@ def test_a_claim_that_may_be_older_than_a_leave_needs_an_answer(
     node.receive(*messages)
     node.wait(30.0, {NEW: "udp"} if is_running else {})
     assert (node.status("b"), node.address()) == ((SwimStatus.ALIVE, NEW) if is_running else (SwimStatus.LEFT, OLD))
+
+
+def test_an_answer_from_before_a_leave_does_not_count(node: Pool) -> None:
+    node.receive(alive("b", 9, at=NEW))
+    node.wait(0.1, {NEW: "udp"})
+    node.receive(Dead(5, "b", "b"))
+    node.wait(SOON, {})
+    assert node.status("b") is SwimStatus.LEFT
 
 
 @pytest.mark.parametrize("before", [[], [Dead(5, "b", "c")]], ids=["listed", "failed"])

@@ -3,7 +3,7 @@
 import pytest
 
 from moot.gossip.messages.member import SwimStatus
-from moot.gossip.messages.swim import Ack, Alive, PushPull, Suspect, User
+from moot.gossip.messages.swim import Ack, Alive, IndirectPing, Ping, PushPull, Suspect, User
 from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import MemberSuspected, MemberUpdated, Origin
@@ -39,6 +39,13 @@ def test_a_second_leave_ends_at_once() -> None:
     ticket = node.leave()
     node.run(0.0)
     assert node.take(BroadcastFinished) == [BroadcastFinished(ticket, False)]
+
+
+@pytest.mark.parametrize("ping", [Ping(7, "me"), IndirectPing(7, PEER, "b", True)])
+def test_gossip_that_is_piggybacked_on_a_ping_is_applied(ping: Ping | IndirectPing) -> None:
+    node = SwimDriver("b")
+    node.receive(ping, Suspect(1, "b", "x"))
+    assert node.status("b") is SwimStatus.SUSPECT
 
 
 def test_only_user_messages_on_a_stream_reach_the_delegate() -> None:

@@ -51,11 +51,13 @@ def test_the_trace_of_the_real_queue_is_reproduced() -> None:
 def test_pruning_drops_the_most_sent_first() -> None:
     queue: BroadcastQueue[str] = BroadcastQueue(4, lambda: 10)
     dropped: list[str] = []
+    queue.put(0.0, "oldest", 3, done=lambda _: dropped.append("oldest"))
+    queue.get_broadcasts(0.0, 2, 100)
     queue.put(0.0, "old", 3, done=lambda _: dropped.append("old"))
     queue.get_broadcasts(0.0, 2, 100)
     queue.put(0.0, "new", 3, done=lambda _: dropped.append("new"))
-    assert queue.prune(0.0, 1) == 1
-    assert dropped == ["old"]
+    assert queue.prune(0.0, 1) == 2
+    assert dropped == ["oldest", "old"]
 
 
 PUTS = st.tuples(st.sampled_from(["a", "b", "c", None]), st.integers(1, 40))

@@ -33,6 +33,13 @@ def test_each_copy_is_sent_six_gossip_intervals_after_its_broadcast() -> None:
     assert copies(node, 0.02) == [User(b"first"), User(b"second")]
 
 
+def test_a_replaced_copy_does_not_hold_up_the_others() -> None:
+    node = SwimDriver("b")
+    assert copies(node, 1.0) == []
+    node.set_meta(b"new")
+    assert copies(node, 0.3) == [alive("b")]
+
+
 def test_the_successor_and_one_other_peer_get_a_late_copy_of_the_latest_message(idle: SwimDriver) -> None:
     idle.alive("b", inc=2)
     idle.alive("b", inc=3)
@@ -74,8 +81,8 @@ def test_a_flood_displaces_the_oldest_copies_and_is_sent_at_one_packet_per_inter
 
 
 def test_only_live_members_get_copies() -> None:
-    node = SwimDriver("b", "dead")
-    node.receive(Dead(1, "dead", "x"))
+    node = SwimDriver("b", "dead", "left")
+    node.receive(Dead(1, "dead", "x"), Dead(1, "left", "left"))
     node.run(2.0, Timer.LATE_COPY)
     assert [packet.to for packet in node.packets] == [member("b").address]
 

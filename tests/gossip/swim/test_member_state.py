@@ -138,6 +138,12 @@ def test_a_second_leave_changes_only_the_incarnation() -> None:
     assert (len(node.take(MemberGone)), node.swim.members.gone_at) == (1, {"b": 0.0})
 
 
+def test_a_refutation_with_new_meta_is_also_an_update() -> None:
+    node = SwimDriver("b")
+    node.receive(Suspect(1, "b", "x"), alive("b", 2, meta=b"new"))
+    assert list(map(type, node.events[-2:])) == [SuspicionLifted, MemberUpdated]
+
+
 def test_a_member_whose_return_is_refused_is_not_sent_its_old_leave() -> None:
     node = SwimDriver("b")
     node.receive(Dead(1, "b", "b"), alive("b", 2, versions=bytes((3, 5, 3, 2, 5, 5))))

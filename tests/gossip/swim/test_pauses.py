@@ -65,13 +65,14 @@ def test_only_swims_own_timers_detect_a_pause(kind: Timer, pauses: int) -> None:
     assert len(node.take(Paused)) == pauses
 
 
-@pytest.mark.parametrize("claim", [Suspect, Dead])
-def test_the_probe_is_repeated_unless_its_target_is_dead(node: SwimDriver, claim: type[Suspect | Dead]) -> None:
+@pytest.mark.parametrize("status", ["suspect", "dead", "left"])
+def test_the_probe_is_repeated_unless_its_target_is_gone(node: SwimDriver, status: str) -> None:
     ((_, ping),) = node.sent(Ping)
-    node.receive(claim(1, ping.node, "x"))
+    claim = Suspect if status == "suspect" else Dead
+    node.receive(claim(1, ping.node, ping.node if status == "left" else "x"))
     pause(node, 8.0)
     _, (_, following) = node.sent(Ping)
-    assert (following.node == ping.node) is (claim is Suspect)
+    assert (following.node == ping.node) is (status == "suspect")
 
 
 def test_a_relay_sends_no_nack_after_a_pause(node: SwimDriver) -> None:
@@ -89,7 +90,9 @@ def test_an_ack_that_waited_yields_no_round_trip_time(node: SwimDriver) -> None:
 @pytest.mark.parametrize(("confirmations", "timeout"), [("", 24.0), ("y", 11.381)])
 def test_a_pause_does_not_count_towards_the_timeout_of_a_suspicion(confirmations: str, timeout: float) -> None:
     node = SwimDriver(*"bcd")
-    node.receive(Suspect(1, "b", "x"))
+    node.receive(Suspect(1, "c", "x"))
+    node.swim.on_slept(node.now, 1.0)  # an earlier pause has extended another suspicion
+    node.receive(Suspect(1, "d", "x"), Suspect(1, "b", "x"))
     node.now += 60.0
     node.swim.on_slept(node.now, 60.0)
     node.receive(*(Suspect(1, "b", source) for source in confirmations))

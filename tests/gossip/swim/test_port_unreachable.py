@@ -111,8 +111,8 @@ def test_the_final_attempt_is_repeated_because_icmp_errors_are_rate_limited(node
 
 @pytest.mark.parametrize(
     ("news", "attempts", "indirect"),
-    [((), 5, 9), ((alive("b", 6, at=B),), 0, 3), ((Dead(5, "b", "c"),), 0, 3)],
-    ids=["silent", "refuted", "dead"],
+    [((), 5, 9), ((alive("b", 6, at=B),), 0, 3), ((Dead(5, "b", "c"),), 0, 3), ((Dead(5, "b", "b"),), 0, 3)],
+    ids=["silent", "refuted", "dead", "left"],
 )
 def test_a_check_makes_five_more_attempts_unless_it_is_obsolete(
     node: Pool, news: tuple[PacketMessage, ...], attempts: int, indirect: int
@@ -161,6 +161,22 @@ def test_a_proven_crash_ends_only_the_probe_of_that_member(probed: str, failed: 
     assert node.contacts.get("b", "packet") == Contact(PAUSE, False, None, None)
     node.run(0.9)
     assert [event.member.name for event in node.take(ProbeFailed)] == failed
+
+
+def test_a_crash_is_proven_for_all_names_at_the_address() -> None:
+    node = Pool(config=LOCAL)
+    node.receive(alive("renamed", at=B))
+    node.keep_refusing(PAUSE)
+    assert node.status("b") is node.status("renamed") is SwimStatus.DEAD
+
+
+def test_an_indirect_ack_finds_its_check_among_several() -> None:
+    node = Pool(config=LOCAL)
+    node.refuse("packet", at=member("c").address)
+    node.refuse("packet", "stream")
+    node.receive(Ack(node.sent(IndirectPing)[0][1].seq))
+    node.keep_refusing(PAUSE)
+    assert node.status("b") is SwimStatus.ALIVE
 
 
 def test_two_firewall_reloads_do_not_add_up_to_a_crash(node: Pool) -> None:
@@ -224,11 +240,12 @@ def test_a_tcp_ping_from_the_member_ends_the_check(node: Pool) -> None:
     assert node.take(CrashProven) == []
 
 
-def test_a_pause_of_the_process_ends_the_check(node: Pool) -> None:
+def test_a_pause_of_the_process_ends_all_checks(node: Pool) -> None:
+    node.refuse("packet", "stream", at=member("c").address)
     node.refuse("packet", "stream")
     node.swim.on_slept(node.now, 8.0)
     node.run(WAIT, Timer.PORT_CHECK)
-    assert node.dials() == 1
+    assert len(node.streams) == 2
 
 
 def test_a_new_check_may_start_right_after_a_pause(node: Pool) -> None:

@@ -221,7 +221,7 @@ MANY = [f"n{number}" for number in range(33)]
 
 @pytest.mark.parametrize(
     ("urgent", "probed"),
-    [(["d", "b", "c"], ["d", "b", "c"]), (["current"], []), (["gone", "b"], ["b"]), (MANY, MANY[:32])],
+    [(["d", "b", "c"], ["d", "b", "c"]), (["current"], []), (["dead", "left", "b"], ["b"]), (MANY, MANY[:32])],
     ids=["in order", "not twice", "only live members", "at most 32"],
 )
 def test_urgent_probes_follow_the_current_one(urgent: list[str], probed: list[str]) -> None:
@@ -230,7 +230,8 @@ def test_urgent_probes_follow_the_current_one(urgent: list[str], probed: list[st
     node.alive("regular")  # the only member that is left in this pass
     for name in ("current", *urgent):
         node.swim.prober.probe_soon(node.now, member(name))
-    node.receive(Ack(node.sent(Ping)[-1][1].seq), Dead(1, "gone", "x"), Suspect(1, "b", "x"))
+    node.receive(Ack(node.sent(Ping)[-1][1].seq), Suspect(1, "b", "x"))
+    node.receive(Dead(1, "dead", "x"), Dead(1, "left", "left"))
     assert answer_probes(node, len(probed) + 1) == [*probed, "regular"]
 
 
@@ -239,7 +240,7 @@ def test_departed_members_are_forgotten_after_a_while_but_never_the_local_one() 
     node.receive(Dead(1, "dead", "x"), Dead(1, "left", "left"))
     node.leave()
     node.run(3.0)
-    assert node.take(MemberForgotten) == []
+    assert (node.take(MemberForgotten), node.sent(Ping)) == ([], [])
     node.run(1.0)
     assert [event.member.name for event in node.take(MemberForgotten)] == ["dead", "left"]
 

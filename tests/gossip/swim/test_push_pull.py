@@ -185,10 +185,18 @@ def test_a_peer_gets_the_queued_gossip_only_if_its_table_was_merged(name: str, g
         (replace(ME, address=address(30)), {PEER: address(30)}),
         (replace(ME, address=address(30), status=SwimStatus.SUSPECT), {PEER: address(30)}),
         (replace(ME, address=address(30), status=SwimStatus.DEAD), {}),
+        (replace(ME, address=address(30), status=SwimStatus.LEFT), {}),
         (replace(ME, incarnation=7), {}),
         (replace(ME, address=Address(MAPPED_IPV4 + ME.address.ip, 7946)), {}),
     ],
-    ids=["alive elsewhere", "suspect elsewhere", "dead elsewhere", "same address", "same address as IPv6"],
+    ids=[
+        "alive elsewhere",
+        "suspect elsewhere",
+        "dead elsewhere",
+        "left elsewhere",
+        "same address",
+        "same address as IPv6",
+    ],
 )
 def test_a_join_reports_a_live_member_with_the_same_name(listed: Member, conflicts: dict[Address, Address]) -> None:
     node = SwimDriver()
@@ -285,8 +293,8 @@ def after_joins(*peers: str, extra_push_pulls_max: int = 6) -> SwimDriver:
 
 @pytest.mark.parametrize(
     "others",
-    [[member("c"), member("d")], [], [member("d", 1, SwimStatus.LEFT)]],
-    ids=["we lack one", "the peer lacks one", "the peer has one that left instead"],
+    [[member("c"), member("d")], [], [member("d", 1, SwimStatus.LEFT), member("e", 1, SwimStatus.DEAD)]],
+    ids=["we lack one", "the peer lacks one", "the peer has departed ones instead"],
 )
 def test_extra_push_pulls_continue_until_both_sides_have_the_same_live_members(others: list[Member]) -> None:
     node = after_joins("b", "c")
@@ -340,7 +348,8 @@ def test_newcomers_are_introduced_only_if_they_are_an_eighth_of_a_large_pool(
 ) -> None:
     peers = [str(number) for number in range(dead + live - 1)]
     node = SwimDriver(*peers)
-    node.receive(*(Dead(1, name, "x") for name in peers[:dead]))
+    node.receive(*(Dead(1, name, "0") for name in peers[:dead]))  # "0" has left, and the others are dead
+    node.receive(Suspect(1, peers[dead], "x"))
     node.swim.push_pulls.introduce(node.now, peers[-joined:])
     assert len(node.opened(PushPull)) == introductions
 

@@ -62,6 +62,26 @@ def test_a_silent_host_is_pinged_every_five_seconds_while_gossip_waits_for_it() 
     assert len(node.sent(Ping)) == 2
 
 
+@pytest.mark.parametrize("answered", "bc")
+def test_a_silent_host_does_not_hold_up_the_gossip_to_another(answered: str) -> None:
+    node = SwimDriver("b", "c", validate_addresses=True)
+    node.swim.gossip.validation.mark_valid(0.0, member(answered).address)
+    node.packets.clear()
+    node.run(0.0)
+    assert {to for to, _ in node.sent(Alive)} == {member(answered).address}
+
+
+def test_each_message_waits_for_the_answer_of_its_own_host() -> None:
+    node = SwimDriver(validate_addresses=True)
+    for name in "bc":
+        node.swim.send_user(0.0, member(name), User(name))
+    first, second = node.sent(Ping)
+    for to, ping in (first, second):
+        node.packets.clear()
+        node.receive(Ack(ping.seq))
+        assert node.sent(User) == [(to, User(ping.node))]
+
+
 def test_an_attacker_cannot_guess_the_sequence_number() -> None:
     node = SwimDriver(validate_addresses=True)
     node.swim.send_user(0.0, B, User("answer"))
