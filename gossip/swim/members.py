@@ -341,6 +341,8 @@ class MemberTable(PagedTable[Member]):
         Small tables are searched completely, so that no eligible member is missed. Larger tables are sampled, with at
         most three times as many draws as there are rows.
         """
+        if not count:
+            return []
         size = self.rows.length
         if self._length <= 3 * count + 8:
             eligible = [member for member in self.rows if accept(member)]

@@ -79,6 +79,14 @@ def test_a_suspect_is_not_asked_to_relay() -> None:
     assert node.sent(IndirectPing) == []
 
 
+@pytest.mark.parametrize("count", [0, 1])
+def test_only_the_configured_number_of_members_is_asked_to_relay(count: int) -> None:
+    node = SwimDriver(*map(str, range(12)), indirect_checks=count)
+    node.next_probe()
+    node.run(0.6)
+    assert len(node.sent(IndirectPing)) == count
+
+
 @pytest.mark.parametrize(
     ("protocol", "settings", "nack", "streams"),
     [
