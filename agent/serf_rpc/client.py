@@ -33,6 +33,14 @@ CONTAINERS_MAX: Final = 1 << 20
 RECEIVE_BYTES: Final = 64 * 1024
 BACKLOG_MAX: Final = 1 << 16
 """Maximum number of stream records buffered while the client waits for something else."""
+_VERSION_KEYS: Final = (
+    b"ProtocolMin",
+    b"ProtocolMax",
+    b"ProtocolCur",
+    b"DelegateMin",
+    b"DelegateMax",
+    b"DelegateCur",
+)
 
 
 class RpcError(MootError):
@@ -44,12 +52,13 @@ class RpcClosed(MootError):
 
 
 class RpcMember(Struct, frozen=True):
-    """A member of the pool. `status` is none, alive, leaving, left or failed."""
+    """A member of the pool. `status` is none, alive, leaving, left or failed. `versions` are as in `SerfMember`."""
 
     name: str
     address: Address
     status: str
     tags: Mapping[str, str]
+    versions: tuple[int, ...] = ()
 
 
 class RpcEvent(Struct, frozen=True):
@@ -200,6 +209,7 @@ def _member(value: object) -> RpcMember:
         Address(octets(fields, b"Addr"), u16(fields, b"Port")),
         text(fields, b"Status"),
         text_map_of(fields.get(b"Tags")),
+        tuple(u16(fields, key) for key in _VERSION_KEYS),
     )
 
 

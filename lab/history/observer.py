@@ -1,13 +1,17 @@
 """From an engine's events to records."""
 
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from hashlib import blake2b
 from typing import TypeVar
 
 from msgspec.structs import replace
 
+from moot.gossip.messages.member import Member
 from moot.gossip.serf.events import Event, MemberChange, MemberEvent, MemberLeaving, UserEventReceived
+from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.swim import events as swim
+from moot.lab.history.metadata import Metadata
 from moot.lab.history.records import (
     EventDelivered,
     Introduced,
@@ -87,6 +91,7 @@ class Observer:
             ltime=member.ltime,
             accuser=event.source,
             address=str(member.address),
+            metadata=metadata_of(member.record),
         )
         last = self._last(member.name)
         if last is not None and status is Status.FAILED:
@@ -112,6 +117,13 @@ class Observer:
         else:
             self._listed[seen.subject] = seen
         self._add(_with_sender(seen, origin))
+
+
+@lru_cache(maxsize=4096)  # all simulated members record the same change
+def metadata_of(record: Member) -> Metadata:
+    """The tags and versions in a record of the engine."""
+    member = SerfMember(record, MemberStatus.ALIVE)
+    return Metadata.of(member.tags, member.versions)
 
 
 def _with_sender(record: R, origin: swim.Origin | None) -> R:

@@ -60,6 +60,10 @@ class Claim(enum.StrEnum):
     """The member is listed as alive, but at an address that it has left."""
     WRONG_ADDRESS = "wrong-address"
     """The member is listed as alive, but at an address that it never had."""
+    STALE_TAGS = "stale-tags"
+    """The member is listed as alive, but with other tags than in its own list."""
+    STALE_VERSIONS = "stale-versions"
+    """The same for its protocol versions."""
     OLDER = "older"
     """An incarnation or a Lamport time has decreased."""
     # in a value or a keyring
@@ -93,7 +97,12 @@ class Claim(enum.StrEnum):
             return f"{observers} list{ending} {subject} at an old address"
         if self is Claim.WRONG_ADDRESS:
             return f"{observers} list{ending} {subject} at a wrong address"
+        if self in STALE_CLAIMS:
+            return f"{observers} list{ending} {subject} with {self.replace('-', ' ')}"
         return f"{observers} list{ending} {subject} as {self}"
+
+
+STALE_CLAIMS: Final = (Claim.STALE_TAGS, Claim.STALE_VERSIONS)
 
 
 class Symptom(Struct, frozen=True):

@@ -20,6 +20,7 @@ from moot.gossip.serf.core import Serf
 from moot.gossip.serf.snapshot import SnapshotRecorder, replay
 from moot.gossip.swim.events import MemberJoined
 from moot.lab.cluster.lines import decode_line, encode_line
+from moot.lab.history.observer import metadata_of
 from moot.lab.history.records import Introduced
 from moot.lab.programs.program import Report
 
@@ -28,7 +29,8 @@ OWN_RECORD: Final = b"member "
 
 
 def record_of_list(members: Sequence[Member]) -> Introduced:
-    return Introduced(time.monotonic(), {member.name: str(member.address) for member in members})
+    addresses = {member.name: str(member.address) for member in members}
+    return Introduced(time.monotonic(), addresses, {member.name: metadata_of(member) for member in members})
 
 
 # in the supervisor

@@ -11,6 +11,7 @@ from msgspec import UNSET, UnsetType
 from moot.common.decoding import decode_json
 from moot.common.errors import MootError
 from moot.common.text import without_colours
+from moot.lab.history.metadata import Metadata
 from moot.lab.history.values import Json, abbreviated, text_of
 from moot.lab.language.views import IP_ADDRESS
 from moot.lab.programs.recipe.model import JsonPath, ListedStatus, MemberList, ValueSource
@@ -45,6 +46,7 @@ class Entry(NamedTuple):
     status: ListedStatus
     ignored_status: str = ""
     """The name of a field that looks like a status, if the recipe has no `status`."""
+    metadata: Metadata | None = None
 
 
 def excerpt(output: bytes) -> str:
@@ -129,13 +131,15 @@ def _from_item(how: MemberList, key: str, item: object) -> Entry:
             raise Mismatch(f"set `name` or `address` to the field that identifies a member{_choices(item)}")
         name = text_of(_follow(item, how.name, "name")) if how.name else key
         address = text_of(_follow(item, how.address, "address")) if how.address else ""
+        metadata = _metadata(_follow(item, how.tags, "tags")) if how.tags else None
         if how.status:
-            return _entry(how, name, address, text_of(_follow(item, how.status, "status")))
+            status = text_of(_follow(item, how.status, "status"))
+            return _entry(how, name, address, status)._replace(metadata=metadata)
         fields = item.items() if isinstance(item, dict) else ()
         ignored = next((field for field, value in fields if _looks_like_status(field, value)), "")
-        return _entry(how, name, address, None)._replace(ignored_status=ignored)
-    if how.name or how.address or how.status:
-        raise Mismatch("the entries have no fields; correct `path`, or remove `name`, `address` and `status`")
+        return _entry(how, name, address, None)._replace(ignored_status=ignored, metadata=metadata)
+    if how.name or how.address or how.status or how.tags:
+        raise Mismatch("the entries have no fields; correct `path`, or remove `name`, `address`, `status` and `tags`")
     text = text_of(item)
     if not key:
         return _entry(how, text, "", None)
@@ -143,6 +147,12 @@ def _from_item(how: MemberList, key: str, item: object) -> Entry:
         return _entry(how, key, text, None)
     is_status = isinstance(item, str | bool) or bool(how.statuses)
     return _entry(how, key, "", text if is_status else None)
+
+
+def _metadata(tags: object) -> Metadata:
+    if not isinstance(tags, dict | None):  # Go encodes an empty map as null
+        raise Mismatch('`tags` must lead to an object, such as {"role": "web"}')
+    return Metadata.of({name: text_of(value) for name, value in (tags or {}).items()})
 
 
 def _looks_like_status(field: str, value: object) -> bool:

@@ -3,13 +3,14 @@
 import re
 import time
 from collections.abc import Callable, Iterable, Set
-from typing import Final
+from typing import Final, NamedTuple
 
 import trio
 from msgspec import UNSET, UnsetType
 
 from moot.lab.cluster.discovery import SHARED_HOST
 from moot.lab.cluster.status import ClusterAgent
+from moot.lab.history.metadata import Metadata
 from moot.lab.history.records import PollFailure, Seen, Value
 from moot.lab.history.values import Json, text_of
 from moot.lab.language.errors import ClusterError
@@ -199,6 +200,14 @@ class Poller:
             self._gaps.on_failure(now, failure, problem, self.key)
 
 
+class _Listed(NamedTuple):
+    """How a list shows one member."""
+
+    status: ListedStatus
+    address: str
+    metadata: Metadata | None = None
+
+
 class MemberPoller(Poller):
     """While the list cannot be read, the agent keeps its last view, which `Listing` records mark as out of date."""
 
@@ -217,7 +226,7 @@ class MemberPoller(Poller):
         super().__init__(key, agent, caller, report, gaps)
         self._how = how
         self._known = known
-        self._view: dict[str, tuple[ListedStatus, str]] = {}
+        self._view: dict[str, _Listed] = {}
         self._lists_itself = False
         self._warn = warn
         self.listed: list[str] = []
@@ -235,28 +244,36 @@ class MemberPoller(Poller):
                 f'Add status = "{field}", or missing = "failed" if the program lists only live members'
             )
         self._known.refresh()
-        view: dict[str, tuple[ListedStatus, str]] = {}
+        view: dict[str, _Listed] = {}
         names = {entry.name for entry in entries}
         for entry in sorted(entries, key=self._known.precedence):  # a member may be listed more than once
             name, address = self._known.identify(entry, names)
-            view[name] = entry.status, address
+            view[name] = _Listed(entry.status, address, entry.metadata)
         self.listed = list(view)
         self._add_itself(view)
-        for name, (_, address) in self._view.items():
+        for name, before in self._view.items():
             if name not in view:
                 is_known = name in self._known.by_member
-                view[name] = (self._how.missing if is_known else "none"), address
-        for name, (status, address) in view.items():
-            if self._view.get(name, ("none", address)) != (status, address):
-                is_suspect = status == "suspect"
-                seen_as = Status.ALIVE if is_suspect else Status(status)
-                self._report(Seen(now, self._agent.name, name, seen_as, is_suspect, address=address))
-        self._view = {name: seen for name, seen in view.items() if seen[0] != "none"}
+                view[name] = _Listed(self._how.missing if is_known else "none", before.address)
+        for name, listed in view.items():
+            if listed != self._view.get(name, listed._replace(status="none")):
+                self._report(self._seen(now, name, listed))
+        self._view = {name: listed for name, listed in view.items() if listed.status != "none"}
 
-    def _add_itself(self, view: dict[str, tuple[ListedStatus, str]]) -> None:
+    def _seen(self, now: float, name: str, listed: _Listed) -> Seen:
+        is_suspect = listed.status == "suspect"
+        status = Status.ALIVE if is_suspect else Status(listed.status)
+        return Seen(now, self._agent.name, name, status, is_suspect, address=listed.address, metadata=listed.metadata)
+
+    def _add_itself(self, view: dict[str, _Listed]) -> None:
         self._lists_itself |= self._agent.member in view
         if not self._lists_itself:  # many programs list only their peers
-            view[self._agent.member] = "alive", self._agent.gossip
+            if self._how.tags and view:
+                self._warn(
+                    f"{self.key}: `tags` has no effect on a member whose list omits the member itself, because "
+                    "there are no tags to compare with. Use a request that includes it, or remove `tags`"
+                )
+            view[self._agent.member] = _Listed("alive", self._agent.gossip)
 
 
 class ClientPoller(MemberPoller):
@@ -268,7 +285,7 @@ class ClientPoller(MemberPoller):
         else:
             self._succeed(time.monotonic(), b"")
 
-    def _add_itself(self, view: dict[str, tuple[ListedStatus, str]]) -> None:
+    def _add_itself(self, view: dict[str, _Listed]) -> None:
         """The server is in its list of members."""
 
 
