@@ -10,6 +10,7 @@ from math import inf
 
 from moot.lab.checks.builtin.convergence import Convergence, DownIsGone, RunningIsAlive
 from moot.lab.checks.builtin.detection import Detection, LossIsNoticed
+from moot.lab.checks.builtin.metadata import MetadataIsCurrent
 from moot.lab.checks.builtin.removals import (
     ForcedLeaveIsShown,
     LeaveIsShown,
@@ -21,7 +22,7 @@ from moot.lab.checks.builtin.unheard import UnheardIsGone
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.gaps import list_gaps
-from moot.lab.checks.properties import CheckWindow, Exemption, ViewProperty
+from moot.lab.checks.properties import CheckWindow, Exemption, Property
 from moot.lab.checks.verdicts import took
 from moot.lab.history.records import Seen
 from moot.lab.history.symptoms import Claim, Truth
@@ -53,14 +54,16 @@ class _AliveIfWithinReach(RunningIsAlive):
 
 def unchecked_end(context: CheckContext, checks: Collection[str]) -> str:
     """A clause about a wrong entry at the end of a run, which has passed these checks. Empty if there is none."""
-    properties: list[tuple[type[Checker], ViewProperty]] = [
+    alive = _AliveIfWithinReach(context)
+    properties: list[tuple[type[Checker], Property[str]]] = [
         (Convergence, DownIsGone(context)),
         (Detection, LossIsNoticed(context)),
         (Convergence, UnheardIsGone(context)),
-        (Convergence, _AliveIfWithinReach(context)),
+        (Convergence, alive),
         (LeftStaysLeft, LeaveIsShown(context)),
         (LeftStaysLeft, ForcedLeaveIsShown(context)),
         (PruneRemovesDead, PrunedIsUnlisted(context)),
+        (Convergence, MetadataIsCurrent(alive)),
     ]
     for checker, prop in properties:
         for text, exemption in _wrong_entries(context, prop):
@@ -159,7 +162,7 @@ def _is_unnoticed(context: CheckContext, fault: Fault, span: Span) -> bool:
     return any(could_show_it(observer, member) for observer, member in pairs)
 
 
-def _wrong_entries(context: CheckContext, prop: ViewProperty) -> Iterator[tuple[str, Exemption | None]]:
+def _wrong_entries(context: CheckContext, prop: Property[str]) -> Iterator[tuple[str, Exemption | None]]:
     epoch = context.epochs.last
     for agent, observer in epoch.up.items():
         if agent not in epoch.awake or not observer.start.capabilities.has_list or not observer.is_readable:

@@ -19,7 +19,7 @@ def narrowed(operation: op.Operation, state_of: StateOf, is_leaving: Callable[[s
             states, wanted = {ProcessState.RUNNING, ProcessState.PAUSED}, "is running or paused"
         case op.Pause():
             states, wanted = {ProcessState.RUNNING}, "is running"
-        case op.Leave():
+        case op.Leave() | op.Tag():
             states, wanted = {ProcessState.RUNNING}, "is running and not leaving yet"
         case op.Resume():
             states, wanted = {ProcessState.PAUSED}, "is paused"
@@ -28,7 +28,7 @@ def narrowed(operation: op.Operation, state_of: StateOf, is_leaving: Callable[[s
         case _:
             return operation
     members = [name for name in operation.members if state_of(name) in states]
-    if isinstance(operation, op.Leave):
+    if isinstance(operation, op.Leave | op.Tag):
         members = [name for name in members if not is_leaving(name)]
     if not members:
         raise Refused(f"none of the selected members {wanted}")
@@ -47,7 +47,7 @@ def checked(
             _require(members, state_of, ProcessState.RUNNING, ProcessState.PAUSED)
         case op.Start(members):
             _require(members, state_of, ProcessState.ENDED)
-        case op.Leave(members) | op.Join(members):
+        case op.Leave(members) | op.Join(members) | op.Tag(members):
             _require(members, state_of, ProcessState.RUNNING)
             if already := [name for name in members if is_leaving(name)]:
                 raise Refused(f"{already[0]} is leaving")

@@ -37,3 +37,7 @@ class Unsupported(Refused):
 
 class UnsupportedOption(ConfigError, Unsupported):
     """A program cannot honor an option of the cluster, such as its keys."""
+
+
+def tags_not_listed(member: str) -> ClusterError:
+    return ClusterError(f"{member} has accepted the new tags, but does not list itself with them")

@@ -5,7 +5,7 @@ selectors contain only names; see `Roster.resolve`. Backends and records get res
 `verb` gives an operation's type. All durations are in seconds.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Annotated, Final, Literal, TypeAlias, TypeVar, assert_never
 
 from msgspec import Meta, Struct
@@ -270,6 +270,16 @@ class Join(MemberOperation, frozen=True, tag="join"):
     targets: Selector
 
 
+class Tag(MemberOperation, frozen=True, tag="tag"):
+    """Set `tags`, and remove those named in `removed`. A restart restores the configured tags."""
+
+    tags: tuple[tuple[str, str], ...] = ()
+    removed: tuple[str, ...] = ()
+
+    def applied_to(self, tags: Mapping[str, str]) -> dict[str, str]:
+        return {name: value for name, value in tags.items() if name not in self.removed} | dict(self.tags)
+
+
 class PoolRequest(_Operation, frozen=True, kw_only=True):
     """Base class of the requests that concern the whole pool. The first running member in `by` carries them out."""
 
@@ -313,7 +323,7 @@ AnyLinkOperation: TypeAlias = Loss | Delay | Duplicate | Reorder | Cut | Reject 
 Fault: TypeAlias = AnyLinkOperation | Partition | MemberFault
 """The operations whose effect lasts until it is repaired."""
 ProcessOperation: TypeAlias = Kill | Pause | Resume | Start | Restart | Move | Clone
-Request: TypeAlias = Leave | Join | ForceLeave | Prune | SendEvent | SendQuery | KeyRequest | Custom
+Request: TypeAlias = Leave | Join | Tag | ForceLeave | Prune | SendEvent | SendQuery | KeyRequest | Custom
 """The operations that a member's program carries out. They take time, and can fail after they have begun."""
 Lengthy: TypeAlias = StartOperation | Add | Request
 """The operations that take time. All others take effect at once."""
@@ -376,7 +386,7 @@ def inverse(operation: Operation) -> Operation | None:
             return Resume(members)
         case Kill(members) | Leave(members):
             return Start(members)
-        case Heal() | Clear() | Resume() | StartOperation() | Add() | Join() | PoolRequest():
+        case Heal() | Clear() | Resume() | StartOperation() | Add() | Join() | Tag() | PoolRequest():
             return None
         case _:
             assert_never(operation)

@@ -179,7 +179,7 @@ class Roster:
                 return map_selectors(operation, self._members)
             case op.Partition(sides):
                 return op.Partition(self._sides([self._members(side) for side in sides]))
-            case op.Slow() | op.SetClock() | op.Flood():
+            case op.Slow() | op.SetClock() | op.Flood() | op.Tag():
                 return replace(operation, members=self._members(operation.members))
             case op.Kill() | op.Pause() | op.Resume() | op.Leave():
                 return replace(operation, members=self._agents(operation.members))

@@ -9,7 +9,7 @@ import re
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, TypeVar, assert_never
-from urllib.parse import quote, unquote
+from urllib.parse import quote, unquote, unquote_to_bytes
 
 from msgspec.structs import replace
 
@@ -215,6 +215,35 @@ def _read_join(args: _Arguments) -> op.Join:
     return op.Join(members, parse_selector(targets))
 
 
+def _read_tag(args: _Arguments) -> op.Tag:
+    members = args.members()
+    changes: dict[str, str | None] = {}
+    while args.rest or not changes:
+        key, value = _parse_tag_change(args.word())
+        if key in changes:
+            raise ConfigError(f"the tag {key!r} is named twice; set or remove it only once")
+        changes[key] = value
+    tags = tuple((key, value) for key, value in changes.items() if value is not None)
+    return op.Tag(members, tags, removed=tuple(key for key, value in changes.items() if value is None))
+
+
+def _parse_tag_change(word: str) -> tuple[str, str | None]:
+    """Parse `KEY=VALUE`, or `KEY-`, whose value is None."""
+    key, equals, value = word.partition("=")
+    if key and equals:
+        return _tag_text(key), _tag_text(value)
+    if len(key) > 1 and key.endswith("-"):
+        return _tag_text(key[:-1]), None
+    raise _WrongForm
+
+
+def _tag_text(word: str) -> str:
+    try:
+        return unquote_to_bytes(word).decode()
+    except UnicodeError:
+        raise ConfigError(f"a tag must be UTF-8, which {word!a} is not; write a percent sign as %25") from None
+
+
 def _read_named(kind: type[op.SendEvent | op.Custom], args: _Arguments) -> Operation:
     """Read `NAME [ARGUMENT] [by MEMBER]`."""
     name = args.word()
@@ -337,6 +366,11 @@ VERBS: Final[dict[str, Verb]] = {
         "Remove a failed member from all member lists.",
         lambda args: op.Prune(args.members(), by=args.by()),
     ),
+    "tag": Verb(
+        "MEMBERS KEY=VALUE|KEY-...",
+        "Set tags of members until they restart. `KEY-` removes a tag.",
+        _read_tag,
+    ),
     "event": Verb("NAME [PAYLOAD] [by MEMBER]", "Send a user event.", lambda args: _read_named(op.SendEvent, args)),
     "query": Verb("NAME [by MEMBER]", "Send a query.", lambda args: op.SendQuery(args.word(), by=args.by())),
     "key": Verb(
@@ -433,6 +467,8 @@ def _arguments_of(operation: Operation) -> list[str]:
             return _add_arguments(operation)
         case op.Join(members, targets):
             return [format_selector(members), format_selector(targets)]
+        case op.Tag():
+            return _tag_arguments(operation)
         case op.ForceLeave(member) | op.Prune(member):
             return [format_selector(member), _by(operation)]
         case op.SendEvent(name, argument) | op.Custom(name, argument):
@@ -461,6 +497,14 @@ def _add_arguments(operation: op.Add) -> list[str]:
     for key, value in operation.tags:
         words += ["tag", f"{escaped(key)}={escaped(value)}"]
     return [*words, "alone" if operation.alone else ""]
+
+
+def _tag_arguments(operation: op.Tag) -> list[str]:
+    def escaped_key(key: str) -> str:
+        return escaped(key).replace("=", "%3D")
+
+    changes = [f"{escaped_key(key)}={escaped(value)}" for key, value in operation.tags]
+    return [format_selector(operation.members), *changes, *(f"{escaped_key(key)}-" for key in operation.removed)]
 
 
 def escaped(text: str) -> str:

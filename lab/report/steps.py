@@ -153,6 +153,9 @@ def _request(request: op.Request, world: World, groups: Mapping[str, Group]) -> 
             what = f"force {listed(member)} to leave" + ", and prune it" * isinstance(request, op.Prune)
             known = world.latest.get(member[0])
             variables = {"member": (known and known.start.pool_name) or member[0]}
+        case op.Tag(tags=tags, removed=removed):
+            changes = [f"set the tag `{key}={value}`" for key, value in tags]
+            what = joined([*changes, *(f"remove the tag `{key}`" for key in removed)])
         case op.SendEvent(event, payload):
             what, variables = f"send the event `{event}`", {"event": event, "payload": payload}
         case op.SendQuery(query):

@@ -28,6 +28,7 @@ ATTEMPTS: Final = 50
 DROPPED: Final = tuple(kind for kind in MessageKind if not kind.is_intent)
 """The messages that every program has if it speaks memberlist."""
 INTENTS: Final = tuple(kind for kind in MessageKind if kind.is_intent)
+COLORS: Final = ("red", "green", "blue")
 OVERLAP_MAX: Final = 3
 """In a `random` step, a fault lasts for up to this many intervals."""
 
@@ -82,6 +83,7 @@ KINDS: Final[Mapping[str, Callable[[Operands], Operation]]] = {
     "join": lambda operands: op.Join(operands.target, operands.other),
     "force-leave": lambda operands: op.ForceLeave(operands.target, by=operands.other),
     "prune": lambda operands: op.Prune(operands.target, by=operands.other),
+    "tag": lambda operands: op.Tag(operands.target, (("color", operands.rng.choice(COLORS)),)),
     "move": lambda operands: op.Move(operands.target),
     "fresh": lambda operands: op.Restart(operands.target, fresh=True),
     "clone": lambda operands: op.Clone(operands.target),

@@ -50,6 +50,8 @@ class PredictedState:
                 return set(members) <= running | paused and self._spares_one(members)
             case op.Pause(members) | op.Leave(members) | op.Restart(members, fresh=False):
                 return set(members) <= running and self._spares_one(members)
+            case op.Tag(members):
+                return set(members) <= running
             case op.Resume(members):
                 return set(members) <= paused
             case op.Start(members, fresh=False):

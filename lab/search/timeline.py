@@ -29,6 +29,8 @@ _CLAIMS: Final = {
     Claim.UNLISTED: "unlisted",
     Claim.OLD_ADDRESS: "at an old address",
     Claim.WRONG_ADDRESS: "at a wrong address",
+    Claim.STALE_TAGS: "listed with stale tags",
+    Claim.STALE_VERSIONS: "listed with stale versions",
 }
 
 

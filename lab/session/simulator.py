@@ -6,6 +6,7 @@ from functools import partial
 from random import Random
 from typing import Final, assert_never
 
+from moot.agent.config.identity import check_reserved_tags
 from moot.agent.keyring import ATTEMPTS as KEY_ATTEMPTS
 from moot.gossip.address import Address
 from moot.gossip.faults.model import LinkFault
@@ -13,19 +14,19 @@ from moot.gossip.join_policy import UNTIL_JOINED
 from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.serf import KeyOperation, QueryParams
 from moot.gossip.serf.events import CommandDone, KeysDone, QueryAnswered, QueryDone
-from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS
+from moot.gossip.serf.pools import MINIMAL_SERVER_TAGS, check_own_tags
 from moot.gossip.sim.cluster import Exited, SimEvent, VirtualPool
 from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.sim.host import Done, Host
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import JoinDone, Ticket
 from moot.lab.history.capabilities import MOOT, Capabilities
-from moot.lab.history.observer import Observer
+from moot.lab.history.observer import Observer, metadata_of
 from moot.lab.history.records import Introduced, Record, Sample
 from moot.lab.interpreter.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup, check_operations
 from moot.lab.interpreter.interpreter import Interpreter
 from moot.lab.language import operations as op
-from moot.lab.language.errors import ClusterError, Unsupported
+from moot.lab.language.errors import ClusterError, Unsupported, tags_not_listed
 from moot.lab.language.faults import ActiveFaults, check_without_ip_packets, effects, flooded
 from moot.lab.language.keys import key_of
 from moot.lab.language.roster import Roster
@@ -156,6 +157,8 @@ class SimulatedBackend:
                 await self._finish(host, ticket)
             case op.Join(targets=targets):
                 return await self._finish(host, self.cluster.join(name, targets))
+            case op.Tag():
+                self._tag(host, request)
             case op.ForceLeave(member) | op.Prune(member):
                 await self._finish(host, host.serf.force_leave(host.now, member[0], isinstance(request, op.Prune)))
             case op.SendEvent(event, payload):
@@ -222,7 +225,9 @@ class SimulatedBackend:
     def _introduce(self, names: Sequence[str]) -> None:
         self.cluster.introduce(names)
         hosts = [self.cluster.hosts[name] for name in names]
-        introduced = Introduced(self.cluster.now, {host.member: str(host.address) for host in hosts})
+        addresses = {host.member: str(host.address) for host in hosts}
+        metadata = {host.member: metadata_of(host.swim.me) for host in hosts}
+        introduced = Introduced(self.cluster.now, addresses, metadata)
         for name in names:
             self._observers[name].on_introduced(introduced)
         self.interpreter.observe(introduced)
@@ -248,6 +253,17 @@ class SimulatedBackend:
         await self.scheduler.until(lambda: self._has_result(host, ticket) or not host.alive)
         if host.alive and host.ends[ticket] == CommandDone(ticket, None):
             self._end(host.name)
+
+    def _tag(self, host: Host, request: op.Tag) -> None:
+        """This does not wait for the broadcast, because a slow one is no error."""
+        before = host.serf.table[host.member].tags
+        tags = request.applied_to(before)
+        if self._spec.pool == "nomad":
+            check_reserved_tags(before, tags)
+        check_own_tags(self._spec.pool, tags)
+        host.serf.set_tags(host.now, tags)
+        if host.serf.table[host.member].tags != tags:
+            raise tags_not_listed(host.name)
 
     async def _change_keys(self, host: Host, operation: KeyOperation, key: bytes) -> None:
         """As an agent does, ask again while a live member is silent. A listing excuses members that have failed."""

@@ -2,8 +2,9 @@
 
 import time
 from base64 import b64encode
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from http import HTTPStatus
 from typing import Final, assert_never
 
 import trio
@@ -18,6 +19,7 @@ from moot.lab.language.errors import ClusterError
 from moot.lab.language.keys import key_of
 from moot.lab.programs.moot.direct_requests import SUPERVISOR
 from moot.lab.programs.program import Report
+from moot.lab.programs.tags import confirm_tags
 
 PROBE_INTERVAL: Final = 1.0
 PROBE_TIMEOUT: Final = 10.0
@@ -26,12 +28,13 @@ PROBE_TIMEOUT: Final = 10.0
 def send_request(agent: ClusterAgent, request: op.Request, token: str) -> op.Reply:
     """Block until the agent has carried out a request. Raises ClusterError with the agent's message."""
     try:
-        return _send(ApiClient(agent.url, token=token, timeout=REQUEST_TIMEOUT, user_agent=SUPERVISOR), request)
+        api = ApiClient(agent.url, token=token, timeout=REQUEST_TIMEOUT, user_agent=SUPERVISOR)
+        return _send(api, agent, request)
     except ApiError as error:
         raise ClusterError(str(error)) from error
 
 
-def _send(api: ApiClient, request: op.Request) -> op.Reply:
+def _send(api: ApiClient, agent: ClusterAgent, request: op.Request) -> op.Reply:
     match request:
         case op.Leave():
             api.leave(timeout=REQUEST_TIMEOUT)
@@ -41,6 +44,8 @@ def _send(api: ApiClient, request: op.Request) -> op.Reply:
             if len(errors) == len(results):
                 raise ClusterError(errors[0])
             return op.Joined(len(results) - len(errors), len(results))
+        case op.Tag():
+            _tag(api, agent, request)
         case op.ForceLeave(member) | op.Prune(member):
             api.force_leave(member[0], prune=isinstance(request, op.Prune))
         case op.SendEvent(name, payload):
@@ -58,6 +63,20 @@ def _send(api: ApiClient, request: op.Request) -> op.Reply:
         case _:
             assert_never(request)
     return None
+
+
+def _tag(api: ApiClient, agent: ClusterAgent, request: op.Tag) -> None:
+    def own_tags() -> Mapping[str, str] | None:
+        return next((each["Tags"] for each in api.members()["Members"] if each["Name"] == agent.member), None)
+
+    problem = ""
+    try:
+        api.change_tags(dict(request.tags), request.removed)
+    except ApiError as error:
+        if error.status != HTTPStatus.INTERNAL_SERVER_ERROR:
+            raise
+        problem = str(error)
+    confirm_tags(request, own_tags, problem)
 
 
 def _check_confirmed(missing: Sequence[str]) -> None:

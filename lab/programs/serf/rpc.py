@@ -7,11 +7,14 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, assert_never
 
-from moot.agent.serf_rpc.client import RpcClient
+from msgspec.structs import replace
+
+from moot.agent.serf_rpc.client import RpcClient, RpcError, RpcMember
 from moot.common.errors import MootError
 from moot.gossip.net.disk.files import load_keys
 from moot.gossip.wire.pack import i64
 from moot.lab.cluster.status import ClusterAgent
+from moot.lab.history.metadata import Metadata
 from moot.lab.history.observer import Observer
 from moot.lab.history.records import SAMPLE_INTERVAL, EventDelivered, PollFailure, Sample, Seen
 from moot.lab.interpreter.backend import REQUEST_TIMEOUT
@@ -21,6 +24,7 @@ from moot.lab.language.keys import key_of
 from moot.lab.language.views import Status
 from moot.lab.programs.list_gaps import ListGaps
 from moot.lab.programs.program import Report
+from moot.lab.programs.tags import confirm_tags
 
 POLL_INTERVAL: Final = 0.2
 """Seconds between polls of the agent's member list."""
@@ -40,6 +44,8 @@ def send_request(agent: ClusterAgent, request: op.Request, token: str) -> op.Rep
                 if not reached:
                     raise ClusterError("could not join any member")
                 return op.Joined(reached, len(addresses))
+            case op.Tag():
+                _tag(client, agent, request)
             case op.ForceLeave(member) | op.Prune(member):
                 client.call("force-leave", Node=member[0], Prune=isinstance(request, op.Prune))
             case op.SendEvent(name, payload):
@@ -56,6 +62,18 @@ def send_request(agent: ClusterAgent, request: op.Request, token: str) -> op.Rep
             case _:
                 assert_never(request)
     return None
+
+
+def _tag(client: RpcClient, agent: ClusterAgent, request: op.Tag) -> None:
+    def own_tags() -> Mapping[str, str] | None:
+        return next((each.tags for each in client.members() if each.name == agent.member), None)
+
+    problem = ""
+    try:
+        client.call("tags", Tags=dict(request.tags), DeleteTags=list(request.removed))
+    except RpcError as error:
+        problem = str(error)
+    confirm_tags(request, own_tags, problem)
 
 
 def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Report, speed: float = 1.0) -> None:
@@ -77,10 +95,7 @@ def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Repo
                     now = time.monotonic()
                     if now > overdue_at:
                         gaps.on_failure(overdue_at, PollFailure.TIMEOUT, "the response was late")
-                    view = {
-                        each.name: Seen(now, agent.name, each.name, Status(each.status), address=str(each.address))
-                        for each in members
-                    }
+                    view = {each.name: _seen(now, agent.name, each) for each in members}
                     _report_changes(now, known, view, report)
                     known = view
                     gaps.on_answer(now)
@@ -100,10 +115,15 @@ def observe_members(agent: ClusterAgent, token: str, keyring: Path, report: Repo
         time.sleep(POLL_INTERVAL)
 
 
+def _seen(now: float, observer: str, member: RpcMember) -> Seen:
+    metadata = Metadata.of(member.tags, member.versions)
+    return Seen(now, observer, member.name, Status(member.status), address=str(member.address), metadata=metadata)
+
+
 def _report_changes(now: float, old: Mapping[str, Seen], new: Mapping[str, Seen], report: Report) -> None:
     for name, seen in new.items():
         before = old.get(name)
-        if before is None or (before.status, before.address) != (seen.status, seen.address):
+        if before is None or replace(before, at=now) != seen:
             report(seen)
     for name in old.keys() - new.keys():
         report(Seen(now, old[name].observer, name, Status.NONE))
