@@ -20,6 +20,11 @@ class LeaveBegan(Struct, frozen=True):
     client: str
 
 
+class ForceLeaveBegan(Struct, frozen=True):
+    client: str
+    name: str
+
+
 class Finished(Struct, frozen=True, kw_only=True):
     """Base class of the requests that have ended after `seconds`. `error` is empty unless the node refused one."""
 
@@ -45,7 +50,7 @@ class ForceLeaveFinished(Finished, frozen=True, kw_only=True):
 class LeaveFinished(Finished, frozen=True, kw_only=True): ...
 
 
-RequestEvent: TypeAlias = LeaveBegan | JoinFinished | ForceLeaveFinished | LeaveFinished
+RequestEvent: TypeAlias = LeaveBegan | ForceLeaveBegan | JoinFinished | ForceLeaveFinished | LeaveFinished
 
 
 class ClientRequests:
@@ -106,6 +111,7 @@ class ClientRequests:
             self._log.info("force-leave requested", name=name, prune=prune, client=client[:CLIENT_MAX])
         else:
             self._log.warn("force-leave of an unknown member", name=name, hint=hint)
+        self._publish(ForceLeaveBegan(client, name))
         error = ""
         try:
             await self._node.force_leave(name, prune=prune)

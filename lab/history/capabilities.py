@@ -76,6 +76,11 @@ class Capabilities(Struct, frozen=True, forbid_unknown_fields=True):
         return self.has_list or Observable.VALUES in self.observables
 
     @property
+    def reports_requests(self) -> bool:
+        """Whether the lab sees every request to it. That needs a view inside its process, as incarnations do."""
+        return Observable.INCARNATIONS in self.observables
+
+    @property
     def unlisted(self) -> frozenset[Status]:
         """The statuses that can mean that the list does not have a member."""
         return frozenset({Status.NONE, self.missing})

@@ -9,6 +9,7 @@ from statistics import median
 from typing import Final
 
 from moot.common.text import count
+from moot.lab.checks.builtin.false_leaves import crashes_listed_as_left
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.properties import (
@@ -21,7 +22,7 @@ from moot.lab.checks.properties import (
     evaluate,
 )
 from moot.lab.checks.returns import Absence, Returns
-from moot.lab.checks.verdicts import Verdict, nothing_to_judge, passed, took
+from moot.lab.checks.verdicts import Verdict, failed, nothing_to_judge, passed, took
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.records import Seen
 from moot.lab.history.symptoms import Claim, Truth
@@ -45,6 +46,9 @@ class Detection(Checker):
     A failure means that a member noticed too late, or never. If your program is slow by design, raise `within`. If a
     view takes the lost member back, its time starts again; `no-resurrection` judges that return.
 
+    If all members are moot's own agents, a crash must not be listed as `left`. Any leave or removal of that member
+    during the run excuses this, and so does a `flood`.
+
     The metrics are the minimum, median, 99th percentile and maximum time to notice, in seconds. If several members
     are lost, each metric shows the worst case.
     """
@@ -61,6 +65,9 @@ class Detection(Checker):
         for latencies in _latencies(prop, evaluation.reactions):
             metrics = {name: max(metrics[name], value) for name, value in _statistics(latencies).items()}
         summary = f"detected after {took(metrics['first'])}, by all judged views after {took(metrics['last'])}"
+        if false_leaves := list(crashes_listed_as_left(context)):
+            problem = f"{count(len(false_leaves), 'view')} took a crash for a leave"
+            return failed(problem, [*false_leaves, *evaluation.late], **metrics)
         # a view that never listed the member is right, but proves nothing
         untested = "" if evaluation.reactions else _why_untested(context, prop)
         success = nothing_to_judge(untested) if untested else passed(summary, **metrics)
