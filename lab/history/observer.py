@@ -79,6 +79,10 @@ class Observer:
             self._keys = hashes
             self._add(KeyState(at, self._name, hashes))
 
+    def entries(self) -> dict[str, Seen]:
+        """The last record about each member that the agent lists."""
+        return {name: last for name in (*self._introduced.members, *self._listed) if (last := self._last(name))}
+
     def _on_member_event(self, at: float, event: MemberEvent) -> None:
         member = event.member
         status = Status.NONE if event.change is MemberChange.REAP else Status(member.status.value)

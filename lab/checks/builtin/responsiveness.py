@@ -31,7 +31,8 @@ class Responsiveness(Checker):
 
     This finds deadlocks. If moot-2 stops answering at 10 s, it must answer again by 40 s. The lab polls the member
     list, or the values if there is no list. A timeout, a refused connection and an error all count as silence. A
-    refused token and output that does not fit the recipe do not.
+    refused token and output that does not fit the recipe do not. moot's own agents are not polled, but are silent
+    while their `/v1/agent/members` responds with errors.
 
     A member may be silent during noise, and while it starts, leaves, is paused or has been removed. A member without
     a list may also be silent while it lacks a majority. If your list needs a majority too, set
@@ -44,7 +45,8 @@ class Responsiveness(Checker):
         if not context.processes:
             return nothing_to_judge(NO_MEMBERS)
         programs = (context.world.capabilities[agent] for agent in context.observers)
-        if not any(each.interval and each.has_list_or_values for each in programs):
+        is_polled = any(each.interval and each.has_list_or_values for each in programs)
+        if not (is_polled or any(process.polls for process in context.processes)):
             raise NotApplicable("no member list or value is polled; use `http-responds` for moot's own agents")
         # A poll is no quicker on a faster clock, so the default allows for two slow ones.
         limit = self.within if "within" in self.given else max(self.within, 2 * BRIEF_GAP * context.history.speed)

@@ -8,6 +8,7 @@ import contextlib
 import socket
 import time
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Any, Final
 
 import trio
@@ -26,7 +27,6 @@ from moot.gossip.net.node import Node
 from moot.gossip.serf.events import Event
 from moot.lab.cluster.lines import decode_line
 from moot.lab.history.history import encode_record
-from moot.lab.history.observer import Observer
 from moot.lab.history.records import SAMPLE_INTERVAL, Record, Sample
 from moot.lab.language.spec import ClusterSpec, Group
 from moot.lab.network.faulty import FaultInjector, FaultyMachine
@@ -34,6 +34,7 @@ from moot.lab.network.feed import follow_faults
 from moot.lab.programs.moot.direct_requests import record_of
 from moot.lab.programs.moot.group_file import load_config
 from moot.lab.programs.moot.introduction import add_members, forget_members, own_record, receive_list, record_of_list
+from moot.lab.programs.moot.served_list import ServedList, request_members
 from moot.lab.programs.moot.settings import protocol_of
 
 LISTENING: Final = b"listening"
@@ -56,6 +57,8 @@ class AgentArguments(Struct):
     peers: list[str]
     is_introduced: bool
     """Whether it starts from a list of members."""
+    reads_api: bool
+    """Whether it reports its list as its API serves it; see `served_list`."""
 
 
 def run_agent(argument: str, descriptors: Sequence[int]) -> int:
@@ -94,14 +97,22 @@ async def _run(
             agent.node.listen(reporter.on_event)
             agent.member.requests.listen(reporter.on_request)
             nursery.start_soon(reporter.run, agent.node, injector, interval)
+            if arguments.reads_api:
+                nursery.start_soon(_follow_api, agent, reporter.served)
         try:
             code = await agent.run()
         except MootError as error:
             agent.logs.write(f"moot: {error}")
             code = 1
+        reporter.served.release()
         await reporter.send_records()
         nursery.cancel_scope.cancel()
     return code
+
+
+async def _follow_api(agent: Agent, served: ServedList) -> None:
+    await agent.wait_until_listening()
+    await served.follow(partial(request_members, agent))
 
 
 async def _join(agent: Agent, peers: Sequence[str], reporter: "Reporter") -> None:
@@ -144,7 +155,8 @@ class Reporter:
         self.stream = stream
         self._sending = trio.Lock()
         self._waiting: list[Record] = []
-        self._observer = Observer(name, self._waiting.append)
+        self.served = ServedList(name, self._add)
+        self._observer = self.served.observer
         self._arrived = trio.Event()
         self._is_introducing = False
 
@@ -157,16 +169,19 @@ class Reporter:
             yield
         finally:
             self._is_introducing = False
+            self.served.note_change()
 
     def on_event(self, event: NodeEvent) -> None:
         if isinstance(event, Event) and not self._is_introducing:
             self._observer.on_event(time.monotonic(), event)
-            self._arrived.set()
 
     def on_request(self, event: RequestEvent) -> None:
         if record := record_of(event, self._name, time.monotonic()):
-            self._waiting.append(record)
-            self._arrived.set()
+            self._add(record)
+
+    def _add(self, record: Record) -> None:
+        self._waiting.append(record)
+        self._arrived.set()
 
     async def run(self, node: Node, injector: FaultInjector, interval: float) -> None:
         """Send new records in batches, and the node's metrics every `interval` seconds."""
