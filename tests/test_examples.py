@@ -132,6 +132,14 @@ def test_the_example_for_tags_and_versions_passes(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("user_namespaces")
+@pytest.mark.parametrize("scenario", ["force-leave", "two-pools-merge"])
+def test_moot_passes_through_nomads_endpoints_alone(scenario: str) -> None:
+    require_tool("curl", "Debian's package curl")
+    recipe = DOCS.parent / "examples" / "members" / "over-http.toml"
+    subprocess.run([sys.executable, "-m", "moot", "lab", "run", scenario, "--quick", "--program", recipe], check=True)
+
+
+@pytest.mark.usefixtures("user_namespaces")
 @pytest.mark.parametrize("name", ["reference/checkers", "reference/recipes"])
 def test_the_examples_of_a_reference_work(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     shutil.copy(EXAMPLE_SERVICE / "service.py", tmp_path)

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, UserEvent
-from moot.gossip.serf.events import UserEventReceived
+from moot.gossip.serf.events import MemberChange, UserEventReceived
 from moot.gossip.serf.lamport import RecentMessages
-from moot.gossip.serf.members import MemberStatus
+from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.membership import Membership, PrunedMembers
 from moot.gossip.serf.user_events import UserEvents
 from moot.gossip.swim import member_state
@@ -98,6 +98,23 @@ def event_lost(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(RecentMessages, "add", lambda self, *event: add(self, *event) and False)
 
 
+@replaces(Membership, "_change")
+def new_tags_ignored(
+    change: Callable[..., None], self: Membership, kind: MemberChange, member: SerfMember, *more: object
+) -> None:
+    if kind is not MemberChange.UPDATE or member.name == self._name:
+        change(self, kind, member, *more)
+
+
+@replaces(Membership, "_change")
+def crash_taken_for_leave(
+    change: Callable[..., None], self: Membership, kind: MemberChange, member: SerfMember, *more: object
+) -> None:
+    if kind is MemberChange.FAILED:
+        kind, member = MemberChange.LEAVE, replace(member, status=MemberStatus.LEFT)
+    change(self, kind, member, *more)
+
+
 ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "no probes": (no_probes, "dark-host", ("detection",)),
     "failed probes ignored": (failed_probes_ignored, "dark-host", ("detection",)),
@@ -114,5 +131,7 @@ ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "older join intent accepted": (older_join_intent_accepted, "late-join-intent", ("convergence",)),
     "event delivered twice": (event_delivered_twice, "udp-cut", ("delivery",)),
     "event lost": (event_lost, "tcp-cut", ("delivery",)),
+    "new tags ignored": (new_tags_ignored, "changing-tags", ("goals-reached",)),
+    "crash taken for a leave": (crash_taken_for_leave, "dead-seed", ("detection",)),
     "new address never accepted": (skip(AddressChanges, "on_claim"), "replaced-pod", ("goals-reached",)),
 }

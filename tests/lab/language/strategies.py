@@ -80,6 +80,9 @@ OPERATIONS: dict[str, st.SearchStrategy[Operation]] = FAULTS | {
     ),
     "leave": st.builds(op.Leave, selectors),
     "join": st.builds(op.Join, selectors, selectors | st.just(("192.0.2.1:7946",))),
+    "tag": st.builds(
+        op.Tag, selectors, st.just((("a=b", "c=d 50%"), ("empty-", ""))), st.sampled_from([(), ("old", "x=y-")])
+    ),
     "force-leave": st.builds(op.ForceLeave, selectors, by=selectors),
     "prune": st.builds(op.Prune, selectors, by=selectors),
     "event": st.builds(op.SendEvent, words, words | st.just(""), by=selectors),

@@ -19,7 +19,9 @@ from moot.lab.runs.simulated import run
 from moot.lab.world.goals import GoalCheck
 from tests.support.simulated import do, scenario_of, wait
 
-UNDOABLE = tuple(kind for kind in KINDS if kind not in ("join", "force-leave", "prune", "move", "fresh", "clone"))
+UNDOABLE = tuple(
+    kind for kind in KINDS if kind not in ("join", "force-leave", "prune", "tag", "move", "fresh", "clone")
+)
 
 
 @pytest.mark.slow
