@@ -112,14 +112,18 @@ async def test_servers_send_their_members_only_for_the_access_token() -> None:
                 await rpc.call(server.address, "Status.Members", MembersResponse, token=token)
 
 
-async def test_all_addresses_of_a_name_are_tried_while_another_name_gets_no_answer() -> None:
+async def test_all_addresses_of_a_name_are_tried_while_another_name_gets_no_answer(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(client_mode, "TIMEOUT", 3600.0)
     async with serving_rpc("127.46.8.1") as server:
         join(server)
         stale = [f"127.46.8.{number}" for number in range(90, 99)]
         trio.socket.set_custom_hostname_resolver(ScriptedResolver({"servers": [*stale, "127.46.8.1"]}))
         name = f"servers:{server.rpc.address.port}"
         mode, other = client("slow", name), client()
-        assert await mode.refresh()
+        with trio.fail_after(PATIENCE):
+            assert await mode.refresh()
         assert await other.set_servers([name]) == []
         assert mode.servers == [server.address]
         assert len(other.servers) == len(stale) + 1
@@ -154,6 +158,27 @@ async def test_servers_with_access_control_send_a_client_their_addresses() -> No
         mode = client(first.address)
         assert await mode.refresh()
         assert sorted(mode.servers) == sorted([first.address, second.address])
+
+
+async def test_servers_with_access_control_need_no_leader_to_send_their_addresses() -> None:
+    async with serving_rpc("127.46.8.1") as first, serving_rpc("127.46.8.2", "s2") as second:
+        join(first, second)
+        first.backend.fake.set_status("s2.global", MemberStatus.FAILED)
+        first.backend.api = ApiSettings(token="s3cret")
+        mode = client(first.address)
+        assert await mode.refresh()
+        assert sorted(mode.servers) == [first.address, second.address]
+
+
+async def test_an_ipv4_address_is_the_same_server_in_its_mapped_form() -> None:
+    async with serving_rpc("127.46.8.1") as server:
+        port = server.rpc.address.port
+        server.backend.fake.table = [fake_member("s1.global", "::ffff:127.46.8.1", server_tags(port=str(port)))]
+        mode = client(server.address)
+        assert await mode.refresh()
+        assert mode.servers == [server.address]
+        assert await mode.set_servers([f"[::ffff:127.46.8.1]:{port}", server.address]) == []
+        assert mode.servers == [server.address]
 
 
 @pytest.mark.parametrize(
