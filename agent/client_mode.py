@@ -2,8 +2,8 @@
 
 import contextlib
 import math
-from collections.abc import Collection, Sequence
-from itertools import chain
+from collections.abc import Collection, Sequence, Set
+from itertools import chain, islice
 from random import sample, shuffle
 from typing import Final, NamedTuple
 
@@ -11,6 +11,7 @@ import trio
 
 from moot.agent.logs import Log
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError, NoResponse
+from moot.agent.server_choice import ServerView, choose, has_majority
 from moot.common.durations import go_duration
 from moot.gossip.address import Address
 from moot.gossip.join_target import PortError, ResolveError
@@ -29,6 +30,8 @@ REFRESH_MAX: Final = 10.0
 """Bounds of the refresh interval in seconds. The interval doubles while the server list is unchanged."""
 KEEP_TIME: Final = 10.0
 """How many seconds a list from the HTTP API stays as it was given."""
+OMITTED_TIMEOUT: Final = 2.0
+"""How many seconds a refresh waits for the servers that a response omits, and for their names to resolve."""
 CALLS_MAX: Final = 256
 """Maximum number of addresses that are asked at a time."""
 NO_RESPONSE_YET: Final = "no server has responded yet"
@@ -48,11 +51,10 @@ class WrongRegion(NomadRpcError):
 
 
 class Response(NamedTuple):
-    """The live servers that the server at `address` has listed. `target` is the entry that led to that address."""
+    """A server's view. `target` is the entry that led to that server."""
 
     target: str
-    address: str
-    servers: list[str]
+    view: ServerView
 
 
 class ClientMode:
@@ -72,6 +74,8 @@ class ClientMode:
         node: Node | None = None,
     ) -> None:
         self._servers: list[str] = []
+        self._omitted: Set[str] = set()
+        """Earlier servers, which a refresh asks if the current ones are not a majority. Requests never go to them."""
         self._in_pool = None if node is None else PerMember(node, self._addresses_of)
         """The address of each member that is a live server of the region. None if the servers come over RPC."""
         self._applied: list[list[str]] = []
@@ -124,16 +128,19 @@ class ClientMode:
 
         If `set_servers` changes the list meanwhile, the refresh ends without effect.
         """
+        if self._in_pool is not None:
+            self._responded_at = trio.current_time()
+            return True
         with trio.CancelScope() as self._refresh_scope:
             try:
-                found = await self._find_servers()
+                view, is_from_configured = await self._fetch_view()
             except NomadRpcError as failure:
                 self._report(failure)
                 return False
             self._responded_at = trio.current_time()
             self._problem = ""
             if not self._is_list_kept:
-                self._replace(found)
+                await self._follow(view, is_from_configured=is_from_configured)
             return True
         return False
 
@@ -142,25 +149,23 @@ class ClientMode:
         """Whether `set_servers` was called recently. A refresh then asks only those servers, and keeps the list."""
         return trio.current_time() < self._kept_until
 
-    async def _find_servers(self) -> list[str]:
+    async def _fetch_view(self) -> tuple[ServerView, bool]:
         """Ask the known servers, and then the configured ones, whose addresses may have changed.
 
-        Raises NomadRpcError.
+        Returns the first view, and whether the configured servers were needed. Raises NomadRpcError.
         """
-        if self._in_pool is not None:
-            return self.servers
         was_kept = self._is_list_kept  # silent servers take longer to fail, and the health must show that first
         try:
-            return await self._ask_known()
+            return await self._ask_known(), False
         except NomadRpcError as error:
             if was_kept or self._is_list_kept:
                 raise
-            response = await self._ask_together(self._configured, error)
-            return response.servers or [response.address]
+            _, view = await self._ask_together(self._configured, error)
+            return view._replace(alive=view.alive or {view.address}), True
         finally:
             await trio.lowlevel.checkpoint_if_cancelled()  # the list may have changed just as the last call ended
 
-    async def _ask_known(self) -> list[str]:
+    async def _ask_known(self) -> ServerView:
         """Ask the first server. If that fails, ask the others, and prefer the one that responds from now on."""
         servers = self._servers
         others = servers[1:]
@@ -170,7 +175,43 @@ class ClientMode:
             response = await self._ask_together(sample(others, min(len(others), CALLS_MAX)), error)
         servers.remove(response.target)
         servers.insert(0, response.target)
-        return response.servers
+        return response.view
+
+    async def _follow(self, first: ServerView, *, is_from_configured: bool) -> None:
+        """Use the servers in this view, until a server that it omits responds with a better one."""
+        known = {*self._servers, *self._omitted}
+        self._replace(first.alive)  # at once, so that no request waits for an omitted server
+        if not first.has_statuses:  # a server that has left would look like one that is cut off
+            return
+        if is_from_configured:  # start again, as a new client
+            known = await self._look_up_configured()
+        views = await self._ask_omitted(known, first)
+        if is_from_configured:  # a new client has no server to stay with, so the longer list wins a tie
+            views.sort(key=lambda view: len(view.alive), reverse=True)
+        if not self._is_list_kept:  # `set_servers` may have been called meanwhile
+            choice = choose(known, views)
+            self._replace(choice.servers)
+            self._omitted = set(islice(choice.omitted, CALLS_MAX))
+
+    async def _ask_omitted(self, known: Set[str], first: ServerView) -> list[ServerView]:
+        """Ask the known servers that `first` omits, until a view has a majority. The result begins with `first`."""
+        views = [first]
+        if has_majority(known, views):
+            return views
+
+        async def ask(address: str) -> None:
+            with contextlib.suppress(NomadRpcError):
+                view = await self._ask([address])
+                if view.has_statuses:
+                    views.append(view)
+                if has_majority(known, views):
+                    nursery.cancel_scope.cancel()
+
+        with trio.move_on_after(OMITTED_TIMEOUT):
+            async with trio.open_nursery() as nursery:
+                for address in islice(known - {first.address, *first.alive, *first.left}, CALLS_MAX):
+                    nursery.start_soon(ask, address)
+        return views
 
     def _report(self, failure: NomadRpcError) -> None:
         if isinstance(failure, WrongRegion):
@@ -180,19 +221,29 @@ class ClientMode:
             self._problem = f"no server responds: {failure}" if self._servers else f"no known servers: {failure}"
             self._log.warn("no server responds", servers=",".join(self._servers), reason=failure)
 
-    async def _ask(self, servers: list[str]) -> list[str]:
-        """Fetch the addresses of the region's live servers. Raises NomadRpcError."""
+    async def _ask(self, servers: list[str]) -> ServerView:
+        """Fetch the view of the only server in this list. Raises NomadRpcError, also if the list is empty."""
         try:
             response = await self._rpc.call_any(servers, "Status.Members", MembersResponse)
         except NoResponse:
             raise
         except NomadRpcError:  # listing members requires an access token
             await self._check_region(servers)
-            return await self._rpc.call_any(servers, "Status.Peers", list[str], stale=True)
-        found = self._addresses(response.members)
-        if not found and response.server_region != self._region:
+            peers = await self._rpc.call_any(servers, "Status.Peers", list[str], stale=True)
+            return ServerView(servers[0], advertised=None, alive=set(peers), has_statuses=False)
+        view = self._read_view(servers[0], response)
+        if not view.alive and response.server_region != self._region:
             await self._check_region(servers)
-        return found
+        return view
+
+    def _read_view(self, address: str, response: MembersResponse) -> ServerView:
+        members = response.members
+        own_name = f"{response.server_name}.{response.server_region}"
+        own = self._addresses([member for member in members if member.name == own_name], "alive")
+        alive = set(self._addresses(members, "alive"))
+        failed = set(self._addresses(members, "failed"))
+        left = set(self._addresses(members, "leaving", "left")) - alive - failed  # another name may have the address
+        return ServerView(address, own[0] if own else None, alive, failed, left)
 
     async def _check_region(self, servers: list[str]) -> None:
         """Raises WrongRegion if the servers know no live server in the client's region."""
@@ -214,7 +265,7 @@ class ClientMode:
         async def ask(target: str, address: str) -> None:
             try:
                 async with calls:
-                    responses.append(Response(target, address, await self._ask([address])))
+                    responses.append(Response(target, await self._ask([address])))
                 nursery.cancel_scope.cancel()
             except NomadRpcError as error:
                 errors.append(error)
@@ -242,19 +293,19 @@ class ClientMode:
             del errors[:], failure
 
     def _addresses_of(self, member: SerfMember) -> list[str]:
-        return self._addresses([MemberInfo.of(member)])
+        return self._addresses([MemberInfo.of(member)], "alive")
 
-    def _addresses(self, members: Sequence[MemberInfo]) -> list[str]:
-        """The RPC addresses of the region's live servers."""
+    def _addresses(self, members: Sequence[MemberInfo], *statuses: str) -> list[str]:
+        """The RPC addresses of the region's servers that have one of these statuses."""
         found = []
         for member in members:
             tags = member.tags or {}
-            if member.status == "alive" and tags.get("region") == self._region and is_nomad_server(tags):
+            if member.status in statuses and tags.get("region") == self._region and is_nomad_server(tags):
                 with contextlib.suppress(ValueError):
                     found.append(str(Address.parse(tags.get("rpc_addr") or member.addr or "", int(tags["port"]))))
         return found
 
-    def _replace(self, servers: Sequence[str]) -> None:
+    def _replace(self, servers: Collection[str]) -> None:
         """Replace the server list, unless `servers` is empty or differs only in order."""
         if servers and set(servers) != set(self._servers):
             self._servers = list(dict.fromkeys(servers))
@@ -264,6 +315,19 @@ class ClientMode:
     async def _look_up(self, target: str) -> list[str]:
         """Resolve `HOST[:PORT]` to all its addresses, each as `ip:port`. Raises ResolveError."""
         return [str(address) for address in await resolve_target(target, PORT, TIMEOUT, self._rpc.zones)]
+
+    async def _look_up_configured(self) -> set[str]:
+        """The addresses of the configured servers, except those whose names do not resolve in time."""
+        found: set[str] = set()
+
+        async def look_up(target: str) -> None:
+            with contextlib.suppress(ResolveError), trio.move_on_after(OMITTED_TIMEOUT):
+                found.update(await self._look_up(target))
+
+        async with trio.open_nursery() as nursery:
+            for target in self._configured:
+                nursery.start_soon(look_up, target)
+        return found
 
     # ---- for the HTTP API
 
@@ -295,6 +359,7 @@ class ClientMode:
             if self._problem:  # its text is about the old list
                 self._problem = NO_RESPONSE_YET
         self._in_pool = None
+        self._omitted = set()
         self._kept_until = trio.current_time() + KEEP_TIME
         self._servers_were_set.set()
         return []

@@ -1,12 +1,16 @@
 """The client role's list of servers, with real servers of the RPC port."""
 
 import socket
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
+from functools import partial
+from itertools import product
+from unittest.mock import patch
 
 import pytest
 import trio
 from msgspec import to_builtins
+from trio import open_tcp_stream
 
 from moot.agent import client_mode
 from moot.agent.client_mode import ClientMode
@@ -116,6 +120,7 @@ async def test_all_addresses_of_a_name_are_tried_while_another_name_gets_no_answ
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(client_mode, "TIMEOUT", 3600.0)
+    monkeypatch.setattr(client_mode, "OMITTED_TIMEOUT", 0.1)
     async with serving_rpc("127.46.8.1") as server:
         join(server)
         stale = [f"127.46.8.{number}" for number in range(90, 99)]
@@ -177,6 +182,7 @@ async def test_an_ipv4_address_is_the_same_server_in_its_mapped_form() -> None:
         mode = client(server.address)
         assert await mode.refresh()
         assert mode.servers == [server.address]
+        assert server.rpc.counters.requests.total() == 1, "the response has not omitted the configured server"
         assert await mode.set_servers([f"[::ffff:127.46.8.1]:{port}", server.address]) == []
         assert mode.servers == [server.address]
 
@@ -299,3 +305,159 @@ async def test_only_a_different_list_cancels_a_refresh(
             await trio.lowlevel.wait_readable(listener)
             await mode.set_servers([live.address])
             await until(lambda: bool(live.rpc.counters.requests))
+
+
+# ---- servers that disagree
+
+
+@asynccontextmanager
+async def pool_of(count: int) -> AsyncIterator[list[Server]]:
+    """Servers that have joined each other."""
+    async with AsyncExitStack() as stack:
+        servers = [
+            await stack.enter_async_context(serving_rpc(f"127.46.8.{n}", f"s{n}")) for n in range(1, count + 1)
+        ]
+        join(*servers)
+        yield servers
+
+
+def addresses(servers: Sequence[Server]) -> list[str]:
+    return [server.address for server in servers]
+
+
+def cut(side: Sequence[Server], other_side: Sequence[Server]) -> None:
+    """Let the servers of each side list those of the other as failed."""
+    for one, other in product(side, other_side):
+        one.backend.fake.set_status(other.backend.identity.gossip_name, MemberStatus.FAILED)
+        other.backend.fake.set_status(one.backend.identity.gossip_name, MemberStatus.FAILED)
+
+
+async def client_of(first: Server) -> ClientMode:
+    """A client that has learned the pool from this server, and will ask it first."""
+    mode = client(first.address)
+    assert await mode.refresh()
+    mode.servers.sort(key=lambda address: address != first.address)
+    return mode
+
+
+async def refreshed(mode: ClientMode) -> list[str]:
+    assert await mode.refresh()
+    return sorted(mode.servers)
+
+
+async def test_a_client_leaves_a_server_that_has_restarted_alone() -> None:
+    async with pool_of(3) as (lone, *others):
+        mode = await client_of(lone)
+        join(lone)
+        join(*others)
+        assert await refreshed(mode) == addresses(others)
+        assert await refreshed(mode) == addresses(others)
+
+
+async def test_a_client_returns_to_servers_that_it_saw_fail_one_after_another() -> None:
+    async with pool_of(5) as servers:
+        mode = await client_of(servers[0])
+        for server in servers[2:]:
+            mode.servers.sort()
+            cut(servers[:2], [server])
+            await mode.refresh()
+        assert sorted(mode.servers) == addresses(servers[2:])
+
+
+async def test_a_client_keeps_asking_omitted_servers_that_do_not_respond() -> None:
+    async with pool_of(3) as (lone, *others):
+        mode = await client_of(lone)
+        join(lone)
+        join(*others)
+        with patch("trio.open_tcp_stream", partial(connect_only_to, lone)):
+            assert [await refreshed(mode), await refreshed(mode)] == [[lone.address], [lone.address]]
+        assert await refreshed(mode) == addresses(others)
+
+
+async def connect_only_to(server: Server, host: str, port: int) -> trio.SocketStream:
+    if host != server.rpc.address.host:
+        raise ConnectionRefusedError
+    return await open_tcp_stream(host, port)
+
+
+async def test_a_client_asks_only_one_server_while_that_lists_a_majority() -> None:
+    async with pool_of(3) as servers:
+        mode = await client_of(servers[0])
+        cut(servers[:2], servers[2:])
+        assert await refreshed(mode) == addresses(servers[:2])
+        assert [server.rpc.counters.requests.total() for server in servers] == [2, 0, 0]
+
+
+async def test_a_new_client_compares_its_configured_servers() -> None:
+    async with pool_of(3) as (lone, *others):
+        cut([lone], others)
+        assert await refreshed(client(lone.address)) == [lone.address]
+        join(lone)
+        for configured in (others, others[:1]):
+            assert await refreshed(client(*addresses([lone, *configured]))) == addresses(others)
+
+
+async def test_a_list_that_was_set_replaces_the_omitted_servers_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(client_mode, "KEEP_TIME", 0.0)
+    async with pool_of(3) as servers:
+        mode = await client_of(servers[0])
+        cut(servers[:1], servers[1:2])
+        assert await refreshed(mode) == addresses(servers[::2])
+        cut(servers[:1], servers[2:])
+        await mode.set_servers([servers[0].address])
+        assert await refreshed(mode) == [servers[0].address]
+        await mode.set_servers(addresses(servers))
+        mode.servers.sort()
+        assert await refreshed(mode) == addresses(servers[1:])
+
+
+async def test_a_client_is_ready_while_it_waits_for_omitted_servers(
+    nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("moot.agent.nomad_rpc.client.TIMEOUT", 3600.0)
+    monkeypatch.setattr(client_mode, "OMITTED_TIMEOUT", 3600.0)
+    async with serving_rpc("127.46.8.1") as live:
+        with silent_servers(2) as silent:
+            mode = client(*silent, live.address)
+            nursery.start_soon(mode.refresh)
+            await until(lambda: not mode.problem)
+            assert mode.servers == [live.address]
+
+
+async def test_a_list_that_is_set_while_omitted_servers_are_asked_stays() -> None:
+    async with pool_of(3) as (lone, *others):
+        mode = await client_of(lone)
+        join(lone)
+        join(*others)
+
+        async def set_servers_and_connect(host: str, port: int) -> trio.SocketStream:
+            if host != lone.rpc.address.host:
+                await mode.set_servers([lone.address])
+            return await open_tcp_stream(host, port)
+
+        with patch("trio.open_tcp_stream", set_servers_and_connect):
+            assert await refreshed(mode) == [lone.address]
+
+
+async def test_servers_with_access_control_are_not_compared() -> None:
+    async with pool_of(3) as (lone, *others):
+        for protected in (others, [lone]):
+            join(lone, *others)
+            mode = await client_of(lone)
+            cut([lone], others)
+            join(lone)
+            for server in (lone, *others):
+                server.backend.api = ApiSettings(token="s3cret" if server in protected else "")
+            assert await refreshed(mode) == [lone.address]
+
+
+@pytest.mark.parametrize("status", [MemberStatus.LEAVING, MemberStatus.LEFT])
+async def test_a_client_does_not_follow_a_server_that_has_left_for_a_larger_pool(status: MemberStatus) -> None:
+    async with pool_of(4) as (moved, stayed, *strangers):
+        join(moved, stayed)
+        mode = await client_of(moved)
+        stayed.backend.fake.set_status("s1.global", status)
+        tags = server_tags(port=str(stayed.rpc.address.port))
+        stayed.backend.fake.table.append(fake_member("old-name.global", "127.46.8.2", tags, MemberStatus.LEFT))
+        join(moved, *strangers)
+        assert await refreshed(mode) == [stayed.address]
