@@ -4,7 +4,6 @@ A region's leader is the live server whose name sorts first; in a nomad pool, on
 servers are running. The leader has no special duties, and agents with different views may report different leaders.
 """
 
-import re
 from functools import cached_property
 from typing import Final, NamedTuple, TypeVar
 
@@ -138,12 +137,11 @@ class Regions:
 
 def server_of(member: SerfMember, identity: Identity) -> RegionServer | None:
     """Describe a member as a server. Returns None for a member of a nomad pool that is not a Nomad server."""
+    if identity.pool == "serf":  # its tags belong to the user
+        return RegionServer(member.name, identity.region, str(member.address), member.status, bootstrap=False)
     tags = member.tags
-    address = member.address
-    if identity.pool == "nomad" and not is_nomad_server(tags):
+    if not is_nomad_server(tags):
         return None
-    port = tags.get("port", "")
-    rpc_port = int(port) if re.fullmatch("[+-]?[0-9]+", port) else address.port
-    rpc_address = Address(address.ip, rpc_port)
+    rpc_address = Address(member.address.ip, int(tags["port"]))
     region = tags.get("region", identity.region)
     return RegionServer(member.name, region, str(rpc_address), member.status, "bootstrap" in tags)
