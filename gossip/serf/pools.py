@@ -50,16 +50,24 @@ def pool_wire(pool: PoolKind, configured: WireConfig) -> WireConfig:
 
 
 def check_own_tags(pool: PoolKind, tags: Mapping[str, str]) -> None:
-    """Raises ConfigError if real Nomad or Consul could mistake a member with these tags for one of its servers."""
+    """Raises ConfigError if a member may not have these tags. They need not include those that moot sets itself.
+
+    The member's peers must admit it, and real Nomad or Consul must not mistake it for one of its servers.
+    """
     if pool == "serf" and tags.get("role") == "nomad":
         raise ConfigError(
             "the tag role=nomad is not allowed in a serf pool, because real Nomad could mistake the member for one of"
             " its servers; choose another role, or use a nomad pool"
         )
-    if tags.get("role") == "consul" and "port" in tags and "vsn" in tags:
+    if is_consul_server(tags):
         raise ConfigError(
             "the tags role=consul, port and vsn are not allowed together, because real Consul would add the member to"
             " Raft; choose another role"
+        )
+    if pool == "nomad" and (invalid := _invalid_integers(tags)):
+        raise ConfigError(
+            f"the tag {invalid[0]} must be an integer in a nomad pool, or the other members would refuse this one;"
+            " use another name"
         )
 
 
@@ -69,20 +77,30 @@ def is_nomad_server(tags: Mapping[str, str]) -> bool:
         return False
     if not _VERSION.fullmatch(tags.get("build", "")):
         return False
-    return all(_INTEGER.fullmatch(tags[key]) for key in _INTEGERS_IF_PRESENT if key in tags)
+    return not _invalid_integers(tags)
+
+
+def _invalid_integers(tags: Mapping[str, str]) -> list[str]:
+    """The names of the optional tags that Nomad would fail to read as integers."""
+    return [key for key in _INTEGERS_IF_PRESENT if key in tags and not _INTEGER.fullmatch(tags[key])]
+
+
+def is_consul_server(tags: Mapping[str, str]) -> bool:
+    """Whether Consul would take a member with these tags for a server."""
+    return tags.get("role") == "consul" and "port" in tags and "vsn" in tags
 
 
 def is_consul_agent(tags: Mapping[str, str]) -> bool:
     """Whether these are the tags of a Consul server (`role=consul`) or a Consul client (`role=node`).
 
-    Other programs use these roles too, so the tag with Consul's protocol version must be present as well.
+    Other programs use these roles too, so the three tags with Consul's protocol versions must be present as well.
     """
-    return tags.get("role") in ("consul", "node") and "vsn" in tags
+    return tags.get("role") in ("consul", "node") and all(key in tags for key in ("vsn", "vsn_min", "vsn_max"))
 
 
 def _is_in_consul_wan(name: str, tags: Mapping[str, str]) -> bool:
     """In Consul's WAN pool a server is named NODE.DATACENTER. Only in its LAN pool does it announce its WAN port."""
-    return tags.get("role") == "consul" and name.endswith(f".{tags.get('dc')}") and "wan_join_port" not in tags
+    return is_consul_server(tags) and name.endswith(f".{tags.get('dc')}") and "wan_join_port" not in tags
 
 
 def nomad_guard(members: Collection[Member]) -> Refusal | None:

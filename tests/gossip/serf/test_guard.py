@@ -1,5 +1,7 @@
 """Which members each kind of pool admits, and how the members of Consul are treated."""
 
+from itertools import combinations
+
 import pytest
 
 from moot.common.errors import ConfigError
@@ -20,6 +22,8 @@ from tests.support.serf import SerfDriver, push_pull
 from tests.support.swim import address, alive, member
 
 SERVER = {"role": "nomad", "port": "4647", "build": "1.8.0", "region": "global", "dc": "dc1", "vsn": "1"}
+CONSUL_CLIENT = {"role": "node", "dc": "dc1", "vsn": "2", "vsn_min": "2", "vsn_max": "3"}
+CONSUL_SERVER = {**CONSUL_CLIENT, "role": "consul", "port": "8300"}
 BUILDS = ("0.5.5dev", "1.1.2", "1.8.0-beta.1", "1.8.0+ent", "v1.2", "1.9.0-dev", "1.7.0-rc.1+ent", "2")
 
 
@@ -72,9 +76,9 @@ def test_gossip_about_a_member_that_is_not_a_server_is_refused() -> None:
         ("s1.global", SERVER, False),
         ("web", {"role": "nomad"}, True),
         ("web.dc1", {"role": "web", "dc": "dc1"}, True),
-        ("c1", {"role": "consul", "dc": "dc1"}, True),
-        ("c1.dc1", {"role": "consul", "dc": "dc1", "wan_join_port": "8302"}, True),
-        ("c1.dc1", {"role": "consul", "dc": "dc1"}, False),
+        ("c1", CONSUL_SERVER, True),
+        ("c1.dc1", {**CONSUL_SERVER, "wan_join_port": "8302"}, True),
+        ("c1.dc1", CONSUL_SERVER, False),
     ],
     ids=["Nomad", "only the role", "only the name", "Consul's LAN", "Consul's LAN with a long name", "Consul's WAN"],
 )
@@ -97,13 +101,30 @@ def test_a_member_may_have_some_tags_of_a_consul_server_but_not_all() -> None:
         check_own_tags("serf", tags)
 
 
+@pytest.mark.parametrize("tags", [CONSUL_SERVER, CONSUL_CLIENT, SERVER])
+def test_a_serf_pool_admits_all_tags_that_a_member_may_set(tags: dict[str, str]) -> None:
+    for size in range(len(tags) + 1):
+        for subset in map(dict, combinations(tags.items(), size)):
+            if serf_guard([member("db.dc1", meta=encode_tags(subset))]):
+                with pytest.raises(ConfigError):
+                    check_own_tags("serf", subset)
+
+
+@pytest.mark.parametrize("key", ["expect", "raft_vsn", "vsn"])
+def test_a_member_may_not_set_a_tag_for_which_a_nomad_pool_would_refuse_it(key: str) -> None:
+    check_own_tags("nomad", {**SERVER, key: "3"})
+    check_own_tags("serf", {key: "1.2"})
+    with pytest.raises(ConfigError, match=f"the tag {key} must be an integer"):
+        check_own_tags("nomad", {**SERVER, key: "1.2"})
+
+
 @pytest.mark.parametrize(
     ("tags", "is_proven"),
     [
-        ({"role": "web", "vsn": "2"}, True),
-        ({"role": "node"}, True),
-        ({"role": "consul", "vsn": "2"}, False),
-        ({"role": "node", "vsn": "2"}, False),
+        ({**CONSUL_CLIENT, "role": "web"}, True),
+        ({"role": "node", "vsn": "2"}, True),
+        (CONSUL_SERVER, False),
+        (CONSUL_CLIENT, False),
     ],
 )
 def test_closed_ports_prove_no_crash_of_a_consul_agent(tags: dict[str, str], is_proven: bool) -> None:
