@@ -98,6 +98,11 @@ def is_consul_agent(tags: Mapping[str, str]) -> bool:
     return tags.get("role") in ("consul", "node") and all(key in tags for key in ("vsn", "vsn_min", "vsn_max"))
 
 
+def node_id_of(tags: Mapping[str, str]) -> str:
+    """The node id of a Nomad server or a Consul agent. Empty for other members, whose tag `id` can mean anything."""
+    return tags.get("id", "") if is_nomad_server(tags) or is_consul_agent(tags) else ""
+
+
 def _is_in_consul_wan(name: str, tags: Mapping[str, str]) -> bool:
     """In Consul's WAN pool a server is named NODE.DATACENTER. Only in its LAN pool does it announce its WAN port."""
     return is_consul_server(tags) and name.endswith(f".{tags.get('dc')}") and "wan_join_port" not in tags

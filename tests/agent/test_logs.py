@@ -217,13 +217,15 @@ async def test_mistakes_in_what_a_member_advertises_are_reported() -> None:
     logs, stream = open_logs()
     event_log = EventLog(logs.logger("serf"), own_name="me")
 
-    def joined(name: str, host: str, change: MemberChange = MemberChange.JOIN) -> None:
-        record = Member(name, Address.parse(host, 4648), 1, SwimStatus.ALIVE, encode_tags({"id": "5eed"}))
+    def joined(name: str, host: str, change: MemberChange = MemberChange.JOIN, role: str = "nomad") -> None:
+        meta = encode_tags({"role": role, "port": "4647", "build": "1", "id": "5eed"})
+        record = Member(name, Address.parse(host, 4648), 1, SwimStatus.ALIVE, meta)
         event_log(MemberEvent(change, SerfMember(record, MemberStatus.ALIVE)))
 
     joined("one", "10.0.0.1")
     joined("one", "10.0.0.1", MemberChange.FAILED)
     joined("renamed", "10.0.0.1")
+    joined("with-a-users-tag", "10.0.0.2", role="web")
     assert "[WARN]" not in stream.getvalue()
     joined("copy", "0.0.0.0")
     assert "advertises an address that others cannot reach: name=copy address=0.0.0.0:4648" in stream.getvalue()

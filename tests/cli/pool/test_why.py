@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
 import pytest
+from msgspec.structs import replace
 
 from moot.cli.pool.causes import _after_fault
 from moot.cli.pool.diagnoses import (
@@ -26,6 +27,7 @@ from moot.lab.world.current_state import EndedFault
 from tests.cli.responses import TIME, event, member_view
 
 HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}
+CONSUL_VERSIONS = {"vsn": "2", "vsn_min": "2", "vsn_max": "3"}
 NO_ANSWER = Contact(state="silent", tried=TIME, answered=None, reason="")
 ANSWER = Contact(state="answers", tried=TIME, answered=TIME, reason="")
 
@@ -39,11 +41,19 @@ def facts(events: Sequence[Event] = (), hosts: Mapping[str, str] = HOSTS, ids: s
     return Facts(observer="a", members=members, events=events, **more)
 
 
+def with_shared_id(**tags: str) -> Facts:
+    """The view of `a`, in which `b` and `c` have the same tag `id`, and all members have these tags."""
+    known = facts(ids="1223")
+    for row in known.members.values():
+        row["Tags"].update(tags)
+    return known
+
+
 def consul_servers(**more: Any) -> Facts:
     """The view of `a` in a cluster that expects three servers."""
     known = facts(ids="123", product="consul", address="x", **more)
     for row in known.members.values():
-        row["Tags"].update(role="consul", expect="3")
+        row["Tags"].update(CONSUL_VERSIONS, role="consul", port="8300", expect="3")
     return known
 
 
@@ -52,7 +62,9 @@ def nomad_servers(*expected: int, raft: str | None, regions: str = "", **more: A
     addresses = None if raft is None else [f"{HOSTS[name]}:4647" for name in raft]
     known = facts(ids="1234"[: len(expected)], product="nomad", address="x", raft=addresses, **more)
     for row, value, region in zip(known.members.values(), expected, regions or "eeee", strict=False):
-        row["Tags"].update(role="nomad", port="4647", region=region, expect=str(value or ""))
+        row["Tags"].update(role="nomad", port="4647", build="1", region=region)
+        if value:
+            row["Tags"]["expect"] = str(value)
         if value == 1:
             row["Tags"]["bootstrap"] = "1"
     return known
@@ -197,7 +209,9 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         [("cut", "c", "moot join 10.0.0.3:4648")],
     ),
     "an address of the machine itself": (facts(hosts={**HOSTS, "b": "127.0.0.1"}), [("address", "b", "")]),
-    "two agents with one id": (facts(ids="1223"), [("id", "b c", "")]),
+    "two servers with one id": (with_shared_id(role="nomad", port="4647", build="1"), [("id", "b c", "")]),
+    "two Consul agents with one id": (with_shared_id(role="node", **CONSUL_VERSIONS), [("id", "b c", "")]),
+    "a user's tag with the name id": (with_shared_id(role="web"), []),
     "two agents with one name": (
         facts([event("conflict", "b", other="10.0.0.9:4648")]),
         [("name", "b", "")],
@@ -312,7 +326,7 @@ def test_a_fault_is_named_while_members_recover_from_it(seconds_ago: float, is_r
         (nomad_servers(1, 1, raft="a"), "can mix their data"),
         (nomad_servers(3, 3, raft="", leader_problem="no leader"), "can start an empty cluster"),
         (nomad_servers(3, 3, raft="", leader_problem="no leader"), "Do not start a server without data"),
-        (facts(ids="1123", product="nomad"), "must not return with copied Raft data: prune the copy"),
+        (with_shared_id(role="nomad", port="4647", build="1"), "must not return with copied Raft data: prune the copy"),
         (consul_servers(b="left", c="failed", leader_problem="no leader"), "the existing servers"),
     ],
 )
@@ -371,6 +385,13 @@ def test_other_members_need_no_backup_unless_their_servers_have_no_leader(produc
 def test_a_server_outside_a_local_cluster_needs_a_backup_even_if_that_cluster_lists_it() -> None:
     known = with_tags({"role": "consul"}, product="consul", processes={"a": processes()["a"]})
     assert Situation.FAILED in situations_with_backup(known, "b")
+
+
+def test_a_member_with_only_the_role_of_a_server_does_not_count_as_one() -> None:
+    known = consul_servers(c="left")
+    other = Member(Name="d", Addr=HOSTS["d"], Port=8301, Status="alive", Tags={"role": "consul"})
+    problems = find_problems(replace(known, members={**known.members, "d": other}))
+    assert [problem.situation for problem in problems] == [Situation.MISSING]
 
 
 def test_a_member_that_only_the_snapshot_has_may_be_a_server() -> None:
