@@ -154,14 +154,14 @@ class EventKind(StrEnum):
 
 
 class EventMember(Struct, kw_only=True, omit_defaults=True):
-    """The member that an event is about. Only `joined` and `updated` include its tags."""
+    """The member that an event is about. Only `joined` and `updated` include its tags, even if it has none."""
 
     name: str
     address: str
     status: Status
     incarnation: int
     ltime: int = 0
-    tags: dict[str, str] = {}
+    tags: dict[str, str] | UnsetType = UNSET
 
 
 class EventDetails(Struct, kw_only=True, omit_defaults=True):

@@ -301,6 +301,9 @@ async def test_a_members_life_is_reported_from_its_join_until_it_is_forgotten() 
         await pool["b"].set_tags({"role": "web"})
         await until(lambda: observer.has("updated", "b"))
         assert observer.events("updated")[0]["member"]["tags"] == {"role": "web"}
+        await pool["b"].set_tags({})
+        await until(lambda: len(observer.events("updated")) == 2)
+        assert observer.events("updated")[1]["member"]["tags"] == {}
         pool["b"].user_event("deploy", b"v7")
         with pool["b"].query(QueryParams("load", timeout=0.5)):
             await until(lambda: len(observer.events("user-event", "query")) == 2)
