@@ -1,4 +1,4 @@
-"""Regular expressions in Go's syntax, for the tag filters of queries and the member filters of the client RPC.
+"""Regular expressions in Go's syntax, for the filters of queries, of the client RPC and of `moot members`.
 
 Serf uses Go's regexp package, which has RE2's syntax and runs in linear time. Python's `re` has a different syntax
 and can take exponential time, so this module uses RE2 itself (google-re2). RE2 blocks the event loop while it runs,
@@ -57,11 +57,19 @@ class Expression(NamedTuple):
 
     def search(self, text: str) -> bool:
         """Whether the expression matches anywhere in `text`."""
-        return self.program.search(_SURROGATE.sub("\ufffd", text).encode()) is not None
+        return self.program.search(_as_utf8(text)) is not None
+
+    def fullmatch(self, text: str) -> bool:
+        """Whether the expression matches all of `text`."""
+        return self.program.fullmatch(_as_utf8(text)) is not None
 
     def effort(self, text: str) -> int:
         """An upper bound on the number of steps needed to search `text`."""
         return 2 * int(self.program.programsize) * len(text)
+
+
+def _as_utf8(text: str) -> bytes:
+    return _SURROGATE.sub("\ufffd", text).encode()
 
 
 def cost(*texts: str) -> int:
