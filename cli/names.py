@@ -181,10 +181,16 @@ def cluster_agent(asked: str, name: str) -> "ClusterAgent | None":
     return _agent_in(statuses[0], name) if is_selected else None
 
 
+def region_of(member: Member) -> str:
+    """The region of a Nomad server. Empty for other members, whose tag `region` can mean anything."""
+    tags = member["Tags"]
+    return tags.get("region", "") if tags.get("role") == "nomad" else ""
+
+
 def names_of(member: Member) -> list[str]:
     """A member's full name and, in a Nomad pool, also its name without the region."""
     full = member["Name"]
-    region = member["Tags"].get("region")
+    region = region_of(member)
     return [full, full.removesuffix(f".{region}")] if region else [full]
 
 
@@ -192,7 +198,7 @@ def missing_members(summary: "AgentSummary") -> list[Member]:
     """The members that an agent knows only from its snapshot, as rows for `full_name`. They have no address."""
     members = []
     for name in summary.missing_members:
-        tags = {"region": name.rpartition(".")[2]} if summary.pool == "nomad" else {}
+        tags = {"role": "nomad", "region": name.rpartition(".")[2]} if summary.pool == "nomad" else {}
         members.append(Member(Name=name, Addr="", Port=0, Status="failed", Tags=tags))
     return members
 

@@ -49,3 +49,11 @@ def test_a_filter_that_a_query_would_refuse_is_refused(option: str) -> None:
     done = moot("members", option, "rack=(?!7)")
     assert done.returncode == 2
     assert "is not a regular expression" in done.stderr
+
+
+def test_a_users_tag_region_does_not_shorten_a_name() -> None:
+    assert names("--name", "db") == []
+
+
+def test_a_users_roles_do_not_hide_the_other_tags() -> None:
+    assert "rack=7a" in moot("members").stdout
