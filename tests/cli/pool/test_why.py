@@ -326,7 +326,10 @@ def test_a_fault_is_named_while_members_recover_from_it(seconds_ago: float, is_r
         (nomad_servers(1, 1, raft="a"), "can mix their data"),
         (nomad_servers(3, 3, raft="", leader_problem="no leader"), "can start an empty cluster"),
         (nomad_servers(3, 3, raft="", leader_problem="no leader"), "Do not start a server without data"),
-        (with_shared_id(role="nomad", port="4647", build="1"), "must not return with copied Raft data: prune the copy"),
+        (
+            with_shared_id(role="nomad", port="4647", build="1"),
+            "must not return with copied Raft data: prune the copy",
+        ),
         (consul_servers(b="left", c="failed", leader_problem="no leader"), "the existing servers"),
     ],
 )
@@ -428,6 +431,7 @@ B_AT_C = {**HOSTS, "b": HOSTS["c"]}
     ("known", "command"),
     [
         (facts(**SILENT_B), "moot join 10.0.0.2:4648"),
+        (facts(unanswered=["b"], view=view("b", NO_ANSWER, ANSWER)), "moot join 10.0.0.2:4648"),
         (facts(**SILENT_B, hosts=B_AT_C, c="left"), "moot join 10.0.0.3:4648"),
         (facts(unanswered=["b", "c", "d"], address="x"), "moot join 10.0.0.2:4648 --address x"),
     ],
