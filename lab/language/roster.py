@@ -3,6 +3,7 @@
 import itertools
 from collections.abc import Callable, Iterable, Sequence
 from copy import copy
+from fnmatch import fnmatchcase
 from typing import assert_never
 
 from msgspec.structs import replace
@@ -204,7 +205,17 @@ class Roster:
         return replace(goal, members=self._members(self.with_agent_names(goal.members)))
 
     def _members(self, selector: Selector) -> Selector:
-        return _not_empty(selector, select(selector, self.members))
+        try:
+            return _not_empty(selector, select(selector, self.members))
+        except ConfigError:
+            for item in selector:
+                matches = [name for name in self.names if fnmatchcase(name, item.removeprefix("!"))]
+                if matches and not any(self.agents[name].is_member for name in matches):
+                    raise ConfigError(
+                        f"{matches[0]} is a client-only agent, which does not gossip; name a member of the pool"
+                        " instead, or kill or pause the client"
+                    ) from None
+            raise
 
     def _agents(self, selector: Selector) -> Selector:
         return _not_empty(selector, select(selector, self.names))

@@ -39,7 +39,10 @@ def test_selectors_are_replaced_with_names(text: str, resolved: str) -> None:
         ("partition 1,2 2-3", "m-2 is on two sides"),
         ("force-leave 9", "there is no member 9"),
         ("force-leave 1-2", "exactly one member"),
-        ("slow m-client-1 1s", "there is no member m-client-1"),
+        ("slow m-client-1 1s", "m-client-1 is a client-only agent, which does not gossip"),
+        ("cut 1>m-client-*", "m-client-1 is a client-only agent"),
+        ("partition 1 !m-client-1", "m-client-1 is a client-only agent"),
+        ("cut m-*,m-client-2", "there is no member m-client-2"),
         ("kill 1,!1", "selects no member"),
     ],
 )
