@@ -183,10 +183,12 @@ class ClientMode:
         self._replace(first.alive)  # at once, so that no request waits for an omitted server
         if not first.has_statuses:  # a server that has left would look like one that is cut off
             return
-        if is_from_configured:  # start again, as a new client
-            known = await self._look_up_configured()
+        is_new_pool = is_from_configured and known.isdisjoint(first.alive)
+        if is_from_configured:
+            configured = await self._look_up_configured()
+            known = configured if is_new_pool else known | configured
         views = await self._ask_omitted(known, first)
-        if is_from_configured:  # a new client has no server to stay with, so the longer list wins a tie
+        if is_new_pool:  # there is no server to stay with, so the longer list wins a tie
             views.sort(key=lambda view: len(view.alive), reverse=True)
         if not self._is_list_kept:  # `set_servers` may have been called meanwhile
             choice = choose(known, views)

@@ -380,6 +380,33 @@ async def connect_only_to(server: Server, host: str, port: int) -> trio.SocketSt
     return await open_tcp_stream(host, port)
 
 
+async def test_a_client_remembers_its_pool_when_its_configured_server_returns_first() -> None:
+    async with pool_of(3) as (lone, *others):
+        mode = await client_of(lone)
+        join(lone)
+        join(*others)
+        outage = [ConnectionRefusedError()] * 3
+
+        async def connect_after_outage(host: str, port: int) -> trio.SocketStream:
+            if outage:
+                raise outage.pop()
+            return await open_tcp_stream(host, port)
+
+        with patch("trio.open_tcp_stream", connect_after_outage):
+            assert await refreshed(mode) == addresses(others)
+
+
+async def test_a_client_forgets_its_pool_when_its_configured_server_is_in_another() -> None:
+    async with pool_of(3) as (configured, *old):
+        join(configured)
+        join(*old)
+        mode = client(configured.address)
+        mode.servers[:] = addresses(old)
+        with patch("trio.open_tcp_stream", partial(connect_only_to, configured)):
+            assert await refreshed(mode) == [configured.address]
+        assert await refreshed(mode) == [configured.address]
+
+
 async def test_a_client_asks_only_one_server_while_that_lists_a_majority() -> None:
     async with pool_of(3) as servers:
         mode = await client_of(servers[0])
