@@ -114,7 +114,7 @@ class Process(Driver):
         self.swim = self.serf.swim
         vars(self.swim.gossip).update(enqueue=self._enqueue)
         vars(self.swim.pings).update(begin=self._begin_ping)
-        vars(self.swim.member_states).update(_old_leaves=lambda host: RateLimiter(1, 1))  # no time, so no rate limit
+        vars(self.swim.member_states).update(_old_claims=lambda host: RateLimiter(1, 1))  # no time, so no rate limit
         self.serf.restore(start.clock, 0, 0)
         self.serf.start(self.now)
         if start.is_founder:

@@ -5,11 +5,13 @@ from typing import Literal, NamedTuple, TypeAlias, get_args
 
 import pytest
 
+from moot.gossip.faults.model import LinkFault, MessageKind
 from moot.gossip.join_policy import DEPARTURE_JOINERS, DEPARTURE_RETRIES, JoinPolicy
 from moot.gossip.serf.events import MemberChange, MemberEvent
 from moot.gossip.serf.snapshot import replay
 from moot.gossip.sim import VirtualPool, cluster, host
 from moot.gossip.swim.events import JoinDone
+from tests.support.swim import QUIET
 
 Stop: TypeAlias = Literal["leave", "kill", "power off"]
 Removal: TypeAlias = Literal["none", "early force-leave", "early prune", "late force-leave", "late prune"]
@@ -104,6 +106,21 @@ def test_a_restart_causes_no_false_event(stop: Stop, removal: Removal, monkeypat
             pool = restart(case, seed)
             assert comes_back(pool), case
             assert false_events(pool) <= ({MemberChange.LEAVE} if case == BRIEF_FALSE_LEAVE else set()), case
+
+
+def test_new_tags_reach_a_peer_that_knows_their_incarnation_from_before_a_restart() -> None:
+    pool = VirtualPool(3, seed=1, swim=QUIET)
+    pool.boot_converged()
+    pool.faults.links["lost"] = LinkFault(to=frozenset({"n0"}), drops=MessageKind.ALIVE)
+    pool.serf("n2").set_tags(pool.now, {"version": "old"})
+    pool.run_for(10)
+    pool.faults.heal()
+    pool.restart("n2", ["n0"])
+    pool.run_for(1)
+    pool.serf("n2").set_tags(pool.now, {"version": "new"})
+    assert pool.hosts["n1"].swim.members["n2"].incarnation == pool.hosts["n2"].swim.incarnation
+    pool.run_for(3)  # the first push/pull comes later
+    assert [pool.serf(name).table["n2"].tags for name in pool.names] == [{"version": "new"}] * 3
 
 
 # members that only a snapshot lists

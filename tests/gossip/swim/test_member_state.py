@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from moot.gossip.address import MAPPED_IPV4, Address
 from moot.gossip.config import LAN
-from moot.gossip.messages.member import Member, SwimStatus
+from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
 from moot.gossip.messages.swim import Alive, Dead, Ping, Suspect
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import (
@@ -22,11 +22,13 @@ from moot.gossip.swim.events import (
 )
 from moot.gossip.swim.member_state import Decision, decide_alive, decide_dead, decide_suspect
 from moot.gossip.swim.members import TABLE_BYTES_MAX, entry_bytes
+from moot.gossip.swim.state import UINT32_MAX
 from tests.support.swim import ME, PEER, SwimDriver, address, alive, member
 
 A, S, D, L = SwimStatus.ALIVE, SwimStatus.SUSPECT, SwimStatus.DEAD, SwimStatus.LEFT
 STALE, APPLY, REFUTE, CONFLICT = Decision.STALE, Decision.APPLY, Decision.REFUTE, Decision.CONFLICT
 MOVED = address(77)
+OTHER_VERSIONS = VERSIONS[:-1] + bytes([4])
 
 
 @pytest.mark.parametrize(
@@ -150,6 +152,36 @@ def test_a_member_whose_return_is_refused_is_not_sent_its_old_leave() -> None:
     assert (node.status("b"), node.packets) == (L, [])
 
 
+@pytest.mark.parametrize("before", [[], [Suspect(2, "b", "x")]], ids=["alive", "suspect"])
+@pytest.mark.parametrize(
+    "reused",
+    [alive("b", 2, meta=b"new"), alive("b", 2, meta=b"new", versions=b""), alive("b", 2, versions=OTHER_VERSIONS)],
+    ids=["meta", "meta without versions", "versions"],
+)
+def test_a_member_that_reuses_an_incarnation_is_sent_its_old_record(before: list[Suspect], reused: Alive) -> None:
+    node = SwimDriver(gossip_nodes=0)
+    node.receive(alive("b", 2), *before, reused)
+    assert node.sent(object) == [(member("b").address, alive("b", 2))]
+
+
+@pytest.mark.parametrize(
+    "messages",
+    [
+        [alive("b", 2), alive("b", 2)],
+        [alive("b", 2), alive("b", 2, versions=b"")],
+        [alive("b", 2), alive("b", 1, meta=b"older")],
+        [alive("b", 2), Dead(2, "b", "x"), alive("b", 2, meta=b"new")],
+        [alive("b", 2, versions=b""), alive("b", 2, meta=b"new")],
+        [alive("b", UINT32_MAX), alive("b", UINT32_MAX, meta=b"new")],
+    ],
+    ids=["a copy", "a copy without versions", "outdated", "dead", "known without versions", "highest incarnation"],
+)
+def test_other_stale_alive_messages_get_no_response(messages: list[Alive | Dead]) -> None:
+    node = SwimDriver(gossip_nodes=0)
+    node.receive(*messages)
+    assert node.packets == []
+
+
 def test_a_full_table_accepts_a_refutation_but_no_larger_record() -> None:
     node = SwimDriver("b")
     room = TABLE_BYTES_MAX - node.swim.members.wire_bytes - entry_bytes(member("filler"))
@@ -182,9 +214,8 @@ def test_a_dead_members_name_is_free_only_after_the_reclaim_time() -> None:
 
 def test_new_versions_replace_the_old_ones() -> None:
     node = SwimDriver()
-    newer = bytes((1, 5, 2, 2, 5, 4))
-    node.receive(alive("b", 1), alive("b", 2, versions=newer))
-    assert node.member("b") == member("b", 2, versions=newer)
+    node.receive(alive("b", 1), alive("b", 2, versions=OTHER_VERSIONS))
+    assert node.member("b") == member("b", 2, versions=OTHER_VERSIONS)
 
 
 # suspicions

@@ -5,7 +5,7 @@ import pytest
 from moot.gossip.address import MAPPED_IPV4, Address
 from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, PushPull, User
 from moot.gossip.swim.effects import Timer
-from moot.gossip.swim.member_state import OLD_LEAVES_PER_SECOND
+from moot.gossip.swim.member_state import OLD_CLAIMS_PER_SECOND
 from moot.gossip.swim.validation import STREAM_PINGS_MAX
 from moot.gossip.wire.codec import size_of
 from tests.support.swim import PEER, SwimDriver, address, alive, member
@@ -181,17 +181,26 @@ def test_forged_address_changes_open_few_connections(old: Address, new: Address)
     assert [stream.to for stream in node.streams].count(THIRD_PARTY) == STREAM_PINGS_MAX
 
 
-@pytest.mark.parametrize(("has_answered", "expected"), [(True, OLD_LEAVES_PER_SECOND), (False, 0)])
+@pytest.mark.parametrize(("has_answered", "expected"), [(True, OLD_CLAIMS_PER_SECOND), (False, 0)])
 def test_only_a_host_that_has_answered_is_sent_the_old_leave_of_its_member(has_answered: bool, expected: int) -> None:
     node = SwimDriver(validate_addresses=True, gossip_nodes=0)
     if has_answered:
         node.swim.gossip.validation.mark_valid(0.0, B.address)
     leave = Dead(5, "b", "b")
     node.receive(Alive(B), leave)
-    node.receive(*[Alive(B)] * (OLD_LEAVES_PER_SECOND + 1))
+    node.receive(*[Alive(B)] * (OLD_CLAIMS_PER_SECOND + 1))
     same_host = alive("c", at=Address(THIRD_PARTY.ip, 81))  # shares the limit
     node.receive(same_host, Dead(1, "c", "c"), same_host)
     assert node.sent(Dead) == [(B.address, leave)] * expected
+
+
+@pytest.mark.parametrize(("has_answered", "expected"), [(True, OLD_CLAIMS_PER_SECOND), (False, 0)])
+def test_only_a_host_that_has_answered_is_sent_its_members_old_record(has_answered: bool, expected: int) -> None:
+    node = SwimDriver(validate_addresses=True, gossip_nodes=0)
+    if has_answered:
+        node.swim.gossip.validation.mark_valid(0.0, B.address)
+    node.receive(Alive(B), *[alive("b", at=B.address, meta=b"new")] * (OLD_CLAIMS_PER_SECOND + 1))
+    assert node.sent(Alive).count((B.address, Alive(B))) == expected
 
 
 @pytest.mark.parametrize(("after", "valid"), [(0.1, True), (0.6, False)])
