@@ -14,6 +14,7 @@ Deviation: memberlist ignores these reports and waits for a failed probe and the
 """
 
 import enum
+import math
 from collections.abc import Iterator
 from functools import partial
 
@@ -34,6 +35,8 @@ PAUSE_FRACTION = 0.4
 """The pause lasts at least this fraction of the probe timeout, so that relayed acks arrive in time on a WAN."""
 FINAL_ATTEMPTS = 3
 """How often the final attempt is made. Under load, Linux sends each peer only one ICMP error per second."""
+RELAYS_MIN = 9
+"""A check asks at least this many relays over all its attempts, because a proven crash leaves no time to refute."""
 CHECKS_MAX = 32
 """Maximum number of addresses that are checked at a time. Any other crashes are left to ordinary probes."""
 REPORTS_MAX = 32
@@ -108,12 +111,11 @@ class UnreachablePorts:
                 self._report_crash(now, check.address)
             self._end(now, check, IGNORE_AFTER_CRASH)
 
-    def on_ack(self, now: float, source: Address, ack: Ack) -> bool:
-        """Handle an ack if it answers one of the running checks. Returns whether it does."""
+    def on_ack(self, now: float, ack: Ack) -> bool:
+        """Handle a relayed ack if it answers a running check. Returns whether it does. See `on_heard` for others."""
         for check in self.checks.values():
             if check.seq == ack.seq:
-                direct = source.plain == check.address
-                self._end(now, check, self._state.config.probe_interval if direct else IGNORE_AFTER_RELAY)
+                self._end(now, check, IGNORE_AFTER_RELAY)
                 return True
         return False
 
@@ -160,7 +162,10 @@ class UnreachablePorts:
         config = self._state.config
         pause = config.probe_interval if config.crash_evidence_intervals else PAUSE_FRACTION * config.probe_timeout
         self._set_timer(check, max(PAUSE, pause))
-        self._prober.send_indirect_pings(now, check.member, check.seq, nacks=False)
+        if config.indirect_checks:
+            rounds = max(1, config.crash_evidence_intervals)
+            relays = max(config.indirect_checks, math.ceil(RELAYS_MIN / rounds))
+            self._prober.send_indirect_pings(now, check.member, check.seq, relays, nacks=False)
 
     def _on_timer(self, check: PortCheck, now: float) -> None:
         """Make the next attempt, or end a check that has proven nothing."""

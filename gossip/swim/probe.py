@@ -211,18 +211,19 @@ class Prober:
         probe = self._probe
         assert probe is not None
         probe.indirect = True
-        probe.nacks_expected = self.send_indirect_pings(now, probe.target, probe.seq)
+        relays = self._state.config.indirect_checks
+        probe.nacks_expected = self.send_indirect_pings(now, probe.target, probe.seq, relays)
         self._state.ping_by_stream(probe.target, probe.seq, max(0.0, probe.deadline - now), self.on_stream_end)
 
-    def send_indirect_pings(self, now: float, target: Member, seq: int, nacks: bool = True) -> int:
-        """Ask other members to ping `target`. Returns how many of them will send a nack if it is silent."""
+    def send_indirect_pings(self, now: float, target: Member, seq: int, relays: int, nacks: bool = True) -> int:
+        """Ask up to `relays` members to ping `target`. Returns how many of them will send a nack if it is silent."""
         state = self._state
         me = state.me
         is_valid = self._gossip.validation.is_valid
         expected = 0
         for peer in state.members.choose(
             state.rng,
-            state.config.indirect_checks,
+            relays,
             lambda peer: (
                 peer.status is SwimStatus.ALIVE and peer.name not in (me.name, target.name) and is_valid(peer)
             ),

@@ -80,6 +80,16 @@ def test_a_member_that_left_and_returned_through_a_lossy_network_is_alive(n: int
     assert cluster.all_see({last: "alive"})
 
 
+@pytest.mark.parametrize("seed", range(5))
+def test_a_member_that_only_some_peers_reject_does_not_fail(seed: int) -> None:
+    cluster = settled(5, seed, LOCAL)
+    cluster.faults.links["firewall"] = LinkFault(
+        source=frozenset({"n0", "n1"}), to=frozenset({"n4"}), both_ways=True, loss=1.0, rejects=True
+    )
+    cluster.run_for(15)
+    assert failures(cluster) == set()
+
+
 # pauses
 
 

@@ -126,6 +126,20 @@ def test_a_check_makes_five_more_attempts_unless_it_is_obsolete(
     assert requests == [IndirectPing(seq, B, "b", False, ME.address, "me")] * indirect  # none in the last three
 
 
+@pytest.mark.parametrize(
+    ("intervals", "indirect_checks", "requests"),
+    [(0, 1, 9), (1, 3, 9), (2, 3, 10), (3, 1, 9), (3, 3, 9), (0, 12, 12), (0, 0, 0), (3, 0, 0)],
+)
+def test_a_check_asks_at_least_nine_relays_unless_indirect_checks_are_disabled(
+    intervals: int, indirect_checks: int, requests: int
+) -> None:
+    node = Pool(crash_evidence_intervals=intervals, indirect_checks=indirect_checks)
+    node.alive(*"ghijklmnop")
+    node.crash()
+    seq = node.first_tcp_ping().seq
+    assert sum(request.seq == seq for _, request in node.sent(IndirectPing)) == requests
+
+
 @pytest.mark.parametrize(("ending", "seconds"), [("timeout", 1.5), ("ack", 1.0), ("packet", 1.0)])
 def test_a_new_check_may_start_one_probe_interval_after_the_last(node: Pool, ending: str, seconds: float) -> None:
     node.refuse("packet")
