@@ -11,6 +11,8 @@ from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import MemberGone, MemberSuspected, Paused, ProbeFailed
 from tests.support.swim import PEER, SwimDriver
 
+HOURS = 8 * 3600.0
+
 
 def pause(node: SwimDriver, seconds: float) -> None:
     """Stop the process. When it continues, it reads a packet and then fires the overdue timers."""
@@ -134,6 +136,28 @@ def test_a_sleep_counts_even_if_the_clock_stood_still(node: SwimDriver) -> None:
     node.run(0.35)
     assert node.take(ProbeFailed) == []
     assert node.take(Paused) == [Paused(3600.0)]
+
+
+@pytest.mark.parametrize("counted", [0.0, 60.0, HOURS], ids=["stood still", "counted a part", "counted all"])
+def test_a_suspicion_resumes_after_a_sleep_whatever_the_clock_did(counted: float) -> None:
+    node = SwimDriver("b")
+    node.receive(Suspect(1, "b", "x"))
+    node.run(2.0)  # of 4 seconds
+    node.now += counted
+    node.swim.on_slept(node.now, HOURS)
+    node.run(1.9)
+    assert node.status("b") is SwimStatus.SUSPECT
+    node.run(0.2 + LAN.probe_interval)
+    assert node.status("b") is SwimStatus.DEAD
+
+
+def test_a_sleep_does_not_extend_a_suspicion_that_began_after_it() -> None:
+    node = SwimDriver("b")
+    node.now += HOURS
+    node.receive(Suspect(1, "b", "x"))
+    node.swim.on_slept(node.now, HOURS)
+    node.run(4.1)
+    assert node.status("b") is SwimStatus.DEAD
 
 
 def test_a_slightly_late_timer_is_not_a_pause(node: SwimDriver) -> None:
