@@ -12,6 +12,7 @@ from typing import Final
 from moot.common.credentials import redacted
 from moot.common.errors import ConfigError
 from moot.common.lab_host import LAB_HOST_VARIABLE
+from moot.gossip.address import Address, plain_host
 from moot.gossip.config import PROFILES
 from moot.gossip.join_target import ResolveError, parse_target
 from moot.gossip.serf.members import encode_tags
@@ -124,7 +125,7 @@ def read_advertise(advertise: str | None) -> tuple[str, int] | None:
     check_type("advertise", advertise, str)
     host, port = _parse_address("advertise", advertise, 0)
     try:
-        is_usable = not ip_address(host).is_unspecified
+        is_usable = not Address.parse(host, 0).is_wildcard
     except ValueError:
         is_usable = False
     if not is_usable:
@@ -145,7 +146,7 @@ def bind_host(bind: str | None, advertise: tuple[str, int] | None, targets: Sequ
         return advertise[0] if _is_loopback(advertise[0]) else "0.0.0.0"
     if _is_loopback(lab_host := os.environ.get(LAB_HOST_VARIABLE, "")):  # so it can never expose a member
         return lab_host
-    hosts = [parse_target(target, 0)[0] for target in targets]
+    hosts = [plain_host(parse_target(target, 0)[0]) for target in targets]
     if not hosts or not all(map(_is_loopback, hosts)):
         return "0.0.0.0"
     return "::1" if all(":" in host for host in hosts) else "127.0.0.1"
@@ -161,6 +162,6 @@ def _parse_address(argument: str, address: str, default_port: int) -> tuple[str,
 def _is_loopback(host: str) -> bool:
     """Names are not looked up, because a seed's own name often resolves to a loopback address on that seed."""
     try:
-        return ip_address(host).is_loopback
+        return Address.parse(host, 0).is_loopback
     except ValueError:
         return host.lower().rstrip(".").rpartition(".")[2] == "localhost"

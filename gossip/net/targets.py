@@ -57,7 +57,7 @@ class JoinOutcome(Struct, frozen=True):
 
 
 async def resolve_target(text: str, default_port: int, within: float, zones: Zones) -> Sequence[Address]:
-    """All addresses of a join target, without duplicates and in the resolver's order.
+    """All addresses of a join target in their plain form, without duplicates and in the resolver's order.
 
     The zone of a link-local address is added to `zones`. Raises ResolveError. Results are not cached, because
     the addresses of a name may change.
@@ -71,7 +71,7 @@ async def resolve_target(text: str, default_port: int, within: float, zones: Zon
             except OSError as error:
                 raise ResolveError(error.strerror) from None
             zones.remember(ip)
-    return list(dict.fromkeys(Address.parse(ip, port) for ip in hosts))
+    return list(dict.fromkeys(Address.parse(ip, port).plain for ip in hosts))
 
 
 def _is_ip(host: str) -> bool:

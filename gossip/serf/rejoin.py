@@ -124,8 +124,8 @@ class Rejoin:
 
     def _to_contact(self, names: Iterable[str]) -> list[str]:
         """The missing members among these, except any at our own address: that is our previous name."""
-        local = self._context.swim.me.address
-        return [name for name in names if name in self._missing and self._missing[name] != local]
+        local = self._context.swim.me.address.plain
+        return [name for name in names if name in self._missing and self._missing[name].plain != local]
 
     def _choose_missing(self, count: int) -> list[str]:
         """Up to `count` random members to contact."""

@@ -167,7 +167,7 @@ class Prober:
 
     def relays_to(self, to: Address) -> bool:
         """Whether a relayed ping to that address is under way."""
-        return any(request.target == to for _, request, _ in self._relays.values())
+        return any(request.target.plain == to.plain for _, request, _ in self._relays.values())
 
     def _end_relay(self, seq: int) -> None:
         """End a relayed ping that timed out, and send a nack if one was requested."""
@@ -192,7 +192,7 @@ class Prober:
         if probe.was_paused:  # the ack may have waited, so it says nothing about the round-trip time
             return
         rtt = now - probe.sent_at
-        was_relayed = probe.indirect and source != probe.target.address
+        was_relayed = probe.indirect and source.plain != probe.target.address.plain
         self._record_contact(now, probe.target.name, None if was_relayed else rtt)
         state.change_health(-1)
         if not probe.indirect:

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from moot.common.errors import ConfigError
 from moot.common.text import natural
+from moot.gossip.address import plain_host
 from moot.http.client.api import ApiClient, ApiError, NotAnAgent, Product, TokenRefused, Unreachable, Untrusted
 from moot.http.client.environment import client_of, consul_url, is_consul_address
 from moot.http.client.nomad import Member, read_consul_member
@@ -118,7 +119,7 @@ def _consul_members(client: ApiClient) -> MemberList:
             raise
         # the token may read nodes but not agents, which is enough for `consul members`
         url = urlsplit(client.url)
-        at_host = [member["Name"] for member in members if member["Addr"] == url.hostname]
+        at_host = [member["Name"] for member in members if member["Addr"] == plain_host(url.hostname or "")]
         return MemberList(at_host[0] if len(at_host) == 1 else url.netloc, "", "", members)
     match itself:
         case {"Config": {"NodeName": str(node), "Datacenter": str(datacenter)}}:

@@ -1,8 +1,11 @@
 """When each join policy makes an attempt, and when it stops."""
 
 from collections.abc import Callable
+from random import Random
 
-from moot.gossip.join_policy import UNTIL_JOINED, JoinPolicy, JoinSchedule
+from moot.gossip.join_policy import DEPARTURE_RETRIES, UNTIL_JOINED, DepartureRetries, JoinPolicy, JoinSchedule
+from tests.support.serf import SerfDriver
+from tests.support.swim import address, alive, mapped
 
 
 def attempts(
@@ -61,3 +64,12 @@ def test_until_joined_ends_with_the_first_join_of_its_own() -> None:
     assert times == [0, 1, 2, 3, 4]
     assert schedule.is_over
     assert not schedule.has_given_up
+
+
+def test_a_seed_that_advertises_a_mapped_address_is_retried_after_its_departure() -> None:
+    node = SerfDriver()
+    node.receive(alive("seed", at=mapped(address(2))))
+    retries = DepartureRetries(node.serf.table, Random(1))
+    retries.watch([address(2)])
+    node.leaves("seed")
+    assert [retries.is_due(now) for now in (0.0, DEPARTURE_RETRIES[0])] == [False, True]

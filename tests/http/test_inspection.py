@@ -12,7 +12,7 @@ from moot.http.client.environment import with_standard_port
 from moot.http.client.inspection import MemberList, identify, is_only_client, member_list
 from moot.http.client.nomad import Member
 from moot.http.messages import Request, Response
-from tests.http.servers import serving
+from tests.http.servers import HOST, serving
 
 TOKENS = {"MOOT_TOKEN": "for-moot", "NOMAD_TOKEN": "for-nomad", "CONSUL_HTTP_TOKEN": "for-consul"}
 ROW = {"Name": "a", "Addr": "127.0.0.1", "Port": 1, "Tags": {}}
@@ -63,6 +63,14 @@ async def test_each_product_receives_only_its_own_token(bodies: Mapping[str, obj
     listed = await api.members()
     assert (listed.observer, listed.members) == ("a", [ROW | {"Status": "failed"}])
     assert api.tokens == {token}
+
+
+@pytest.mark.parametrize("form", ["{}", "[::ffff:{}]"])
+async def test_a_consul_agent_that_hides_its_name_is_recognized_by_its_address(form: str) -> None:
+    hidden = {"/v1/agent/members": [ROW | {"Addr": HOST, "Status": 1}], "/v1/agent/self": Response(status=403)}
+    async with serving(Api(hidden)) as live:
+        client = ApiClient(f"{form.format(HOST)}:{live.address.port}", product="consul")
+        assert (await trio.to_thread.run_sync(member_list, client)).observer == "a"
 
 
 @pytest.mark.parametrize("bodies", [{}, {"/v1/moot/product": Response(b"<html>")}, {"/v1/moot/product": {}}])

@@ -5,10 +5,10 @@ import json
 import pytest
 
 from tests.networks.pools import wait_until_agreed
-from tests.support.networks.agents import NomadStyleAgent, start_member, start_nomad_style
+from tests.support.networks.agents import NomadStyleAgent, Program, all_agree, start_member, start_nomad_style
 from tests.support.networks.hosts import Host
 from tests.support.networks.network import Network
-from tests.support.processes import TIMEOUT, until
+from tests.support.processes import TIMEOUT, until, within
 
 pytestmark = [pytest.mark.slow, pytest.mark.live]
 
@@ -77,6 +77,19 @@ def test_members_that_advertise_different_families_exchange_packets(network: Net
     ipv6 = start_member(second, bind="0.0.0.0", advertise=second.ip6, join=first.ip)
     wait_until_agreed(ipv4, ipv6)
     assert ipv4.acks(TIMEOUT) == ipv6.acks(TIMEOUT) == {"h1", "h2"}
+
+
+def test_a_serf_seed_that_is_bound_to_a_wildcard_is_joined_again_after_a_restart(network: Network) -> None:
+    host = network.add_host(1)
+    seed = start_member(host, program=Program.SERF, bind="0.0.0.0")
+    peers = [start_member(network.add_host(number), join=host.ip) for number in (2, 3)]
+    wait_until_agreed(seed, *peers)
+    assert len(peers[0].members()[seed.name].address.ip) == 16
+    with seed.rpc() as rpc:
+        rpc.call("leave")
+    until(lambda: not seed.process.is_running(), "the seed has exited")
+    restarted = start_member(host, program=Program.SERF, bind="0.0.0.0")
+    assert within(30, lambda: all_agree([restarted, *peers]))  # the periodic join would come after a minute
 
 
 def test_names_with_only_an_ipv6_address_can_be_bound_advertised_and_joined(network: Network) -> None:

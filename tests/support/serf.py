@@ -60,8 +60,8 @@ class SerfDriver(Driver):
     def __init__(self, *peers: str, **options: Any) -> None:
         super().__init__()
         defaults = {"name": "me", "tags": {}, "swim_config": LAN, "config": SerfConfig(), "rng": Random(1)}
-        arguments: dict[str, Any] = defaults | options
-        self.core = self.serf = Serf(address=address(1), effects=self, **arguments)
+        arguments: dict[str, Any] = {"address": address(1)} | defaults | options
+        self.core = self.serf = Serf(effects=self, **arguments)
         self.serf.start(0.0)
         self.alive(*peers)
         self.events.clear()

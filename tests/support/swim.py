@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import Any, TypeVar
 
-from moot.gossip.address import Address
+from moot.gossip.address import MAPPED_IPV4, Address
 from moot.gossip.config import LAN, SwimConfig
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.gossip.messages.member import VERSIONS, Member, SwimStatus
@@ -29,6 +29,11 @@ PEER = Address(bytes((127, 9, 9, 9)), 7946)
 def address(last: int, port: int = 7946) -> Address:
     """127.0.0.`last`."""
     return Address(bytes((127, 0, 0, last)), port)
+
+
+def mapped(plain: Address) -> Address:
+    """An IPv4 address in its 16-byte form, which Serf advertises if it is bound to 0.0.0.0."""
+    return Address(MAPPED_IPV4 + plain.ip, plain.port)
 
 
 def member(

@@ -70,6 +70,12 @@ async def test_a_name_is_resolved_to_all_its_addresses_each_time(autojump_clock:
         await resolve_target("slow", 7946, 1, Zones())
 
 
+async def test_both_forms_of_an_ipv4_address_are_one_target() -> None:
+    trio.socket.set_custom_hostname_resolver(ScriptedResolver({"pool": ["::ffff:10.0.0.1", "10.0.0.1"]}))
+    for target in ("pool", "::ffff:10.0.0.1"):
+        assert await resolve_target(target, 7946, 30, Zones()) == [Address.parse("10.0.0.1", 7946)]
+
+
 @pytest.mark.parametrize("name", ["a" * 70 + ".example", "nul\0byte"])
 async def test_names_that_no_resolver_accepts_are_refused(name: str) -> None:
     with pytest.raises(ResolveError):

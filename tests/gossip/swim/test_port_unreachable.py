@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from moot.gossip.address import MAPPED_IPV4, Address, Transport
+from moot.gossip.address import Address, Transport
 from moot.gossip.config import LAN, LOCAL, WAN, SwimConfig
 from moot.gossip.messages.member import SwimStatus
 from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Nack, PacketMessage, Ping, Suspect
@@ -13,7 +13,7 @@ from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import CrashProven, MemberGone, MemberSuspected, ProbeFailed
 from moot.gossip.swim.port_unreachable import PAUSE
 from moot.gossip.swim.state import Contact
-from tests.support.swim import ME, PEER, SwimDriver, address, alive, member
+from tests.support.swim import ME, PEER, SwimDriver, address, alive, mapped, member
 
 B = Address.parse("10.0.0.2", 7946)
 NEW = Address(B.ip, 5000)
@@ -231,7 +231,7 @@ def test_a_sign_of_life_ends_the_check(node: Pool, after: float, message: Packet
 @pytest.mark.parametrize(
     ("message", "source", "goes_on"),
     [
-        (Nack(77), Address(MAPPED_IPV4 + B.ip, B.port), False),
+        (Nack(77), mapped(B), False),
         (IndirectPing(77, PEER, "x", True, B, "b"), PEER, False),
         (Nack(77), NEW, True),
     ],
@@ -292,8 +292,9 @@ def test_after_an_indirect_ack_refusals_are_ignored_for_a_minute(node: Pool) -> 
     assert node.dials() == 2
 
 
-def test_a_relay_does_not_check_its_target(node: Pool) -> None:
-    node.receive(IndirectPing(9, B, "b", True, address(3), "c"))
+@pytest.mark.parametrize("target", [B, mapped(B)], ids=["plain", "mapped"])
+def test_a_relay_does_not_check_its_target(node: Pool, target: Address) -> None:
+    node.receive(IndirectPing(9, target, "b", True, address(3), "c"))
     node.refuse("packet", "stream")
     assert node.dials() == 0
     assert node.sent(IndirectPing) == []
@@ -326,11 +327,10 @@ def test_only_addresses_of_live_peers_are_checked(node: Pool) -> None:
 
 
 def test_a_mapped_ipv4_address_matches_its_plain_form(node: Pool) -> None:
-    mapped = Address(MAPPED_IPV4 + bytes((10, 0, 0, 7)), 7946)
-    node.receive(Alive(member("m", at=mapped)))
-    at = Address(mapped.ip[12:], 7946)
+    at = Address.parse("10.0.0.7", 7946)
+    node.receive(Alive(member("m", at=mapped(at))))
     node.refuse("packet", "stream", at=at)
-    node.crash(at=mapped)
+    node.crash(at=mapped(at))
     assert node.status("m") is SwimStatus.DEAD
 
 

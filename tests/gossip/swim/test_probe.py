@@ -165,6 +165,16 @@ def test_a_late_ack_ends_the_probe_without_a_round_trip_time(direct: bool) -> No
     assert contact.answered is direct
 
 
+def test_a_late_ack_from_the_plain_form_of_a_mapped_address_is_direct() -> None:
+    node = SwimDriver()
+    node.receive(alive("b", at=MAPPED_B))
+    ping = node.next_probe()
+    sent_at = node.now
+    node.run(0.7)
+    node.receive(Ack(ping.seq), source=B)
+    assert node.contacts.get("b", "packet") == Contact(node.now, True, node.now, node.now - sent_at)
+
+
 @pytest.mark.parametrize(("offset", "status"), [(0, SwimStatus.ALIVE), (1, SwimStatus.SUSPECT)])
 def test_a_tcp_ack_with_the_right_sequence_number_keeps_a_member_alive(offset: int, status: SwimStatus) -> None:
     node = SwimDriver("b")
