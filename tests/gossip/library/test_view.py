@@ -140,6 +140,15 @@ def test_expired_and_surplus_queries_are_skipped(view: View) -> None:
     assert {query.name for query in moot.BlockingStream(view.queries, view.queries.subscribe())} == {"open"}
 
 
+def test_expired_queries_are_skipped_wherever_they_are_in_the_backlog(view: View) -> None:
+    expired = [query("expired", -1)] * 3
+    for event in [*expired, query("first", 600), *expired, query("second", 600), *expired]:
+        view.record(event)
+    view.end()
+    stream = moot.BlockingStream(view.queries, view.queries.subscribe())
+    assert [query.name for query in stream] == ["first", "second"]
+
+
 def test_a_dropped_stream_stops_collecting(view: View) -> None:
     backlog = weakref.ref(view.watch())
     gc.collect()

@@ -2,9 +2,10 @@
 
 from unittest.mock import Mock
 
+import pytest
 import trio
 
-from moot.gossip.net.per_member import BATCH_SIZE, PerMember
+from moot.gossip.net.per_member import BATCH_SIZE, PASSES_MAX, PerMember
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from tests.support.swim import member
 
@@ -38,3 +39,21 @@ async def test_other_tasks_run_while_many_values_are_prepared() -> None:
             await trio.lowlevel.checkpoint()
     assert len(counts) > 5
     assert len(rows.values()) == derive.call_count == 10 * BATCH_SIZE
+
+
+@pytest.mark.parametrize("failures", [1, PASSES_MAX], ids=["once", "during every pass"])
+async def test_members_that_fail_while_the_values_are_prepared_are_listed_as_failed(failures: int) -> None:
+    node = node_with(10)
+    to_fail = node.members()[:failures]
+
+    def status_of(member: SerfMember) -> MemberStatus:
+        """Fail one more member in each pass, just after the pass has read the list."""
+        if to_fail and (member.name == "m9" or member.status is MemberStatus.FAILED):
+            failed = SerfMember(to_fail.pop().record, MemberStatus.FAILED)
+            node.members.return_value = [failed if old.name == failed.name else old for old in node.members()]
+            node.members_version += 1
+        return member.status
+
+    rows = PerMember(node, status_of)
+    await rows.prepare()
+    assert rows.values() == [MemberStatus.FAILED] * failures + [MemberStatus.ALIVE] * (10 - failures)

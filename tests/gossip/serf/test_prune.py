@@ -473,6 +473,16 @@ def test_a_running_member_is_listed_with_its_latest_tags_when_the_prune_expires(
     assert (node.status("b"), node.member("b").tags) == (ALIVE, {"role": "db"})
 
 
+def test_a_member_that_is_listed_when_its_prune_expires_ignores_late_copies_of_that_prune() -> None:
+    node = SerfDriver("b", config=SerfConfig(prune_memory=10))
+    node.leave_intent("b", 9, prune=True)
+    node.run(DELAY + 24, *SERF_TIMERS)
+    assert (node.status("b"), node.state().status_ltimes["b"]) == (ALIVE, 9)
+    node.leave_intent("b", 8)
+    node.leave_intent("b", 9, prune=True)
+    assert node.status("b") is ALIVE
+
+
 def test_a_member_that_was_pinged_as_a_suspect_returns_as_alive() -> None:
     node = after_unnoticed_prune()
     node.receive(Suspect(1, "b", "observer"))

@@ -7,6 +7,7 @@ from moot.gossip.errors import CommandError
 from moot.gossip.messages.serf import (
     ConflictResponse,
     EventSlot,
+    JoinIntent,
     KeyRequest,
     KeyResponse,
     Query,
@@ -113,6 +114,19 @@ def test_events_that_a_push_pull_could_not_contain_are_dropped(node: SerfDriver)
     sizes = [sum(len(payload) for _, payload in slot.events) for slot in node.state().events if slot]
     assert sum(sizes) <= BUDGET_BYTES
     assert max(sizes) <= SLOT_BUDGET_BYTES
+
+
+@pytest.mark.parametrize("way", ["sent", "gossiped", "merged"])
+def test_a_push_pull_contains_an_event_that_is_newer_than_the_previous_push_pull(node: SerfDriver, way: str) -> None:
+    node.sync(push_pull(), [member("b")])
+    assert node.state().events == []
+    if way == "sent":
+        node.serf.user_events.send(0.0, "deploy")
+    elif way == "gossiped":
+        node.event(1)
+    else:
+        node.sync(push_pull(events=[EventSlot(1, (("deploy", b""),))], event_ltime=2))
+    assert node.state().events == [EventSlot(1, (("deploy", b""),))]
 
 
 def test_an_event_may_arrive_on_a_stream(node: SerfDriver) -> None:
@@ -309,6 +323,17 @@ def test_intents_are_gossiped_before_queries_and_those_before_events(node: SerfD
     assert [type(user.body).__name__ for user in messages] == ["JoinIntent", "Query", "UserEvent", "UserEvent"]
     size = sum(2 + size_of(user) for user in messages)
     assert len(node.serf.get_broadcasts(0.0, 2, size - 1)) == 3
+
+
+@pytest.mark.parametrize(
+    "message", [JoinIntent(3, "b"), Query(3, 1, ORIGIN, "origin", [], 0, 0, 10**9, "load")], ids=["intent", "query"]
+)
+def test_a_backlog_of_events_neither_delays_nor_displaces_other_messages(message: JoinIntent | Query) -> None:
+    node = SerfDriver(config=SerfConfig(queue_depth_max=3))
+    node.receive_serf(message)
+    for ltime in range(1, 20):
+        node.event(ltime, payload=bytes(100))
+    assert node.gossip()[0] == message
 
 
 def test_long_queues_are_reported(node: SerfDriver) -> None:

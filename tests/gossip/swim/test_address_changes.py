@@ -8,12 +8,12 @@ import pytest
 from moot.gossip.address import Address
 from moot.gossip.config import LAN
 from moot.gossip.messages.member import Member, SwimStatus
-from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, Suspect, short_ping
+from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Ping, Suspect, short_ping
 from moot.gossip.swim.address_changes import ATTEMPTS, CHANGES_MAX, CHECKS_MAX, RECHECK_INTERVAL, REFUTE_TIME
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import NameConflict
 from moot.gossip.swim.validation import STREAM_PINGS_MAX
-from tests.support.swim import ME, SwimDriver, alive, member
+from tests.support.swim import ME, PEER, SwimDriver, alive, member
 
 OLD, NEW, NEWER = (Address.parse(f"10.0.0.{number}", 7946) for number in (2, 3, 4))
 Behaviour: TypeAlias = Literal["silent", "udp", "tcp", "stalls"]
@@ -68,6 +68,17 @@ def test_a_check_pings_both_addresses_by_name_and_sends_them_a_recorded_death(
     assert {stream.to: (stream.first, stream.timeout) for stream in node.streams} == {
         to: (Ping(seqs[to], "b"), LAN.probe_timeout) for to in (OLD, NEW)
     }
+
+
+def test_acks_of_probes_and_relayed_pings_count_during_a_check(node: Pool) -> None:
+    node.receive(alive("c"), alive("b", at=NEW))
+    node.packets.clear()
+    node.swim.prober.probe_soon(node.now, member("c"))
+    node.receive(IndirectPing(40, member("c").address, "c", False))
+    node.receive(*(Ack(ping.seq) for _, ping in node.sent(Ping)))
+    assert node.sent(Ack) == [(PEER, Ack(40))]
+    node.run(LAN.probe_interval, Timer.PROBE_TIMEOUT, Timer.PROBE_DEADLINE)
+    assert node.status("c") is SwimStatus.ALIVE
 
 
 def test_an_ack_with_another_sequence_number_is_no_answer(node: Pool) -> None:

@@ -130,6 +130,13 @@ def test_invalid_or_incompatible_versions_are_ignored(versions: tuple[int, ...])
     assert list(node.swim.members) == [ME, member("b"), member("c")]
 
 
+@pytest.mark.parametrize("versions", [(2, 2, 2, 2, 5, 5), (1, 5, 2, 5, 5, 5), (1, 2, 1, 2, 5, 2), (2, 5, 5, 2, 5, 5)])
+def test_a_member_with_a_single_version_or_one_at_the_end_of_its_range_is_accepted(versions: tuple[int, ...]) -> None:
+    node = SwimDriver()
+    node.receive(alive("b", versions=bytes(versions)))
+    assert node.status("b") is A
+
+
 @pytest.mark.parametrize("length", range(6))
 def test_incomplete_versions_are_not_gossiped_and_do_not_replace_complete_ones(length: int) -> None:
     node = SwimDriver()

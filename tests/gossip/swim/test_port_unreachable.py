@@ -8,7 +8,7 @@ import pytest
 from moot.gossip.address import Address, Transport
 from moot.gossip.config import LAN, LOCAL, WAN, SwimConfig
 from moot.gossip.messages.member import SwimStatus
-from moot.gossip.messages.swim import Ack, Alive, Dead, IndirectPing, Nack, PacketMessage, Ping, Suspect
+from moot.gossip.messages.swim import Ack, Alive, Dead, ErrorReply, IndirectPing, Nack, PacketMessage, Ping, Suspect
 from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import CrashProven, MemberGone, MemberSuspected, ProbeFailed
 from moot.gossip.swim.port_unreachable import PAUSE
@@ -269,9 +269,10 @@ def test_a_new_check_may_start_right_after_a_pause(node: Pool) -> None:
     assert node.dials() == 2
 
 
-def test_a_tcp_ack_ends_the_check(node: Pool) -> None:
+@pytest.mark.parametrize("reply", [None, Ack(77), ErrorReply("no key")], ids=["its ack", "another ack", "an error"])
+def test_any_reply_over_tcp_ends_the_check(node: Pool, reply: Ack | ErrorReply | None) -> None:
     node.refuse("packet")
-    node.reply(node.streams[0], Ack(node.first_tcp_ping().seq))
+    node.reply(node.streams[0], reply or Ack(node.first_tcp_ping().seq))
     node.crash()
     assert node.take(CrashProven) == []
 
