@@ -1,6 +1,7 @@
 """Mixed pools beyond the matrix: HTTP, moot's commands, mismatched keys, and known weaknesses."""
 
 import base64
+import dataclasses
 import json
 import socket
 from collections.abc import Mapping
@@ -8,13 +9,15 @@ from functools import partial
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from moot.agent.keyring import key_id
 from moot.gossip.address import Address
-from moot.gossip.config import LAN, WireConfig
+from moot.gossip.config import LAN, WAN, WireConfig
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import SerfPushPull
 from moot.gossip.messages.swim import Alive, PushPull
+from moot.gossip.serf.members import encode_tags
 from moot.gossip.swim.push_pull import REGOSSIP_MAX
 from moot.gossip.wire.codec import encode
 from moot.gossip.wire.stream import StreamReader, frame
@@ -117,6 +120,20 @@ async def test_a_large_mixed_pool_agrees_after_all_have_joined_at_once(pool: Ser
 
         await until_async(lambda: all(nodes.view(name) == expected for name in names), TIMEOUT)
         await trio.to_thread.run_sync(until, agree, "the serf agents agree")
+
+
+async def test_a_real_agent_refutes_old_tags_that_have_its_current_incarnation(pool: SerfPool) -> None:
+    serf_agent = pool.start("serf", "s", "-profile=wan", "-tag=version=new")
+    async with open_pool(settings_of("m", swim=dataclasses.replace(WAN, extra_push_pulls_max=0))) as nodes:
+        node = nodes["m"]
+        await node.join([serf_agent.address])
+        members = node.serf.swim.members
+        current = members["s"]
+        members.put(trio.current_time(), replace(current, meta=encode_tags({"version": "old"})))
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as packets:
+            packets.sendto(encode(Alive(current)), (node.address.host, node.address.port))
+        # With this profile, the first periodic push/pull comes after a minute.
+        await until_async(lambda: members["s"].meta == current.meta, 30)
 
 
 # ---- keys
