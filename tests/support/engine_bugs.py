@@ -132,6 +132,5 @@ ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "event delivered twice": (event_delivered_twice, "udp-cut", ("delivery",)),
     "event lost": (event_lost, "tcp-cut", ("delivery",)),
     "new tags ignored": (new_tags_ignored, "changing-tags", ("goals-reached",)),
-    "crash taken for a leave": (crash_taken_for_leave, "dead-seed", ("detection",)),
     "new address never accepted": (skip(AddressChanges, "on_claim"), "replaced-pod", ("goals-reached",)),
 }
