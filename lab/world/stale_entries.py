@@ -125,7 +125,9 @@ def request_behind(world: World, own: Seen) -> Command | None:
         and command.began - RESOLUTION <= own.at <= command.at + delay + RESOLUTION
     ]
     # requests to one member run in order, so the first that had not ended was the one in progress
-    return next((each for each in found if own.at <= each.at + RESOLUTION), found[-1] if found else None)
+    ended = next((each.at for each in found if own.at <= each.at + RESOLUTION), inf)
+    # simulated requests take no time, and of those at one instant the last prevails
+    return next((each for each in reversed(found) if each.at == ended), found[-1] if found else None)
 
 
 def _polling_delay(world: World) -> float:
