@@ -1,18 +1,24 @@
 """The place of a run's violation in its report: when it happened, and between which members."""
 
+from collections.abc import Iterator
 from itertools import pairwise
+from math import inf
 from typing import Final, NamedTuple
 
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Life, Seen
-from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.history.symptoms import STALE_CLAIMS, Claim, Symptom, Truth
 from moot.lab.language.operations import Prune
 from moot.lab.language.views import Status
 from moot.lab.world.epochs import Epoch, Epochs
+from moot.lab.world.processes import Span
+from moot.lab.world.stale_entries import differences
 from moot.lab.world.world import World
 
-_VIEW_CLAIMS: Final = frozenset({*map(Claim.of, Status), Claim.SUSPECT, Claim.OLD_ADDRESS, Claim.WRONG_ADDRESS})
+_VIEW_CLAIMS: Final = frozenset(
+    {*map(Claim.of, Status), Claim.SUSPECT, Claim.OLD_ADDRESS, Claim.WRONG_ADDRESS, *STALE_CLAIMS}
+)
 _WRONG_ON_ANY_NETWORK: Final = frozenset({Claim.of(Status.LEAVING), Claim.WRONG_ADDRESS})
 """No fault makes these claims right, so the end of a fault is not when they went wrong."""
 
@@ -32,6 +38,8 @@ class Violation(NamedTuple):
     until: float
     members: tuple[str, ...] = ()
     is_view: bool = False
+    stale: str = ""
+    """`tags` or `versions` if only those are wrong in the entry."""
 
 
 def locate(evidence: Evidence, history: History) -> Violation:
@@ -41,19 +49,22 @@ def locate(evidence: Evidence, history: History) -> Violation:
     members = (symptom.observer, symptom.subject)
     if not symptom.observer or symptom.claim not in _VIEW_CLAIMS:
         return Violation(at, at, at, members)
-    changes = [round(time, 6) for time in _changes(history, symptom)]
+    changes = [round(time, 6) for time in _changes(history, symptom, evidence.at)]
     since = max((time for time in changes if time <= at), default=0.0)
     until = min((time for time in changes if time > at), default=max(at, history.records[-1].at))
-    return Violation(at, since, until, members, is_view=True)
+    stale = symptom.claim.removeprefix("stale-") if symptom.claim in STALE_CLAIMS else ""
+    return Violation(at, since, until, members, is_view=True, stale=stale)
 
 
-def _changes(history: History, symptom: Symptom) -> list[float]:
+def _changes(history: History, symptom: Symptom, at: float) -> list[float]:
+    world = World.of(history)
     members = (symptom.observer, symptom.subject)
-    times = []
+    is_stale = symptom.claim in STALE_CLAIMS
+    times = list(_bounds_of_differences(world, symptom, at)) if is_stale else []
     last_view = None
     for record in history.records:
         match record:
-            case Seen() if (record.observer, record.subject) == members:
+            case Seen() if (record.observer, record.subject) == members and not is_stale:
                 view = (record.status, record.suspected, record.address)
                 if view != last_view:
                     times.append(record.at)
@@ -65,10 +76,18 @@ def _changes(history: History, symptom: Symptom) -> list[float]:
             ):
                 times.append(record.began)
     if symptom.claim not in _WRONG_ON_ANY_NETWORK:
-        for before, after in pairwise(Epochs(World.of(history))):
+        for before, after in pairwise(Epochs(world)):
             if _is_reachable(before, symptom) != _is_reachable(after, symptom):
                 times.append(after.began)
     return times
+
+
+def _bounds_of_differences(world: World, symptom: Symptom, at: float) -> Iterator[float]:
+    """When the entry began or ceased to be stale, since the member's processes last changed before `at`."""
+    lives = (time for each in world.by_member[symptom.subject] for time in (each.began, each.ended))
+    span = Span(max(time for time in lives if time <= at), inf)
+    for difference in differences(world, symptom.observer, symptom.subject, span):
+        yield from (time for time in difference.span if time < inf)
 
 
 def _is_reachable(epoch: Epoch, symptom: Symptom) -> bool:

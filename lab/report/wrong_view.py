@@ -2,16 +2,18 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final, Self
 
 from moot.lab.checks.verdicts import Evidence
-from moot.lab.history.records import Waited
-from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.history.records import Seen, Waited
+from moot.lab.history.symptoms import STALE_CLAIMS, Claim, Symptom, Truth
 from moot.lab.language.views import GONE, Status
+from moot.lab.world.stale_entries import own_entry
 from moot.lab.world.world import World
 
 _ADDRESS_CLAIMS: Final = (Claim.OLD_ADDRESS, Claim.WRONG_ADDRESS)
-_LIST_CLAIMS: Final = (*map(Claim.of, Status), Claim.SUSPECT, *_ADDRESS_CLAIMS)
+_LIST_CLAIMS: Final = (*map(Claim.of, Status), Claim.SUSPECT, *_ADDRESS_CLAIMS, *STALE_CLAIMS)
 _SUBJECTS: Final[Mapping[Truth, tuple[str, frozenset[Status]]]] = {
     Truth.RUNNING: ("a running {}", frozenset({Status.ALIVE})),
     Truth.PAUSED: ("a paused {}", GONE),
@@ -47,7 +49,7 @@ class WrongView:
     def title(self) -> str:
         """A sentence such as `a server lists a running client as leaving`."""
         observer, subject = role_of(self.world, self.symptom.observer), role_of(self.world, self.symptom.subject)
-        described = _SUBJECTS[self.symptom.truth][0].format(subject)
+        described = ("a crashed {}" if self._is_false_leave else _SUBJECTS[self.symptom.truth][0]).format(subject)
         if self.symptom.observer == self.symptom.subject:
             return self.symptom.claim.sentence(described, "itself")
         return self.symptom.claim.sentence(f"a {observer}", described)
@@ -56,7 +58,20 @@ class WrongView:
     def sentence(self) -> str:
         """A sentence such as `a lists c as leaving, although c is running`."""
         claim, subject = self.symptom.claim, self.symptom.subject
-        return f"{claim.sentence(self.symptom.observer, subject)}, although {subject} {self.symptom.truth.predicate}"
+        listing = claim.sentence(self.symptom.observer, subject)
+        if claim in STALE_CLAIMS:
+            return f"{listing}: they differ from those in {subject}'s own list"
+        if self._is_false_leave:
+            return f"{listing}, although {subject} has crashed"
+        return f"{listing}, although {subject} {self.symptom.truth.predicate}"
+
+    @property
+    def _is_false_leave(self) -> bool:
+        return self.symptom.truth is Truth.DEAD and self.symptom.claim is Claim.LEFT
+
+    @property
+    def _right_statuses(self) -> frozenset[Status]:
+        return frozenset({Status.FAILED}) if self._is_false_leave else _SUBJECTS[self.symptom.truth][1]
 
     @property
     def outcome(self) -> str:
@@ -71,7 +86,7 @@ class WrongView:
     def table(self) -> list[list[str]]:
         """A heading and one row: the wrong entry beside a right one, or else beside the expected one."""
         observer, subject = self.symptom.observer, self.symptom.subject
-        witness = self._witness()
+        witness = subject if self.symptom.claim in STALE_CLAIMS else self._witness()
         name = f"{subject} ({role_of(self.world, subject)})".removesuffix(" (member)")
         right = self._entry(witness, subject, self.at) if witness else self._expected()
         return [
@@ -89,7 +104,7 @@ class WrongView:
                 continue
             seen = self.world.view(name, subject, self.at)
             is_misplaced = self.symptom.claim in _ADDRESS_CLAIMS and self.world.misplacement(seen, self.at)
-            is_right = seen.status in _SUBJECTS[self.symptom.truth][1] and not (is_misplaced or seen.suspected)
+            is_right = seen.status in self._right_statuses and not (is_misplaced or seen.suspected)
             if is_right and self._entry(name, subject, self.at) != wrong:
                 return name
         return None
@@ -97,14 +112,30 @@ class WrongView:
     def _expected(self) -> str:
         if self.symptom.claim in _ADDRESS_CLAIMS:
             return "alive at its current address"
-        statuses = _SUBJECTS[self.symptom.truth][1]
-        return " or ".join(_word(status) for status in Status if status in statuses)
+        return " or ".join(_word(status) for status in Status if status in self._right_statuses)
 
     def _entry(self, observer: str, member: str, at: float) -> str:
         seen = self.world.view(observer, member, at)
         address = f" at {seen.address}" if self.symptom.claim in _ADDRESS_CLAIMS and seen.address else ""
         suspicion = ", suspected" if seen.suspected else ""
-        return f"{_word(seen.status)}{address}{suspicion}"
+        return f"{_word(seen.status)}{address}{self._metadata(seen, at)}{suspicion}"
+
+    def _metadata(self, seen: Seen, at: float) -> str:
+        """The tags or versions in an entry, if the symptom is about them. A history has only a digest of the tags."""
+        if self.symptom.claim not in STALE_CLAIMS or seen.metadata is None or seen.status is not Status.ALIVE:
+            return ""
+        if self.symptom.claim is Claim.STALE_VERSIONS:
+            return f", with the versions {list(seen.metadata.versions)}"
+        digest, world = seen.metadata.tags_digest, self.world
+
+        def has_same_tags(own: Seen | None) -> bool:
+            return own is not None and own.metadata is not None and own.metadata.tags_digest == digest
+
+        if has_same_tags(own_entry(world, seen.subject, at)):
+            return ", with the current tags"
+        past = [own for each in world.by_member[seen.subject] for own in world.metadata.of(each) if own.at <= at]
+        ends = [after.at for before, after in pairwise(past) if has_same_tags(before)]
+        return f", with the tags from before {ends[-1]:.1f} s" if ends else ", with other tags"
 
 
 def _word(status: Status) -> str:

@@ -6,7 +6,8 @@
          4.2s    1-2,4-5 still listed 3 as failed
 
 It comes from the history alone, so it neither judges nor excuses anything. Nor does it name causes, because steps can
-overlap. It leaves out suspicions, values, and each member's entry for itself.
+overlap. It leaves out suspicions, values, and each member's entry for itself. Tags and versions appear only if they
+are stale at the end.
 """
 
 from bisect import bisect_right
@@ -23,7 +24,10 @@ from moot.lab.language.operations import map_selectors
 from moot.lab.language.selectors import Selector, format_selector, numbered
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.views import Status
+from moot.lab.world.current_state import CurrentState
+from moot.lab.world.epochs import Epochs
 from moot.lab.world.processes import Process, Span
+from moot.lab.world.stale_entries import StaleEntries
 from moot.lab.world.world import World
 
 GROUPS_MAX: Final = 3
@@ -81,6 +85,7 @@ def timeline_of(history: History) -> list[Row]:
             found.append(Row(span.began, span.ended, "no status changed"))
         rows += [*sorted(found, key=attrgetter("at", "until")), next_heading]
     rows += _last_rows(lists, wording)
+    rows += wording.stale_entries(_stale_at_end(history), lists.end)
     return [row._replace(at=round(row.at, 3), until=round(row.until, 3)) for row in rows]
 
 
@@ -176,6 +181,14 @@ def _last_rows(lists: _Lists, wording: "_Wording") -> Iterator[Row]:
     yield from wording.gaps([_Gap(each.agent, Span(lists.end, lists.end)) for each in up if not lists.is_known(each)])
 
 
+def _stale_at_end(history: History) -> Iterator[StaleEntries]:
+    variants = {(seen.subject, seen.metadata) for seen in history.of(Seen) if seen.metadata}
+    if len(variants) > len({member for member, _ in variants}):  # most runs can do without the cost of a whole World
+        world = World.of(history)
+        state = CurrentState(world, Epochs(world).last, world.end)
+        yield from state.stale_entries(state.views)
+
+
 def _grouped(items: Iterable[T], key: Callable[[T], Key]) -> defaultdict[Key, list[T]]:
     groups = defaultdict(list)
     for item in items:
@@ -249,6 +262,13 @@ class _Wording:
         for group in _groups(entries):
             text = self._sentence(group, "did not list" if group.status is Status.NONE else "still listed")
             yield Row(end, end, f"{text}, in {len(group.records)} cases" if group.is_counted else text)
+
+    def stale_entries(self, stale: Iterable[StaleEntries], end: float) -> Iterator[Row]:
+        for claim, alike in _grouped(stale, attrgetter("claim")).items():
+            for part in [alike] if len(alike) > GROUPS_MAX else [[entries] for entries in alike]:
+                observers = self._members({name for entries in part for name in entries.observers})
+                whom = "some of " * (len(part) > 1) + self._members([entries.member for entries in part])
+                yield Row(end, end, claim.sentence(observers, whom, past=True))
 
     def gaps(self, gaps: Sequence[_Gap]) -> Iterator[Row]:
         simultaneous = _grouped(gaps, lambda gap: (round(gap.span.began, 1), round(gap.span.ended, 1))).values()

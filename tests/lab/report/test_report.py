@@ -15,9 +15,11 @@ from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Crash, Result
 from moot.lab.checks.verdicts import Evidence, failed
 from moot.lab.history.history import History
-from moot.lab.history.records import Ended, EventSent, Life, Record
+from moot.lab.history.metadata import Metadata
+from moot.lab.history.records import Command, Ended, EventSent, Life, Record
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.spec import build_spec
+from moot.lab.language.syntax import parse_operation
 from moot.lab.report.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.headlines import headline_of
@@ -47,6 +49,15 @@ def failed_run() -> Result:
         Expect(check="detection", parameters={"within": 30.0}),
         Expect(check="delivery", parameters={"within": 1000.0}),
     )
+
+
+def stale_run(new: Metadata) -> Result:
+    """`c` changes its metadata at 10 and again at 20. `b` keeps up, but `a` keeps the old one."""
+    old = [saw(1, observer, "c", "alive", metadata=Metadata("old", (2, 4))) for observer in "abc"]
+    changes = [(10, replace(new, versions=(2, 6))), (20, new)]
+    later = [saw(at, observer, "c", "alive", metadata=each) for at, each in changes for observer in "cb"]
+    run = history(old, later, Command(10, parse_operation("tag c color=blue")))
+    return ran(run, Expect(check="convergence", parameters={"within": 30.0}))
 
 
 def with_logs(result: Result, folder: Path, **logs: str) -> Result:
@@ -110,6 +121,31 @@ def test_the_table_has_only_the_entry_of_the_headline(tmp_path: Path) -> None:
     heading, _, row = re.findall(r"(?m)^\|.*", (tmp_path / "summary.md").read_text())
     assert heading == "| Member | Wrong: as a lists it | Expected |"
     assert re.fullmatch(r"\| [bc] \| alive \| .*failed.* \|", row)
+
+
+@pytest.mark.parametrize(
+    ("new", "what", "wrong", "right"),
+    [
+        (Metadata("new", (2, 4)), "tags", "the tags from before 10.0 s", "the current tags"),
+        (Metadata("old", (2, 5)), "versions", r"the versions \[2, 4\]", r"the versions \[2, 5\]"),
+    ],
+)
+def test_a_stale_entry_is_shown_beside_the_member_s_own(
+    tmp_path: Path, new: Metadata, what: str, wrong: str, right: str
+) -> None:
+    write_report([stale_run(new)], tmp_path)
+    text = (tmp_path / "summary.md").read_text()
+    assert text.startswith(f"# moot: a member lists a running member with stale {what}\n")
+    assert f"Right: as c lists it |\n| --- | --- | --- |\n| c | alive, with {wrong} | alive, with {right} |" in text
+    assert "The entry went wrong at 10.0 s." in text
+
+
+def test_a_crash_that_is_listed_as_left_is_expected_to_be_failed(tmp_path: Path) -> None:
+    run = history(crash(10, "c"), *(saw(12, observer, "c", "left") for observer in "ab"))
+    write_report([ran(run, Expect(check="detection"))], tmp_path)
+    text = (tmp_path / "summary.md").read_text()
+    assert text.startswith("# moot: a member lists a crashed member as left\n")
+    assert "| c | left | failed |\n" in text
 
 
 def test_repeats_of_a_symptom_are_one_report(tmp_path: Path) -> None:

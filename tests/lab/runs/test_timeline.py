@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from moot.lab.history.capabilities import Observable
 from moot.lab.history.history import History
+from moot.lab.history.metadata import Metadata
 from moot.lab.history.records import Command, Introduced, Life, LifeEvent, Listing, Record, Seen, Waited
 from moot.lab.language.goals import Agreed
 from moot.lab.language.selectors import select_with_external
@@ -54,6 +55,16 @@ def test_changes_are_grouped_and_suspicions_and_own_entries_are_left_out() -> No
         "100.0s end",
         "100.0s a,b still listed c as failed",
     ]
+
+
+@pytest.mark.parametrize(
+    ("members", "expected"),
+    [("1", "2-5 listed 1 with stale tags"), ("1234", "1-5 listed some of 1-4 with stale tags")],
+)
+def test_tags_that_are_stale_at_the_end_have_a_row(members: str, expected: str) -> None:
+    old = [saw(2, observer, member, "alive", metadata=Metadata("old")) for observer, member in product(FIVE, FIVE)]
+    new = [saw(10, f"m-{number}", f"m-{number}", "alive", metadata=Metadata("new")) for number in members]
+    assert shown(history(old, new, names=FIVE))[-2:] == ["100.0s end", f"100.0s {expected}"]
 
 
 def test_changes_that_repeat_or_need_many_rows_are_counted() -> None:
