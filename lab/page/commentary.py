@@ -5,7 +5,7 @@ Notes are lines of JSON, like records, but no history file has them. All of thei
 
 import json
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import groupby
+from itertools import groupby, islice
 from math import inf
 from typing import Final, NamedTuple, TypeAlias
 
@@ -13,13 +13,13 @@ from msgspec import Struct, to_builtins
 
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, EventDelivered, HttpProbe, Record, Refuted, Sample, Seen, Value
-from moot.lab.language.goals import PoolCount
 from moot.lab.language.selectors import LEADER
 from moot.lab.language.syntax import format_operation
 from moot.lab.world.causes import Causes, Trigger
 from moot.lab.world.current_state import CurrentState
 from moot.lab.world.epochs import following
 from moot.lab.world.goals import GoalCheck
+from moot.lab.world.stale_entries import StaleEntries
 from moot.lab.world.values import named_by
 from moot.lab.world.world import World
 
@@ -29,19 +29,23 @@ LOOK_INTERVAL: Final = 1.0
 """Seconds between evaluations of a pool in which nothing changes, because a suspicion can become overdue."""
 LATE_MAX: Final = 3.0
 """How many seconds after its effects the record of a fault or a process can arrive."""
+STALE_MAX: Final = 3
+"""How many `StaleEntries` a note has. After `tag all`, finding all of them at each moment would take too long."""
 
 
 class _Note(Struct, frozen=True, tag_field="t"): ...
 
 
 class Agreement(_Note, frozen=True, tag="agreement"):
-    """From now on, the members form this many pools, each of which has agreed. It is 0 if any has not.
+    """From now on, the members form this many pools, each of which agrees on statuses. It is 0 if any does not.
 
-    So 1 means that the goal `agreed` is reached, and 2 that `pools 2` is.
+    `stale` has the first entries within these pools whose tags or versions differ. Without any, 1 corresponds to the
+    goal `agreed`, and 2 to `pools 2`.
     """
 
     at: float
     pools: int
+    stale: list[StaleEntries]
 
 
 class Leader(_Note, frozen=True, tag="leader"):
@@ -94,7 +98,7 @@ class Commentary:
         self._world = World(names)
         self._epochs = following(self._world)
         self._causes = Causes(self._world)
-        self._pools = 0
+        self._agreement = Agreement(0.0, 0, [])
         self._leader = ""
         self._named: dict[str, str] = {}
         self._looked_at = -inf
@@ -131,9 +135,11 @@ class Commentary:
         world = self._world
         state = CurrentState(world, self._epochs().last, world.end)
         at = self._looked_at = round(world.end, 6)
-        if (pools := _count_pools(state)) != self._pools:
-            self._pools = pools
-            yield Agreement(at, pools)
+        pools = _agreeing_pools(state)
+        stale = list(islice((entries for pool in pools for entries in state.stale_entries(pool)), STALE_MAX))
+        if (len(pools), stale) != (self._agreement.pools, self._agreement.stale):
+            self._agreement = Agreement(at, len(pools), stale)
+            yield self._agreement
         if not any(LEADER in names for names in world.value_names.values()):
             return
         for value in set(filter(None, state.values.of(LEADER).values())):
@@ -178,11 +184,14 @@ class Commentary:
                 return Change("leader", at, effect.agent), self._causes.of_value(effect.at)
 
 
-def _count_pools(state: CurrentState) -> int:
-    if state.is_agreed:
-        return 1
-    count = len(state.apparent_pools)
-    return count if count > 1 and GoalCheck(state, members=()).is_reached(PoolCount(count)) else 0
+def _agreeing_pools(state: CurrentState) -> list[list[str]]:
+    """The observers in each pool, if all pools agree on statuses, and otherwise an empty list."""
+    if state.agree_on_statuses:
+        return [list(state.views)]
+    pools = state.apparent_pools
+    if len(pools) < 2 or state.unreadable or any(GoalCheck(state, members=()).wrong_pools(len(pools))):
+        return []
+    return pools
 
 
 def notes_on(history: History) -> list[str]:

@@ -5,7 +5,8 @@ If moot-1 lists moot-3 as failed at 16 s, the trigger is the pause. If it lists 
 3`, the trigger is the end of that pause.
 
 In general, an accusation is traced to the cause of its excuse (see `excuses`), and a return to the end of that cause.
-A missing majority can be an excuse, but is never a trigger.
+A missing majority can be an excuse, but is never a trigger. New tags or versions are traced to the request or the
+start that gave them to the member, however late they arrive.
 """
 
 from bisect import bisect_right
@@ -16,6 +17,8 @@ from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from moot.gossip.faults.model import FORGED_NAMES
 from moot.lab.history.records import RESOLUTION, EventDelivered, Refuted, Seen
 from moot.lab.language import operations as op
@@ -23,6 +26,7 @@ from moot.lab.language.selectors import original_of
 from moot.lab.language.views import Status
 from moot.lab.world.epochs import Epochs
 from moot.lab.world.excuses import ALWAYS_EXCUSING, Cause, Excuse, ExcuseKind, Excuses
+from moot.lab.world.stale_entries import request_behind
 from moot.lab.world.world import World
 
 SPREADING: Final = 4.0
@@ -56,6 +60,8 @@ class Causes:
         if seen.subject in FORGED_NAMES:
             return self._of_forgery(seen.at)
         before = self._states_before(seen)
+        if before and _is_update(before[0], seen):
+            return self._of_update(before[0], seen)
         if _is_accusation(seen):
             return _start_of(self._cause_of_accusation([seen, *before]))
         return self._of_return(seen, before) if before else self._of_discovery(seen)
@@ -83,6 +89,24 @@ class Causes:
     def _of_forgery(self, at: float) -> Trigger | None:
         floods = (Trigger(span.began, fault) for span, fault in self._world.faults if isinstance(fault, op.Flood))
         return _latest(floods, -inf, at)
+
+    def _of_update(self, before: Seen, seen: Seen) -> Trigger | None:
+        """Why an entry has new tags or versions: a `tag`, a `call`, or a start of the member."""
+        world = self._world
+        own = replace(seen, observer=seen.subject)  # in case the member's own list is read later than the observer's
+        for process in reversed(world.by_member.get(seen.subject, ())):
+            if process.began > seen.at:
+                continue
+            entries = [each for each in world.metadata.of(process) if each.at <= seen.at]
+            known = (each for each in reversed(entries) if each.metadata in (before.metadata, seen.metadata))
+            latest = next(known, None)
+            if not entries or (latest is entries[0] and latest.metadata == seen.metadata):
+                return Trigger(process.began, process.agent)
+            if latest is not None:
+                own = latest if latest.metadata == seen.metadata else own
+                break
+        request = request_behind(world, own)
+        return None if request is None else Trigger(request.began, request.operation)
 
     # accusations
 
@@ -170,8 +194,8 @@ class Causes:
 
     @cached_property
     def _disturbing(self) -> list[Trigger]:
-        """The triggers that can change a value. An event or a duplicated message cannot."""
-        return [each for each in self._triggers if not isinstance(each.about, op.SendEvent | op.Duplicate)]
+        """The triggers that can change a value. An event, a tag or a duplicated message cannot."""
+        return [each for each in self._triggers if not isinstance(each.about, op.SendEvent | op.Tag | op.Duplicate)]
 
     @cached_property
     def _triggers(self) -> list[Trigger]:
@@ -188,6 +212,12 @@ class Causes:
 
 def _is_accusation(seen: Seen) -> bool:
     return seen.status is not Status.ALIVE or seen.suspected
+
+
+def _is_update(before: Seen, after: Seen) -> bool:
+    """Whether an entry has kept its status, but has other tags or versions."""
+    has_same_status = (before.status, before.suspected) == (after.status, after.suspected)
+    return has_same_status and None not in (before.metadata, after.metadata) and before.metadata != after.metadata
 
 
 def _likeliest(excuses: Iterable[Excuse], at: float, involved: set[str]) -> Cause | None:

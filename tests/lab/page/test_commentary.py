@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from moot.lab.history.history import History
+from moot.lab.history.metadata import Metadata
 from moot.lab.history.records import Command, HttpProbe, Record, Value
 from moot.lab.language.syntax import format_operation, parse_operation
 from moot.lab.page.commentary import Commentary, notes_on
@@ -47,6 +48,44 @@ def triggers(lines: list[str]) -> list[str]:
 )
 def test_the_page_learns_when_the_pools_have_agreed(records: list[Record], expected: list[tuple[float, int]]) -> None:
     assert [(note["at"], note["pools"]) for note in notes(history(records), "agreement")] == expected
+
+
+def tagged(at: float, observers: str, member: str, color: str) -> list[Record]:
+    return [saw(at, observer, member, "alive", metadata=Metadata.of({"color": color})) for observer in observers]
+
+
+def test_the_page_learns_of_stale_entries_within_each_pool() -> None:
+    split = [saw(15, pair[0], pair[1], "failed") for pair in ("ac", "bc", "ca", "cb")]
+    changes = [*tagged(2, "abc", "b", "red"), *tagged(5, "b", "b", "blue"), *tagged(20, "a", "b", "blue")]
+    run = history(changes, fault(10, 999, "partition c")[0], split)
+    assert [(note["at"], note["pools"], note["stale"]) for note in notes(run, "agreement")[1:]] == [
+        (5, 1, [["b", "stale-tags", ["a", "c"]]]),
+        (15, 2, [["b", "stale-tags", ["a"]]]),
+        (20, 2, []),
+    ]
+
+
+def did(at: float, text: str) -> Command:
+    return Command(at, parse_operation(text))
+
+
+@pytest.mark.parametrize(
+    ("records", "expected"),
+    [
+        ([did(10, "tag c x=1"), *tagged(10, "c", "c", "blue"), did(15, "tag c y=2")], ["20 a c: 10 tag c x=1"]),
+        ([did(10, "tag c x=1"), did(10, "tag c y=2"), *tagged(10, "c", "c", "blue")], ["20 a c: 10 tag c y=2"]),
+        ([did(20, "tag c x=1"), *tagged(21, "c", "c", "blue")], ["20 a c: 20 tag c x=1"]),
+        ([crash(10, "c"), started(11, "c"), *tagged(11, "c", "c", "blue")], ["20 a c: 11 c"]),
+        ([*tagged(10, "c", "c", "blue"), *fault(12, 19, "cut c"), did(19, "join a c")], []),
+    ],
+)
+def test_new_tags_are_attributed_to_what_gave_them_to_the_member(records: list[Record], expected: list[str]) -> None:
+    run = history(tagged(1, "abc", "c", "red"), records, tagged(20, "a", "c", "blue"))
+    assert [line for line in triggers(notes_on(run)) if line.startswith("20 ")] == expected
+
+
+def test_a_tag_changes_no_value() -> None:
+    assert triggers(notes_on(history(did(80, "tag c x=1"), Value(81, "c", "role", "leader")))) == []
 
 
 def test_the_page_learns_the_leader_and_the_agent_that_a_value_names() -> None:

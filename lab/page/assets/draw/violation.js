@@ -41,7 +41,7 @@ function drawStatuses(c, timeline, changes, end, y) {
   c.globalAlpha = 1;
 }
 
-function drawWrongPeriod(c, timeline, model, { at, since, until, cell, changes }, end, y) {
+function drawWrongPeriod(c, timeline, model, { at, since, until, cell, changes, stale }, end, y) {
   if (until < timeline.from || since > end) return;
   const { bad, card, text, pattern, font } = colours();
   const code = changes[lastBefore(changes, at)]?.code ?? NONE;
@@ -53,7 +53,7 @@ function drawWrongPeriod(c, timeline, model, { at, since, until, cell, changes }
   c.strokeStyle = bad;
   c.strokeRect(left, y, width, LANE);
   c.font = font(12, 650);
-  const words = `${model.label(cell.subject)}: ${statusText(code)}`;
+  const words = `${model.label(cell.subject)}: ${stale ? `stale ${stale}` : statusText(code)}`;
   const needed = c.measureText(words).width + 12;
   const [inside, before, after] = [left + 4, left - needed - 4, left + width + 4];
   const isVisible = (x) => x > timeline.left && x + needed < timeline.width;

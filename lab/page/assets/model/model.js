@@ -22,7 +22,7 @@ export class Model {
     this.clients = new Set(); // the names of agents that are not members; they have no views, and are not shown
     this.heartbeatClients = new Set(); // the members that have no views, and that their servers must list
     this.samples = []; // by agent: its metrics over time
-    this.agreements = []; // each change of the number of pools that have agreed
+    this.agreements = []; // each change of the number of pools that agree on statuses, or of their stale entries
     this.leaders = []; // each change of the leader; `agent` is undefined while there is none
     this.namedAgents = new Map(); // the agent that each value of `leader` stands for
     this.effects = new Map(); // by the key of a change: the note that names its trigger
@@ -124,13 +124,11 @@ export class Model {
   }
 
   // Members that start with a list of each other list each other as alive. That is not news.
-  introduce({ at, members }) {
-    const agents = Object.keys(members).map((name) => this.number(name));
-    for (const observer of agents) {
-      for (const subject of agents) {
-        this.append({ t: "seen", at, happened: at, observer, subject, code: ALIVE, incarnation: 1, isGiven: true });
-      }
-    }
+  introduce({ at, members, metadata }) {
+    const agents = Object.keys(members).map((name) => [this.number(name), metadata?.[name]]);
+    const given = (observer, [subject, metadata]) =>
+      ({ t: "seen", at, happened: at, observer, subject, code: ALIVE, incarnation: 1, metadata, isGiven: true });
+    for (const [observer] of agents) for (const entry of agents) this.append(given(observer, entry));
   }
 
   // Agents can report some milliseconds late. Such a record counts from the time of the newest one, until `reorder`.
@@ -141,7 +139,7 @@ export class Model {
     const view = record.t === "seen" ? this.now.views[record.observer] : 0;
     this.records.push(record);
     this.now.apply(record);
-    if (!record.isGiven) this.news.add(record, before);
+    this.news.add(record, before);
     if (record.capabilities?.sends_heartbeats) this.heartbeatClients.add(record.agent);
     if (record.t === "seen") this.noteView(record, view);
     else if (record.t === "life") this.noteLife(record);
@@ -179,6 +177,7 @@ export class Model {
         transport: line.transport,
         code: codeOf(line),
         incarnation: line.incarnation || 0,
+        metadata: line.metadata, // a digest of the tags, and the versions
       };
     }
     const record = { ...line, happened, sender, key: keyOf(line) };
@@ -268,9 +267,9 @@ export class Model {
     return this.samples[agent]?.findLast(({ at, health }) => at <= time && health !== undefined)?.health;
   }
 
-  // How many pools the agents form at `time`, if each has agreed, and otherwise 0.
-  poolsAt(time) {
-    return this.agreements[lastBefore(this.agreements, time)]?.pools ?? 0;
+  // Whether the pools agree at `time`; see `Agreement` in commentary.py.
+  agreementAt(time) {
+    return this.agreements[lastBefore(this.agreements, time)] ?? { pools: 0, stale: [] };
   }
 
   leaderAt(time) {

@@ -2,24 +2,27 @@
 import { ALIVE, NONE, lastBefore, sum } from "moot/model/state.js";
 
 export const FRESH = 4; // seconds during which news may still be spreading
-const EVENT = 6; // the colour index of user events; lower indexes are statuses
+const EVENT = 6; // the colour index of user events, tags and versions; lower indexes are statuses
 const OLD_NEWS = 30; // seconds after which the same news is a new item
 const FORMING = 3; // seconds in which agents that start together learn of each other
 
 export class News {
   constructor(model) {
     this.model = model;
-    // A change has the `kind` "status" or "event". `sender` is the agent whose message caused it, or null.
-    // `of` is the number of agents that could have learned of it at that time.
+    // A change has the `kind` "status", "tags", "versions" or "event". `sender` is the agent whose message caused it,
+    // or null. `of` is the number of agents that could have learned of it at that time.
     this.changes = [];
     this.refutations = [];
     this.items = []; // each is about one status of one member, and has the changes as its `receipts`
     this.open = new Map(); // the latest item for each key
+    this.metadata = []; // by observer and member: the latest tags and versions
   }
 
   add(record, before) {
-    if (record.t === "seen") this.addStatus(record, before);
-    else if (record.t === "event-delivered") this.addEvent(record);
+    if (record.t === "seen") {
+      if (!record.isGiven) this.addStatus(record, before);
+      this.addMetadata(record, before);
+    } else if (record.t === "event-delivered") this.addEvent(record);
     else if (record.t === "refuted") {
       const { at, key, agent } = record;
       this.refutations.push({ kind: "refuted", at, key, subject: this.model.memberOf[agent] });
@@ -35,6 +38,18 @@ export class News {
     const change = { kind: "status", at, key, observer, subject, code, before, accuser, sender, transport, of };
     this.changes.push(change);
     if (!isCatchingUp) this.addReceipt(`${subject} ${code} ${incarnation} ${joined}`, change);
+  }
+
+  // New tags or versions are news only in an entry that keeps its status.
+  addMetadata({ at, key, observer, subject, code, metadata, sender, transport }, before) {
+    const entries = (this.metadata[observer] ||= []);
+    const old = entries[subject];
+    entries[subject] = metadata;
+    if (this.model.memberOf[observer] === subject || code !== before || !old || !metadata) return;
+    if (String(old) === String(metadata)) return;
+    const kind = old[0] === metadata[0] ? "versions" : "tags";
+    const of = sum(this.model.now.countsOf(subject));
+    this.changes.push({ kind, at, key, observer, subject, code: EVENT, sender, transport, of });
   }
 
   addEvent({ at, key, agent: observer, name, payload, ltime, sender, transport }) {

@@ -4,10 +4,10 @@ import { NONE } from "moot/model/state.js";
 const ENDS = ["left", "killed", "ended"];
 
 // The violation with numbers in place of names, or null. If it is a wrong view, `cell` is its place in the matrix,
-// and `changes` are the statuses that this cell has had.
+// and `changes` are the statuses that this cell has had. `stale` is "tags" or "versions" if only those are wrong.
 export function violationOf({ headline }, model) {
   if (!headline?.violation) return null;
-  const { at, since, until, members: names, is_view: isView } = headline.violation;
+  const { at, since, until, members: names, is_view: isView, stale } = headline.violation;
   const members = model.named(names);
   const violation = { at, since, until, members: [...new Set(members)], cell: null, changes: [] };
   if (!isView || members.length < 2) return violation;
@@ -17,7 +17,7 @@ export function violationOf({ headline }, model) {
     const losesView = record.t === "life" && record.agent === observer && ENDS.includes(record.what);
     return losesView ? [{ at: record.at, code: NONE }] : [];
   });
-  return { ...violation, cell: { observer, subject }, changes };
+  return { ...violation, cell: { observer, subject }, changes, stale };
 }
 
 // The cell that is wrong at this time, or null.

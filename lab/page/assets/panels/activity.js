@@ -142,6 +142,9 @@ function describeNews(model, row, now) {
   const names = someNames(model, subjects);
   if (wording === "value") return `${printable(name)} of ${names}: ${model.values.label(name, value)}`;
   if (wording === "learned") return `${someNames(model, observers)} learned of ${names}`;
+  if (wording === "tags" || wording === "versions") {
+    return `${someNames(model, observers)} received new ${wording} for ${names}`;
+  }
   if (wording === "refuted") return `${names} refuted a suspicion`;
   if (wording === "stayed") return `${names} refuted this, and is alive again`;
   if (wording === "joined") return `${names} joined`;

@@ -104,7 +104,9 @@ function lastMessage({ model, player, now, hovered, selected }) {
   const change = changes.findLast(({ observer }) => focus === undefined || observer === focus);
   if (!change) return "Each arrow is a message that changed a view. Point at a member to see how it got the news.";
   const { kind, observer, subject, code, name, sender, transport } = change;
-  const news = kind === "event" ? `event ${printable(name)}` : describeListing(model, [observer], [subject], code);
+  let news;
+  if (kind === "status") news = describeListing(model, [observer], [subject], code);
+  else news = kind === "event" ? `event ${printable(name)}` : `new ${kind} for ${model.label(subject)}`;
   if (sender === null) return `${model.label(observer)}, without a message from a known sender: ${news}`;
   return `${model.label(sender)} to ${model.label(observer)}, by ${transport === "stream" ? "TCP" : "UDP"}: ${news}`;
 }
@@ -132,12 +134,14 @@ function viewsBar(page) {
   </div>`;
 }
 
-function cellSentence({ model, state, cell, wrongCell }) {
+function cellSentence({ model, state, cell, wrongCell, violation }) {
   if (model.hasOnlyValues) return "Each row shows what that member reports.";
   if (!model.observers.length && model.capabilities.length) return "No member reports a member list.";
   if (cell) return describeCell(model, state, cell);
   const rows = "Each row shows how that member lists the others.";
-  return wrongCell ? html`<b class="error">✗ ${describeCell(model, state, wrongCell)}</b> ${rows}` : rows;
+  if (!wrongCell) return rows;
+  const stale = violation.stale ? ` The ${violation.stale} in that entry are stale.` : "";
+  return html`<b class="error">✗ ${describeCell(model, state, wrongCell)}${stale}</b> ${rows}`;
 }
 
 function describeCell(model, state, cell) {

@@ -17,9 +17,10 @@ import {
   sum,
 } from "moot/model/state.js";
 import { LEADER } from "moot/model/values.js";
-import { ago, allNames, count, listing, ranges, shortText } from "moot/format.js";
+import { ago, allNames, count, listing, printable, ranges, shortText } from "moot/format.js";
 
 const VIEWS_MAX = 3; // different views to describe
+const STALE_MAX = 2; // members with stale entries to describe; fewer than STALE_MAX in commentary.py
 const CHANGES = { paused: "was paused", killed: "was killed", left: "left" };
 
 // Returns a mark ("good", "bad", or "open" while unsettled), a summary, details, and an optional remedy.
@@ -41,12 +42,13 @@ export function explainPool(model, state, now) {
     const offer = { label: "Start all", operation: "start all" };
     return { mark: "bad", summary: "No member is running", details: "", offer };
   }
-  const pools = model.poolsAt(now);
-  if (pools === 1) return explainAgreement(model, state, byView.flat());
+  const { pools, stale } = model.agreementAt(now);
+  if (pools === 1) return stale.length ? explainStale(model, stale) : explainAgreement(model, state, byView.flat());
   if (byView.length === 1) return explainSameView(model, state, now, byView[0]);
+  const split = (explain) => withStale(model, stale, explain(model, state, byView));
   const arePools = pools === byView.length;
-  if (arePools && areSeparate(state, byView)) return explainSeparate(model, state, byView);
-  if (arePools && areSides(model, state, byView)) return explainSplit(model, state, byView);
+  if (arePools && areSeparate(state, byView)) return split(explainSeparate);
+  if (arePools && areSides(model, state, byView)) return split(explainSplit);
   return explainSpreading(model, state, now, byView.flat()) ?? explainDisagreement(model, now, byView);
 }
 
@@ -54,6 +56,27 @@ function explainAgreement(model, state, running) {
   const summary = running.length === 1 ? "One member is responding" : `${allOf(running)} agree`;
   const hasSuspects = running.some((agent) => state.countsOf(agent)[SUSPECT]);
   return { mark: hasSuspects ? "open" : "good", summary, details: describeView(model, state, running) };
+}
+
+function explainStale(model, stale) {
+  const differing = [...new Set(stale.map(([, claim]) => claim.replace("stale-", "")))].sort().join(" and ");
+  return { mark: "open", summary: `Statuses agree, but ${differing} differ`, details: describeStale(model, stale) };
+}
+
+function withStale(model, stale, explanation) {
+  if (!stale.length) return explanation;
+  return { ...explanation, details: `${explanation.details}; ${describeStale(model, stale)}` };
+}
+
+// A text such as "moot-1 and moot-2 list moot-3 with stale tags".
+function describeStale(model, stale) {
+  const describe = ([member, claim, observers]) => {
+    const verb = observers.length === 1 ? "lists" : "list";
+    return `${allNames(model, model.named(observers))} ${verb} ${printable(member)} with ${claim.replace("-", " ")}`;
+  };
+  const listed = stale.slice(0, STALE_MAX).map(describe);
+  if (stale.length > STALE_MAX) listed.push("…");
+  return listed.join("; ");
 }
 
 // All running agents list the same members as alive, but that list is wrong, as it is just after a crash.
@@ -176,6 +199,6 @@ function explainDisagreement(model, now, byView) {
 // The fault that has ended last, unless the members have agreed since then.
 function lastEndedFault(model, now) {
   const [fault] = model.faults.filter(({ ended }) => ended <= now).sort((a, b) => b.ended - a.ended);
-  if (!fault || model.poolsAt(fault.ended) === 1) return null;
+  if (!fault || model.agreementAt(fault.ended).pools === 1) return null;
   return model.agreements.some(({ at, pools }) => pools === 1 && fault.ended < at && at <= now) ? null : fault;
 }
