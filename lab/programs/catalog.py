@@ -114,6 +114,7 @@ _SERF: Final = ProgramFacts(
         "leave": "serf leave",
         "force-leave": "serf force-leave $member",
         "prune": "serf force-leave -prune $member",
+        "tag": "serf tags $options",
         "event": "serf event $event $payload",
     },
     known_findings=KNOWN_OF_SERF,

@@ -1,5 +1,6 @@
 """Puts the operations of a run into instructions for a reader who does not have moot."""
 
+import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import PurePath
 from typing import Final, assert_never
@@ -156,6 +157,8 @@ def _request(request: op.Request, world: World, groups: Mapping[str, Group]) -> 
         case op.Tag(tags=tags, removed=removed):
             changes = [f"set the tag `{key}={value}`" for key, value in tags]
             what = joined([*changes, *(f"remove the tag `{key}`" for key in removed)])
+            options = [*(f"-set={key}={value}" for key, value in tags), *(f"-delete={key}" for key in removed)]
+            variables = {"options": shlex.join(options)}
         case op.SendEvent(event, payload):
             what, variables = f"send the event `{event}`", {"event": event, "payload": payload}
         case op.SendQuery(query):
