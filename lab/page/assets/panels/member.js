@@ -6,7 +6,7 @@ import { html, nothing } from "moot/lit.js";
 import { DOWN, reveals } from "moot/model/state.js";
 import { count, duration, printable, programWithVersion, shortText } from "moot/format.js";
 
-// Nomad's internal tags, which the panel hides.
+// The internal tags of Nomad's servers, which the panel hides. For other members, they can mean anything.
 const INTERNAL_TAGS = ["id", "port", "rpc_addr", "vsn", "mvn", "raft_vsn", "expect", "bootstrap", "nonvoter"];
 
 export function memberPanel(page) {
@@ -52,7 +52,7 @@ function facts({ model, state, now, details, header }, member) {
     .filter(Boolean);
   const flaps = Math.max(0, ...Object.values(views).map((view) => view.flaps));
   const health = state.processes[member] === DOWN ? undefined : model.healthAt(member, now);
-  const visibleTags = Object.entries(tags).filter(([key]) => !INTERNAL_TAGS.includes(key));
+  const visibleTags = Object.entries(tags).filter(([key]) => tags.role !== "nomad" || !INTERNAL_TAGS.includes(key));
   const rows = [];
   const add = (name, value) =>
     value &&
