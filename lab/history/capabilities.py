@@ -76,8 +76,8 @@ class Capabilities(Struct, frozen=True, forbid_unknown_fields=True):
         return self.has_list or Observable.VALUES in self.observables
 
     @property
-    def reports_requests(self) -> bool:
-        """Whether the lab sees every request to it. That needs a view inside its process, as incarnations do."""
+    def is_seen_inside(self) -> bool:
+        """Whether the lab observes its engine, and every request to it. Nothing else reveals incarnations."""
         return Observable.INCARNATIONS in self.observables
 
     @property

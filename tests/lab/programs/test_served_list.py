@@ -165,7 +165,9 @@ async def test_only_observations_wait_for_a_slow_api_and_only_briefly(
     assert agent.statuses() == ["failed"]
 
 
-@pytest.mark.parametrize("error", [Response(b"broken", status=500), Response(body=b"[]"), KeyError("a bug")], ids=repr)
+@pytest.mark.parametrize(
+    "error", [Response(b"broken", status=500), Response(body=b"[]"), KeyError("a bug")], ids=repr
+)
 async def test_an_error_makes_the_list_unreadable_until_it_is_served_again(
     agent: Agent, autojump_clock: MockClock, error: Response | Exception
 ) -> None:
@@ -198,7 +200,7 @@ AgentApi.members = members
     ("response", "step", "expected"),
     [
         ("Response(body=body.replace(b'failed', b'alive'))", "kill 3", "convergence: moot-. listed moot-3 as alive"),
-        ("Response(status=500) if b'failed' in body else Response(body=body)", "kill 3", "responsiveness: .*members: 500"),
+        ("Response(status=500)", "kill 3", "responsiveness: .*members: 500"),
         ("Response(body=body.replace(b'blue', b'red'))", "tag 3 color=blue", "does not list itself with them"),
     ],
     ids=["a wrong status", "an error", "wrong tags"],
