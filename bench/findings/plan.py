@@ -66,6 +66,8 @@ EXAMPLES: Final = {
     "examples/serf/leaving-after-force-leave.toml": _SERF,
     "examples/serf/prune-after-leave.toml": _SERF,
     "examples/serf/alone-after-restart.toml": _SERF,
+    "examples/serf/versions-after-restart.toml": _SERF,
+    "examples/serf/tags-after-restart.toml": _SERF,
     "examples/nomad/prune-after-cleanup.toml": _NOMAD,
     "examples/consul/leaving-after-move.toml": _CONSUL,
     "examples/consul/leaving-after-pause.toml": _CONSUL,

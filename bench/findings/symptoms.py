@@ -1,6 +1,7 @@
 """Known findings and their symptoms. The page mentions a symptom only with the number of runs that show it."""
 
 from collections.abc import Callable
+from functools import partial
 from itertools import permutations
 from typing import Final, NamedTuple
 
@@ -8,8 +9,10 @@ from moot.lab.checks.custom.run import Run
 from moot.lab.checks.results import Result
 from moot.lab.checks.verdicts import Outcome
 from moot.lab.history.records import Life, LifeEvent
+from moot.lab.history.symptoms import Claim
 from moot.lab.language.selectors import original_of
 from moot.lab.language.views import Status, alive_in
+from moot.lab.world.stale_entries import own_entry, stale_claim
 from moot.lab.world.world import World
 
 # The roles in the scenario `zombie-after-prune`.
@@ -94,6 +97,14 @@ def _ends_with_all_out_of_touch(run: Run) -> bool:
     world = World.of(run.history)
     views = [world.view(observer, subject, run.end) for observer, subject in permutations(run.members, 2)]
     return all(seen.suspected or seen.status is not Status.ALIVE for seen in views)
+
+
+def _ends_with_stale_entry(claim: Claim, run: Run) -> bool:
+    world = World.of(run.history)
+    return any(
+        stale_claim(world.view(observer, subject, run.end), own_entry(world, subject, run.end)) is claim
+        for observer, subject in permutations(run.members, 2)
+    )
 
 
 def _ends_without_route(run: Run) -> bool:
@@ -204,6 +215,37 @@ FINDINGS: Final = (
                 "convergence",
                 "a member that was forced out tries its snapshot only once",
                 lambda run: alive_in(run.at(run.end).views["moot-3"]) == {"moot-3"},
+            ),
+        ),
+    ),
+    Finding(
+        "Old protocol versions survive a quick restart",
+        "Start one of three members with `-protocol=4`. Kill it, and start it with `-protocol=5` before the others "
+        "list it as failed. `serf members -detailed` should show version 5 everywhere, but the others still show 4. "
+        "memberlist stores the new version, but notifies Serf only if the tags have changed too. Push/pulls do not "
+        "correct the entry, but a change of the member's tags does.",
+        (
+            Symptom(
+                "versions-after-restart",
+                "convergence",
+                "other members list the old version",
+                partial(_ends_with_stale_entry, Claim.STALE_VERSIONS),
+            ),
+        ),
+    ),
+    Finding(
+        "A reused incarnation hides a change of tags",
+        "Change a member's tag with `serf tags` while a firewall drops UDP, so that only one peer learns the new "
+        "value. Remove the firewall, restart the member with `-join` and another peer's address, and change the tag "
+        "again. All views should have the second value, but the first peer ignores it: the restart has reset the "
+        "incarnation, so both changes have the same one. The entry stays wrong until that peer has a push/pull with "
+        "the member itself, or the member raises its incarnation again.",
+        (
+            Symptom(
+                "tags-after-restart",
+                "convergence",
+                "in a pool of 20, the old tag stays for over 90 s",
+                partial(_ends_with_stale_entry, Claim.STALE_TAGS),
             ),
         ),
     ),

@@ -21,7 +21,14 @@ ALWAYS_FAILS = {
     "nats": {"lost-route"},
 }
 MAY_FAIL = {
-    "serf": {"leaving-after-rejoin", "leaving-after-force-leave", "prune-after-leave", "alone-after-restart"},
+    "serf": {
+        "leaving-after-rejoin",
+        "leaving-after-force-leave",
+        "prune-after-leave",
+        "alone-after-restart",
+        "versions-after-restart",
+        "tags-after-restart",
+    },
     "nomad": {"servers-return", "replaced-pod", "prune-after-cleanup"},
     # versions after 1.7.3 pass leave-twice
     "consul": {"servers-return", "leaving-after-move", "leaving-after-pause", "leave-twice"},
