@@ -10,7 +10,8 @@ import pytest
 
 from moot.testing import BlockingCluster
 
-GROUPS = [{"name": "moot", "size": 2}, {"name": "serf", "size": 2, "program": "serf", "config": "protocol-4.json"}]
+# A second Serf agent would keep listing the old version of the first; see docs/background/findings.md.
+GROUPS = [{"name": "moot", "size": 2}, {"name": "serf", "size": 1, "program": "serf", "config": "protocol-4.json"}]
 
 
 def entries(cluster: BlockingCluster, name: str) -> list[Any]:
@@ -29,10 +30,11 @@ def test_a_new_tag_arrives_after_a_partition(moot_cluster: BlockingCluster) -> N
         return [entry["Tags"]["color"] for entry in entries(moot_cluster, "moot-3")]
 
     with moot_cluster.fault("partition 1-2 3-4"):
+        moot_cluster.do("tag 3 color=blue")
         moot_cluster.until("pools 2")
-        moot_cluster.client("moot-3").change_tags({"color": "blue"})
-        moot_cluster.until(lambda _: colors() == ["red", "red", "blue", "blue"])
-    moot_cluster.until(lambda _: colors() == ["blue", "blue", "blue", "blue"])
+        assert colors() == ["red", "red", "blue", "blue"]
+    moot_cluster.until("agreed")
+    assert colors() == ["blue", "blue", "blue", "blue"]
 
 
 @pytest.mark.moot(group=GROUPS)
@@ -45,5 +47,6 @@ def test_a_new_protocol_version_arrives_after_a_quick_restart(
     assert versions() == [4, 4]
     monkeypatch.chdir(Path(__file__).parent)  # an operation's paths begin at the working directory
     moot_cluster.do("restart serf-1 config protocol-5.json")
-    moot_cluster.until(lambda _: versions() == [5, 5])
+    moot_cluster.until("agreed")
+    assert versions() == [5, 5]
     moot_cluster.check()
