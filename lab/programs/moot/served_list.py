@@ -68,16 +68,17 @@ class ServedList:
         """Have the list read again."""
         self._changed.set()
 
-    def release(self) -> None:
-        """Pass on all observations that are still waiting."""
-        self._release(lambda seen: True)
+    def release(self, until: float = inf) -> None:
+        """End the wait of all observations, or of those up to a time on the machine's monotonic clock."""
+        self._release(lambda seen: seen.at <= until)
 
     def _release(self, is_due: Callable[[Seen], bool]) -> None:
         """End the wait of some observations. Those that the API contradicts are dropped."""
-        due = [seen for seen in self._waiting if is_due(seen)]
-        self._waiting = [seen for seen in self._waiting if not is_due(seen)]
-        for seen in due:
-            if seen.subject not in self._differing:
+        waiting, self._waiting = self._waiting, []
+        for seen in waiting:
+            if not is_due(seen):
+                self._waiting.append(seen)
+            elif seen.subject not in self._differing:
                 self._add(seen)
 
     async def follow(self, get: Callable[[], Awaitable[Response]]) -> None:
@@ -94,7 +95,7 @@ class ServedList:
 
     async def _release_overdue(self) -> None:
         while True:
-            self._release(lambda seen: seen.at + WAIT_MAX <= time.monotonic())
+            self.release(until=time.monotonic() - WAIT_MAX)
             waited = time.monotonic() - self._waiting[0].at if self._waiting else 0.0
             await trio.sleep(max(0.0, WAIT_MAX - waited))
 
