@@ -150,7 +150,7 @@ class ClientMode:
         return trio.current_time() < self._kept_until
 
     async def _fetch_view(self) -> tuple[ServerView, bool]:
-        """Ask the known servers, and then the configured ones, whose addresses may have changed.
+        """Ask the known servers, and then the omitted and the configured ones, whose addresses may have changed.
 
         Returns the first view, and whether the configured servers were needed. Raises NomadRpcError.
         """
@@ -160,7 +160,7 @@ class ClientMode:
         except NomadRpcError as error:
             if was_kept or self._is_list_kept:
                 raise
-            _, view = await self._ask_together(self._configured, error)
+            _, view = await self._ask_together([*self._configured, *self._omitted], error)
             return view._replace(alive=view.alive or {view.address}), True
         finally:
             await trio.lowlevel.checkpoint_if_cancelled()  # the list may have changed just as the last call ended

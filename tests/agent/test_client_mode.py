@@ -374,6 +374,16 @@ async def test_a_client_keeps_asking_omitted_servers_that_do_not_respond() -> No
         assert await refreshed(mode) == addresses(others)
 
 
+async def test_a_client_turns_to_omitted_servers_if_its_only_one_stops() -> None:
+    async with pool_of(3) as (seed, *others):
+        mode = await client_of(seed)
+        cut([seed], others)
+        with patch("trio.open_tcp_stream", partial(connect_only_to, seed)):
+            assert await refreshed(mode) == [seed.address]
+        with patch("trio.open_tcp_stream", partial(connect_only_to, others[0])):
+            assert await refreshed(mode) == addresses(others)
+
+
 async def connect_only_to(server: Server, host: str, port: int) -> trio.SocketStream:
     if host != server.rpc.address.host:
         raise ConnectionRefusedError

@@ -48,7 +48,7 @@ class MetadataIsCurrent(Property[str]):
         return [gap if gap.ended < self.world.end else Span(gap.began, inf) for gap in gaps]
 
     def _cause(self, window: CheckWindow, own: Seen, since: float) -> Disturbance:
-        """What a difference has followed. `own` is the member's own entry when it began, at the time `since`."""
+        """The change behind a difference that began at `since`, when the member's own entry was `own`."""
         if own is own_entries(self.world, own.subject, window.span.began)[0]:
             change = f"the start of {own.observer}"
         elif request := request_behind(self.world, own):
