@@ -20,6 +20,7 @@ from moot.lab.programs.tags import confirm_tags
 from moot.lab.runs.replay import omissions
 from moot.lab.runs.simulated import run
 from moot.lab.session.simulated import SimulatedSession
+from moot.lab.session.simulator import SimulatedBackend
 from moot.testing import BlockingCluster, Convergence
 from tests.support.simulated import do, scenario_of, wait
 
@@ -111,6 +112,19 @@ def test_a_waiting_tag_does_not_reach_the_next_process(monkeypatch: pytest.Monke
     lab.finish()
     assert "late" not in tags_of(lab, "moot-3")
     assert lab.history().of(Command)[-1].is_excused
+
+
+def test_the_next_step_waits_for_a_tag(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A real request takes time. A kill must not overtake it, just as in the simulator."""
+    call = SimulatedBackend.call
+
+    async def slow_call(backend: SimulatedBackend, name: str, request: Tag) -> object:
+        await backend.scheduler.until(lambda: False, within=0.1)
+        return await call(backend, name, request)
+
+    monkeypatch.setattr(SimulatedBackend, "call", slow_call)
+    commands = run(scenario_of(do("tag 3 a=b", after=0.0), do("kill 3", after=0.0)), 1).history.of(Command)
+    assert [(each.operation.verb, each.error) for each in commands] == [("tag", ""), ("kill", "")]
 
 
 def test_an_error_counts_only_if_the_tags_have_not_changed() -> None:
