@@ -84,9 +84,9 @@ def test_tags_that_an_agent_refuses_change_nothing(pool: str, change: str, messa
     assert tags_of(lab, "moot-3") == before
 
 
-def with_slow_requests(lab: SimulatedSession, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A request for the color blue takes two seconds to reach its member."""
-    call, delays = lab.simulator.call, {"blue": 2.0}
+def with_slow_requests(lab: SimulatedSession, monkeypatch: pytest.MonkeyPatch, seconds: float = 2.0) -> None:
+    """A request for the color blue takes that many seconds to reach its member."""
+    call, delays = lab.simulator.call, {"blue": seconds}
 
     async def slow_call(name: str, request: Tag) -> object:
         await lab.simulator.scheduler.until(lambda: False, within=delays.get(request.tags[0][1], 0.0))
@@ -112,6 +112,17 @@ def test_a_waiting_tag_does_not_reach_the_next_process(monkeypatch: pytest.Monke
     lab.finish()
     assert "late" not in tags_of(lab, "moot-3")
     assert lab.history().of(Command)[-1].is_excused
+
+
+def test_agreed_does_not_wait_for_a_tag_whose_member_is_paused(monkeypatch: pytest.MonkeyPatch) -> None:
+    lab = started()
+    with_slow_requests(lab, monkeypatch, seconds=100.0)
+    lab.begin(parse_operation("tag 3 color=blue"))
+    lab.do(parse_operation("pause 3"))
+    assert lab.until(Agreed(), 60).reached
+    lab.do(parse_operation("resume 3"))
+    assert lab.until(Agreed(), 120).reached
+    assert tags_of(lab)["color"] == "blue"
 
 
 def test_the_next_step_waits_for_a_tag(monkeypatch: pytest.MonkeyPatch) -> None:
