@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from moot.agent.serf_rpc.client import RpcClient, RpcError, RpcMember
 from moot.common.errors import MootError
 from moot.gossip.net.disk.files import load_keys
+from moot.gossip.serf.pools import check_own_tags
 from moot.gossip.wire.pack import i64
 from moot.lab.cluster.status import ClusterAgent
 from moot.lab.history.metadata import Metadata
@@ -68,6 +69,7 @@ def _tag(client: RpcClient, agent: ClusterAgent, request: op.Tag) -> None:
     def own_tags() -> Mapping[str, str] | None:
         return next((each.tags for each in client.members() if each.name == agent.member), None)
 
+    check_own_tags("serf", dict(request.tags))  # as in the simulator; moot's agents could refuse the member otherwise
     problem = ""
     try:
         client.call("tags", Tags=dict(request.tags), DeleteTags=list(request.removed))

@@ -193,6 +193,8 @@ def test_real_agents_change_their_tags() -> None:
         for member in (2, 3):
             with pytest.raises(ClusterError, match="limit of 512 bytes"):
                 cluster.do(f"tag {member} a={LONG} b={LONG}")
+            with pytest.raises(ClusterError, match="not allowed in a serf pool"):
+                cluster.do(f"tag {member} role=nomad")
         cluster.until("agreed")
         assert listed() == [{"old": "1"}, {"color": "blue"}, {"color": "blue"}]
 
