@@ -76,7 +76,7 @@ class Capabilities(Struct, frozen=True, forbid_unknown_fields=True):
         return self.has_list or Observable.VALUES in self.observables
 
     @property
-    def is_seen_inside(self) -> bool:
+    def is_observed_in_process(self) -> bool:
         """Whether the lab observes its engine, and every request to it. Nothing else reveals incarnations."""
         return Observable.INCARNATIONS in self.observables
 

@@ -133,7 +133,9 @@ class WrongView:
 
         if has_same_tags(own_entry(world, seen.subject, at)):
             return ", with the current tags"
-        past = [own for each in world.by_member[seen.subject] for own in world.metadata.of(each) if own.at <= at]
+        past = [
+            own for each in world.by_member[seen.subject] for own in world.metadata.own_entries(each) if own.at <= at
+        ]
         ends = [after.at for before, after in pairwise(past) if has_same_tags(before)]
         return f", with the tags from before {ends[-1]:.1f} s" if ends else ", with other tags"
 

@@ -93,19 +93,21 @@ class Causes:
     def _of_update(self, before: Seen, seen: Seen) -> Trigger | None:
         """Why an entry has new tags or versions: a `tag`, a `call`, or a start of the member."""
         world = self._world
-        own = replace(seen, observer=seen.subject)  # in case the member's own list is read later than the observer's
-        for process in reversed(world.by_member.get(seen.subject, ())):
-            if process.began > seen.at:
-                continue
-            entries = [each for each in world.metadata.of(process) if each.at <= seen.at]
-            known = (each for each in reversed(entries) if each.metadata in (before.metadata, seen.metadata))
-            latest = next(known, None)
-            if not entries or (latest is entries[0] and latest.metadata == seen.metadata):
+        started = [each for each in world.by_member.get(seen.subject, ()) if each.began <= seen.at]
+        # look for the latest time at which the member has listed itself with the new or the old metadata
+        for process in reversed(started):
+            entries = [each for each in world.metadata.own_entries(process) if each.at <= seen.at]
+            if not entries:  # it has only just started
                 return Trigger(process.began, process.agent)
-            if latest is not None:
-                own = latest if latest.metadata == seen.metadata else own
-                break
-        request = request_behind(world, own)
+            for own in reversed(entries):
+                if own.metadata == seen.metadata:
+                    return Trigger(process.began, process.agent) if own is entries[0] else self._of_own_change(own)
+                if own.metadata == before.metadata:  # its own list is about to be polled
+                    return self._of_own_change(replace(seen, observer=seen.subject))
+        return None
+
+    def _of_own_change(self, own: Seen) -> Trigger | None:
+        request = request_behind(self._world, own)
         return None if request is None else Trigger(request.began, request.operation)
 
     # accusations

@@ -41,7 +41,7 @@ class MetadataChanges:
         """Whether any list has shown tags."""
         return bool(self._first)
 
-    def of(self, process: Process) -> list[Seen]:
+    def own_entries(self, process: Process) -> list[Seen]:
         """A process's first entry for itself, and each later one with other metadata."""
         return self._own.get(process, [])
 

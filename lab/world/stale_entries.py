@@ -51,7 +51,7 @@ def stale_claim(seen: Seen, own: Seen | None) -> Claim | None:
 def own_entries(world: World, member: str, at: float) -> Sequence[Seen]:
     """How the process that a member had at a time has listed itself. With a clone, no list is the member's own."""
     processes = world.processes_of(member, at)
-    return world.metadata.of(processes[0]) if len(processes) == 1 else ()
+    return world.metadata.own_entries(processes[0]) if len(processes) == 1 else ()
 
 
 def own_entry(world: World, member: str, at: float) -> Seen | None:
@@ -124,10 +124,11 @@ def request_behind(world: World, own: Seen) -> Command | None:
         and (isinstance(command.operation, op.Custom) or own.observer in op.names_in(command.operation))
         and command.began - RESOLUTION <= own.at <= command.at + delay + RESOLUTION
     ]
-    # requests to one member run in order, so the first that had not ended was the one in progress
-    ended = next((each.at for each in found if own.at <= each.at + RESOLUTION), inf)
-    # simulated requests take no time, and of those at one instant the last prevails
-    return next((each for each in reversed(found) if each.at == ended), found[-1] if found else None)
+    unfinished = [command for command in found if own.at <= command.at + RESOLUTION]
+    if not unfinished:  # a poll has shown the change late
+        return found[-1] if found else None
+    # Requests to one member run in order, so it was the next to end. Of those that end together, the last prevails.
+    return min(reversed(unfinished), key=attrgetter("at"))
 
 
 def _polling_delay(world: World) -> float:

@@ -37,7 +37,7 @@ class MetadataIsCurrent(Property[str]):
         world, observer = self.world, window.observer.agent
         for span, claim, seen, own in differences(world, observer, subject, window.span):
             if span.ended == window.span.ended == inf and is_keeping_up(world, observer, subject, world.end):
-                span = Span(span.began, world.end)
+                span = Span(span.began, world.end)  # the run would otherwise wait for one difference after another
             describe = partial(wrong_view, seen, Truth.RUNNING, claim=claim, contrast="")
             for part in span.without(self._own_list_gaps(window, subject)):
                 yield WrongSpan(part, describe, self._cause(window, own, part.began))
