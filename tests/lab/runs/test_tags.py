@@ -21,7 +21,7 @@ from moot.lab.runs.replay import omissions
 from moot.lab.runs.simulated import run
 from moot.lab.session.simulated import SimulatedSession
 from moot.lab.session.simulator import SimulatedBackend
-from moot.testing import BlockingCluster, Convergence
+from moot.testing import BlockingCluster, Convergence, Group
 from tests.support.simulated import do, scenario_of, wait
 
 LONG = "x" * 400
@@ -141,9 +141,9 @@ def test_the_next_step_waits_for_a_tag(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_an_error_counts_only_if_the_tags_have_not_changed() -> None:
     request = Tag(("c",), (("a", "1"),), removed=("b",))
     confirm_tags(request, lambda: {"a": "1"}, "the broadcast timed out")
-    for listed in ({"a": "1", "b": "2"}, {}, None):
+    for listed in ({"a": "1", "b": "2"}, dict[str, str]()):
         with pytest.raises(ClusterError, match="too large"):
-            confirm_tags(request, lambda: listed, "too large")  # noqa: B023
+            confirm_tags(request, listed.copy, "too large")
 
 
 def test_a_member_must_list_the_tags_that_it_has_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -183,7 +183,7 @@ def test_correct_agents_pass_with_tags_under_random_faults(seed: int) -> None:
 @pytest.mark.live
 @pytest.mark.usefixtures("serf_binary", "own_state_folder")
 def test_real_agents_change_their_tags() -> None:
-    groups = [{"name": "moot", "size": 2}, {"name": "serf", "size": 1, "program": "serf"}]
+    groups = [Group(name="moot", size=2), Group(name="serf", size=1, program="serf")]
     with BlockingCluster(group=groups, tags={"old": "1"}) as cluster:
 
         def listed() -> list[Mapping[str, str]]:

@@ -53,7 +53,7 @@ def test_other_events_are_no_excuse(records: list[Record]) -> None:
         pytest.param([Command(11, ForceLeave(("c",), by=("a",)), error="timed out")], id="a request that failed"),
         pytest.param([record_of(ForceLeaveBegan("curl", "c"), "a", 11)], id="its sender dies during the request"),
         pytest.param([life(9, "c", "leaving")], id="an interrupted leave"),
-        pytest.param([life(10.1, "c", "leaving")], id="a leave after SIGTERM"),
+        pytest.param([life(10.1, "c", "leaving")], id="a leave that is reported late"),
         pytest.param([saw(9, "c", "c", "leaving")], id="only its own list shows the leave"),
         pytest.param(fault(10, 20, "flood a"), id="a flood forges leaves"),
         pytest.param([saw(5, "a", "x", "alive", address="a:2")], id="an agent outside the cluster"),

@@ -165,8 +165,8 @@ def test_an_entry_must_have_kept_up_since_the_last_operation() -> None:
 
 
 def test_the_labs_own_changes_are_awaited_however_many_they_are() -> None:
-    changes = [record for at in (90, 92, 94) for record in (*lists(at, "c", str(at)), Command(at, BLUE))]
-    run = run_of(changes, lists(95, "ab", "92"))
+    changes = [seen for at in (90, 92, 94) for seen in lists(at, "c", str(at))]
+    run = run_of(changes, [Command(seen.at, BLUE) for seen in changes], lists(95, "ab", "92"))
     assert verdict(run, "convergence").decided_at is not None
     assert not is_agreed(run)
 
