@@ -1,4 +1,4 @@
-"""What a history keeps of a member's tags and versions."""
+"""A member's tags and versions, as a history records them."""
 
 import json
 import re

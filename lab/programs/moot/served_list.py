@@ -1,6 +1,6 @@
 """Makes an agent's records say what its `/v1/agent/members` serves, wherever that differs from its engine.
 
-The engine's records say more, such as who has accused a member, so they are kept if the API agrees. For example, the
+The engine's records say more, such as the accuser of a member, so they are kept if the API agrees. For example, the
 engine lists moot-3 as failed at 10 s, but the API shows that only at 10.5 s. The history then has `alive` at 10 s,
 and `failed` at 10.5 s.
 """
