@@ -29,6 +29,7 @@ from typing import Any, NamedTuple
 import re2
 
 from moot.common.errors import MootError
+from moot.common.text import without_surrogates
 
 COST_MAX = 8_000_000
 """Maximum number of steps for compiling the expressions of one request. A million steps take about 3 ms."""
@@ -40,7 +41,6 @@ MEMORY_MAX = 64 * 1024
 size has about 2,500 instructions, and takes up to 15 ms to search a 512-byte tag."""
 CACHE_MAX = 64
 
-_SURROGATE = re.compile("[\ud800-\udfff]")
 _EXPANSION = re.compile(r"\\[pP]|\{")
 _ESCAPE = re.compile(rb"\\Q.*?(?:\\E|\Z)|\\.", re.DOTALL)
 """Escape sequences. Between \\Q and \\E a backslash is an ordinary character."""
@@ -57,19 +57,15 @@ class Expression(NamedTuple):
 
     def search(self, text: str) -> bool:
         """Whether the expression matches anywhere in `text`."""
-        return self.program.search(_as_utf8(text)) is not None
+        return self.program.search(without_surrogates(text).encode()) is not None
 
     def fullmatch(self, text: str) -> bool:
         """Whether the expression matches all of `text`."""
-        return self.program.fullmatch(_as_utf8(text)) is not None
+        return self.program.fullmatch(without_surrogates(text).encode()) is not None
 
     def effort(self, text: str) -> int:
         """An upper bound on the number of steps needed to search `text`."""
         return 2 * int(self.program.programsize) * len(text)
-
-
-def _as_utf8(text: str) -> bytes:
-    return _SURROGATE.sub("\ufffd", text).encode()
 
 
 def cost(*texts: str) -> int:

@@ -1,14 +1,14 @@
 """How the API writes JSON, times and payloads."""
 
 import json
-import re
 from base64 import b64encode
 from datetime import UTC, datetime
 from typing import Final
 
 import msgspec
 
-SURROGATE: Final = re.compile("[\ud800-\udfff]")
+from moot.common.text import without_surrogates
+
 _ENCODER: Final = msgspec.json.Encoder(order="sorted")
 
 
@@ -19,7 +19,7 @@ def encode(content: object, *, pretty: bool = False) -> bytes:
     except UnicodeEncodeError:  # invalid UTF-8 is rare, so this slow path is acceptable
         plain = msgspec.to_builtins(content)
         text = json.dumps(plain, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
-        compact = SURROGATE.sub("\N{REPLACEMENT CHARACTER}", text).encode()
+        compact = without_surrogates(text).encode()
     return msgspec.json.format(compact, indent=4) + b"\n" if pretty else compact
 
 

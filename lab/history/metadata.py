@@ -1,14 +1,12 @@
 """A member's tags and versions, as a history records them."""
 
 import json
-import re
 from collections.abc import Mapping, Sequence
 from hashlib import blake2b
-from typing import Final
 
 from msgspec import Struct
 
-_SURROGATE: Final = re.compile("[\ud800-\udfff]")
+from moot.common.text import without_surrogates
 
 
 class Metadata(Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -24,10 +22,5 @@ class Metadata(Struct, frozen=True, array_like=True, forbid_unknown_fields=True)
     @classmethod
     def of(cls, tags: Mapping[str, str], versions: Sequence[int] = ()) -> "Metadata":
         """The result is the same whether or not the tags have passed through JSON."""
-        served = {as_in_json(name): as_in_json(value) for name, value in sorted(tags.items())}
+        served = {without_surrogates(name): without_surrogates(value) for name, value in sorted(tags.items())}
         return cls(blake2b(json.dumps(served, sort_keys=True).encode(), digest_size=4).hexdigest(), tuple(versions))
-
-
-def as_in_json(text: str) -> str:
-    """Replace each byte that is not UTF-8 with U+FFFD, as Go's and moot's APIs do."""
-    return _SURROGATE.sub("\N{REPLACEMENT CHARACTER}", text)

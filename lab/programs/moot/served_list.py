@@ -17,9 +17,10 @@ from msgspec.structs import replace
 from moot.agent.agent import Agent
 from moot.common.decoding import decode_json
 from moot.common.errors import MootError
+from moot.common.text import address_of, without_surrogates
 from moot.http.messages import Request, Response
 from moot.http.nomad_schema import MemberInfo, MembersResponse
-from moot.lab.history.metadata import Metadata, as_in_json
+from moot.lab.history.metadata import Metadata
 from moot.lab.history.observer import Observer
 from moot.lab.history.records import PollFailure, Record, Seen
 from moot.lab.language.errors import ClusterError
@@ -114,14 +115,13 @@ class ServedList:
         # the response may be older than an entry that has changed meanwhile, so that waits for the next one
         changed = {name for name in before.keys() | listed.keys() if before.get(name) != listed.get(name)}
         for name in sorted({*listed, *self._differing, *(seen.subject for seen in served)} - changed):
-            if "\N{REPLACEMENT CHARACTER}" not in as_in_json(name):  # JSON does not say which name that was
+            if "\N{REPLACEMENT CHARACTER}" not in without_surrogates(name):  # JSON does not say which name that was
                 self._compare(name, listed.get(name), [seen for seen in served if seen.subject == name])
         self._release(lambda seen: seen.subject not in changed)
         return not self._differing
 
     def _entry(self, info: MemberInfo) -> Seen:
-        host = info.addr or ""
-        address = f"[{host}]:{info.port}" if ":" in host else f"{host}:{info.port}"
+        address = address_of({"Addr": info.addr or "", "Port": info.port})
         protocol = info.protocol_min, info.protocol_max, info.protocol_cur
         metadata = Metadata.of(info.tags or {}, (*protocol, info.delegate_min, info.delegate_max, info.delegate_cur))
         return Seen(0.0, self._name, info.name, Status(info.status), address=address, metadata=metadata)
