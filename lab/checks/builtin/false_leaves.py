@@ -32,10 +32,9 @@ def crashes_listed_as_left(context: CheckContext) -> Iterator[Evidence]:
 
 
 def _knows_all_requests(world: World) -> bool:
-    """Another program can force a member out without the lab's knowledge, and a flood forges such requests."""
-    has_flood = any(isinstance(fault, op.Flood) for _, fault in world.faults)
+    """Another program can force a member out without the lab's knowledge, and a flood sends fake leaves."""
     are_observed = all(each.is_observed_in_process for each in world.capabilities.values())
-    return are_observed and not (has_flood or world.outsiders)
+    return are_observed and not (world.has_flood or world.outsiders)
 
 
 def _left_or_removed(history: History) -> Iterator[str]:
