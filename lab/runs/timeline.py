@@ -265,10 +265,14 @@ class _Wording:
 
     def stale_entries(self, stale: Iterable[StaleEntries], end: float) -> Iterator[Row]:
         for claim, alike in _grouped(stale, attrgetter("claim")).items():
-            for part in [alike] if len(alike) > GROUPS_MAX else [[entries] for entries in alike]:
-                observers = self._members({name for entries in part for name in entries.observers})
-                whom = "some of " * (len(part) > 1) + self._members([entries.member for entries in part])
-                yield Row(end, end, claim.sentence(observers, whom, past=True))
+            if len(alike) > GROUPS_MAX:
+                observers = self._members({name for entries in alike for name in entries.observers})
+                members = self._members([entries.member for entries in alike])
+                yield Row(end, end, claim.sentence(observers, f"some of {members}", past=True))
+            else:
+                for entries in alike:
+                    observers, member = self._members(entries.observers), self._members([entries.member])
+                    yield Row(end, end, claim.sentence(observers, member, past=True))
 
     def gaps(self, gaps: Sequence[_Gap]) -> Iterator[Row]:
         simultaneous = _grouped(gaps, lambda gap: (round(gap.span.began, 1), round(gap.span.ended, 1))).values()
