@@ -22,6 +22,8 @@ from moot.lab.language.operations import Operation, Request
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.views import Views
 from moot.lab.session.session import POLL_INTERVAL, Progress, Session
+from moot.lab.world.stale_entries import may_change_tags, polling_delay
+from moot.lab.world.world import World
 
 T = TypeVar("T")
 DRAIN_TIME: Final = 0.5
@@ -104,6 +106,15 @@ class ProcessSession(Session):
             self._reported_until = max(self._reported_until, command.at)
             if command.error and isinstance(command.operation, Request):
                 self.report(f"{format_operation(command.operation)} failed: {command.error}")
+
+    def _wait_for_polls(self) -> None:
+        ends = [command.at for command in self.cluster.commands() if may_change_tags(command.operation)]
+        if not ends:
+            return
+        polled_at = max(ends) + polling_delay(World.of(self.cluster.history(samples=False)))
+        if self.now < polled_at:
+            self.report("waiting until the member lists have been read again")
+            self._observe_until(polled_at)
 
     def _judging_interval(self, first: float, latest: float) -> float:
         # A small run gets its verdict within seconds, and a large one is not judged without a break.

@@ -290,8 +290,11 @@ class Session(ABC):
 
         Call this once all timed undos have run. If the wait is aborted, this returns a failure that is already
         certain, and otherwise raises Aborted. `on_long_wait` is called at most once, after `LONG_WAIT` seconds.
+
+        The first attempt follows `_wait_for_polls`, even if that takes longer than `within`.
         """
         began = self.now
+        self._wait_for_polls()
         announced: set[str] = set()
         while True:
             history = self.history()
@@ -353,6 +356,13 @@ class Session(ABC):
     @abstractmethod
     def _pass_time(self, until: float, pending: Future[Any] | None) -> None:
         """Wait until the given time. This may return sooner, and does so if `pending` is done."""
+
+    @abstractmethod
+    def _wait_for_polls(self) -> None:
+        """Wait until all lists have been read since the last `tag` or `call` that has ended. Later ones do not count.
+
+        Before that, the lists may only seem to agree on the tags.
+        """
 
     @abstractmethod
     def _judging_interval(self, first: float, latest: float) -> float:

@@ -117,6 +117,9 @@ class SimulatedSession(Session):
                 f"with {rate:.0f} messages per member and second"
             )
 
+    def _wait_for_polls(self) -> None:
+        """Simulated members report each change at once."""
+
     def _judging_interval(self, first: float, latest: float) -> float:
         # Each attempt reads the whole history, so the longer that is, the fewer attempts there are.
         return max((latest - first) / 4, first / 100)

@@ -89,13 +89,14 @@ def is_keeping_up(world: World, observer: str, member: str, now: float) -> bool:
     """Whether a member keeps changing its tags by itself, and an observer's entry keeps changing too.
 
     The two may never match, as with a tag that has the member's load, so nothing must wait for that. The entry must
-    have changed since the last operation, which may have cut the observer off.
+    have changed since the last operation, which may have cut the observer off. A workload's requests do not count.
     """
     recently = now - world.aftermath
     changes = own_entries(world, member, now)[1:][-FREQUENT_CHANGES:]
     if len(changes) < FREQUENT_CHANGES or changes[0].at <= max(recently, tags_polled_at(world)):
         return False
-    last_operation = world.commands[-1].at if world.commands else world.ready_at
+    operations = (command.at for command in reversed(world.commands) if not _may_be_workload(command.operation))
+    last_operation = next(operations, world.ready_at)
     return world.metadata.updated_at(observer, member) > max(recently, last_operation)
 
 
@@ -107,16 +108,21 @@ def may_change_tags(operation: op.Operation) -> bool:
     return isinstance(operation, op.Tag | op.Custom)
 
 
+def _may_be_workload(operation: op.Operation) -> bool:
+    """Whether a test may keep repeating an operation while it waits for a goal or a verdict."""
+    return isinstance(operation, op.Custom | op.SendEvent | op.SendQuery)
+
+
 def tags_polled_at(world: World) -> float:
-    """The time by which all lists have been read since the last `tag` or `call`. `-inf` if that does not matter."""
-    requests = (command for command in reversed(world.commands) if may_change_tags(command.operation))
+    """The time by which all lists have been read since the last `tag`. `-inf` if that does not matter."""
+    requests = (command for command in reversed(world.commands) if isinstance(command.operation, op.Tag))
     last = next(requests, None) if world.metadata.are_observed else None
-    return -inf if last is None else last.at + _polling_delay(world)
+    return -inf if last is None else last.at + polling_delay(world)
 
 
 def request_behind(world: World, own: Seen) -> Command | None:
     """The `tag` or `call` during which a member's entry for itself has changed, if there is one."""
-    delay = _polling_delay(world)
+    delay = polling_delay(world)
     found = [
         command
         for command in world.commands
@@ -131,6 +137,6 @@ def request_behind(world: World, own: Seen) -> Command | None:
     return min(reversed(unfinished), key=attrgetter("at"))
 
 
-def _polling_delay(world: World) -> float:
+def polling_delay(world: World) -> float:
     """In how many seconds all lists are read again. The second interval is for the poll itself."""
     return 2 * max((each.interval for each in world.capabilities.values() if each.has_list), default=0.0)

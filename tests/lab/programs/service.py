@@ -17,6 +17,11 @@ STORED = Path("stored")
 FAILED_AFTER = 1.0
 
 
+def tags_of(member: str) -> dict[str, str]:
+    """What a member has stored is also its tag, but only in its own list. A check of tags must notice that."""
+    return {"stored": STORED.read_text()} if member == sys.argv[1] and STORED.exists() else {}
+
+
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
@@ -26,7 +31,7 @@ class Handler(BaseHTTPRequestHandler):
         elif self.path in ("/members", "/clients"):
             folder = SHARED if self.path == "/members" else SHARED / "clients"
             ages = {path.stem: time.time() - path.stat().st_mtime for path in sorted(folder.glob("*.beat"))}
-            members = [{"id": name, "up": age < FAILED_AFTER} for name, age in ages.items()]
+            members = [{"id": name, "up": age < FAILED_AFTER, "tags": tags_of(name)} for name, age in ages.items()]
             self.respond(200, json.dumps({"members": members}))
         elif self.path == "/peers":
             self.respond(200, json.dumps({"peers": sys.argv[4:]}))

@@ -10,7 +10,7 @@ from moot.lab.history.history import History, decode_record, encode_record
 from moot.lab.history.metadata import Metadata
 from moot.lab.history.records import Command, FaultBegan, Introduced, Listing, Record, Seen
 from moot.lab.language.goals import Agreed, PoolCount
-from moot.lab.language.operations import Custom, Partition, Tag
+from moot.lab.language.operations import Custom, Partition, Request, SendEvent, SendQuery, Tag
 from tests.support.runs import (
     NAMES,
     POLLED,
@@ -30,6 +30,7 @@ from tests.support.runs import (
 VERSIONS = (1, 5, 2, 2, 5, 5)
 OLD_VERSIONS = (1, 5, 2, 2, 5, 4)
 BLUE = Tag(("c",), (("color", "blue"),))
+WRITE = Custom("write", by=("c",))
 
 
 def lists(at: float, observers: str, color: str, versions: Sequence[int] = VERSIONS) -> list[Seen]:
@@ -171,19 +172,26 @@ def test_the_labs_own_changes_are_awaited_however_many_they_are() -> None:
     assert not is_agreed(run)
 
 
-@pytest.mark.parametrize("request_", [BLUE, Custom("color", by=("c",))])
-def test_polled_lists_must_have_been_read_since_the_last_request(request_: Tag | Custom) -> None:
+@pytest.mark.parametrize(
+    "request_", [WRITE, SendEvent("deploy", by=("c",)), SendQuery("load", by=("c",))], ids=lambda each: each.verb
+)
+def test_a_workload_does_not_keep_an_entry_from_keeping_up(request_: Request) -> None:
+    workload = [Command(second + 0.9, request_) for second in range(10, 100)]
+    run = run_of(counting("c"), counting("ab", lag=1.5, until=98), workload)
+    assert verdict(run, "convergence")
+    assert is_agreed(run)
+
+
+def test_goals_wait_until_polled_lists_have_been_read_after_a_tag() -> None:
     def ending_at(end: float) -> History:
-        return with_capabilities(run_of(Command(99, request_), end=end), POLLED)
+        return with_capabilities(run_of(Command(99, BLUE), end=end), POLLED)
 
-    assert verdict(ending_at(99.9), "convergence").decided_at == 99 + 2 * POLLED.interval
     assert not is_agreed(ending_at(99.9))
-    assert verdict(ending_at(100), "convergence")
-    assert is_agreed(ending_at(100))
+    assert is_agreed(ending_at(99 + 2 * POLLED.interval))
 
 
-def test_a_call_delays_nothing_if_no_list_has_tags() -> None:
-    run = with_capabilities(history(Command(100, Custom("write", by=("c",)))), POLLED)
+def test_neither_goals_nor_the_check_wait_for_a_call() -> None:
+    run = with_capabilities(run_of(Command(100, WRITE)), POLLED)
     assert verdict(run, "convergence")
     assert is_agreed(run)
 
