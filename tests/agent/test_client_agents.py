@@ -87,6 +87,19 @@ def test_a_client_that_starts_first_finds_its_server_later() -> None:
         assert client.api.members()["ServerName"] == "s1"
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("token", ["", "s3cret-s3cret-s3cret"], ids=["open", "token"])
+def test_an_agent_with_both_roles_follows_configured_servers_that_start_later(token: str) -> None:
+    with Pool() as pool:
+        roles = {"server": {"enabled": True}, "client": {"enabled": True, "servers": [pool.net.host(1)]}}
+        agent = pool.start("both", 11, config=roles)
+        until(lambda: "no server responds" in agent.log_text(), "the first refresh")
+        for number in (1, 2):
+            pool.start(f"s{number}", number, "--join", pool.net.host(1), config={"moot": {"token": token}})
+        servers = [f"{pool.net.host(number)}:4647" for number in (1, 2)]
+        until(lambda: get(agent, "/v1/agent/servers") == servers, "the configured pool")
+
+
 def test_commands_at_a_client_show_its_servers_view_or_name_the_agents_to_ask(pool: Pool) -> None:
     url = pool.agents[CLIENT].url
     members = json.loads(moot("members", "--json", "--address", url).stdout)

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from functools import partial
 from itertools import product
+from typing import Any
 from unittest.mock import patch
 
 import pytest
@@ -16,7 +17,9 @@ from moot.agent import client_mode
 from moot.agent.client_mode import ClientMode
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
 from moot.agent.nomad_rpc.protocol import Header
+from moot.gossip.address import Address
 from moot.gossip.net.node import Node
+from moot.gossip.net.targets import resolve_target
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.wire.pack import pack
 from moot.http.agent import ApiSettings
@@ -415,6 +418,38 @@ async def test_a_client_forgets_its_pool_when_its_configured_server_is_in_anothe
         with patch("trio.open_tcp_stream", partial(connect_only_to, configured)):
             assert await refreshed(mode) == [configured.address]
         assert await refreshed(mode) == [configured.address]
+
+
+@contextmanager
+def name_of(server: Server) -> Iterator[None]:
+    """Let the target `servers` resolve to this server. A resolver could not change the port."""
+
+    async def resolve(target: str, *options: Any) -> Sequence[Address]:
+        return await resolve_target(server.address if target == "servers" else target, *options)
+
+    with patch.object(client_mode, "resolve_target", resolve):
+        yield
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["at once", "the new server starts late"])
+async def test_a_client_forgets_servers_that_were_replaced_behind_a_name(is_late: bool) -> None:
+    async with pool_of(4) as (new, *old):
+        join(new)
+        join(*old)
+        mode = client("servers")
+        with name_of(old[0]):
+            assert await refreshed(mode) == addresses(old)
+        with name_of(new):
+            if is_late:
+                await miss_refresh(mode)
+            with patch("trio.open_tcp_stream", partial(connect_only_to, new)):
+                assert await refreshed(mode) == [new.address]
+            assert await refreshed(mode) == [new.address], "the old addresses may belong to strangers by now"
+
+
+async def miss_refresh(mode: ClientMode) -> None:
+    with patch("trio.open_tcp_stream", side_effect=ConnectionRefusedError):
+        assert not await mode.refresh()
 
 
 async def test_a_client_asks_only_one_server_while_that_lists_a_majority() -> None:
