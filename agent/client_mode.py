@@ -60,7 +60,8 @@ class Response(NamedTuple):
 class ClientMode:
     """Tracks the servers of one region, starting from the `HOST[:PORT]` addresses in `configured`.
 
-    With a `node`, the servers come from its member list instead of over RPC, until `set_servers` overrides them.
+    If the agent is also a server, `node` is its member. The client then falls back on the servers in that member's
+    list, as long as no known or configured server responds.
     """
 
     def __init__(
@@ -74,11 +75,12 @@ class ClientMode:
         node: Node | None = None,
     ) -> None:
         self._servers: list[str] = []
+        """The known servers, in the order in which a refresh asks them."""
         self._omitted: Set[str] = set()
         """Earlier servers, which a refresh asks if the current ones are not a majority. Requests never go to them."""
-        self._in_pool = None if node is None else PerMember(node, self._addresses_of)
-        """The address of each member that is a live server of the region. None if the servers come over RPC."""
-        self._applied: list[list[str]] = []
+        self._own_pool = None if node is None else PerMember(node, self._addresses_of)
+        """The region's live servers in the agent's own member list. Falling back on them does not make them known."""
+        self._uses_own_pool = node is not None and not configured
         self._configured = configured
         self._region = region
         self._node_id = node_id
@@ -88,27 +90,26 @@ class ClientMode:
         self._kept_until = -math.inf
         self._servers_were_set = trio.Event()
         self._refresh_scope = trio.CancelScope()
-        self._problem = NO_RESPONSE_YET if node is None else ""
+        self._problem = "" if self._uses_own_pool else NO_RESPONSE_YET
 
     @property
     def problem(self) -> str:
         """Why the client is unhealthy, or an empty string if a server of its region has responded."""
-        if not (self.servers or self._configured):
+        if not (self._servers or self._configured or self._uses_own_pool):
             return "no known servers"
         return self._problem
 
     @property
     def servers(self) -> list[str]:
-        """The `ip:port` of each known server, reachable or not, in order of preference."""
-        if self._in_pool is not None and self._in_pool.values() is not self._applied:
-            self._applied = self._in_pool.values()
-            self._replace(list(chain.from_iterable(self._applied)))
+        """The `ip:port` of each server that the client uses, reachable or not, in order of preference."""
+        if self._own_pool is not None and self._uses_own_pool:
+            return list(dict.fromkeys(chain.from_iterable(self._own_pool.values())))
         return self._servers
 
     async def prepare(self) -> None:
         """Catch up with the member list in small steps, so that `servers` is quick."""
-        if self._in_pool is not None:
-            await self._in_pool.prepare()
+        if self._own_pool is not None:
+            await self._own_pool.prepare()
 
     async def run(self) -> None:
         """Refresh the server list periodically, and after each call of `set_servers`, until cancelled."""
@@ -116,9 +117,9 @@ class ClientMode:
         while True:
             await self.prepare()
             self._servers_were_set = trio.Event()
-            before = self.servers
+            before = self._servers
             await self.refresh()
-            is_stable = self.servers is before and not self._is_list_kept
+            is_stable = self._servers is before and not self._is_list_kept
             pause = min(2 * pause, REFRESH_MAX) if is_stable else REFRESH_MIN
             with trio.move_on_after(pause):
                 await self._servers_were_set.wait()
@@ -128,21 +129,34 @@ class ClientMode:
 
         If `set_servers` changes the list meanwhile, the refresh ends without effect.
         """
-        if self._in_pool is not None:
-            self._responded_at = trio.current_time()
-            return True
+        began = trio.current_time()
         with trio.CancelScope() as self._refresh_scope:
             try:
                 view, is_from_configured = await self._fetch_view()
             except NomadRpcError as failure:
-                self._report(failure)
-                return False
-            self._responded_at = trio.current_time()
-            self._problem = ""
+                if self._own_pool is None or began < self._kept_until:  # a list that was set has no fallback at first
+                    self._report(failure)
+                    return False
+                self._use_own_pool(failure)
+                return True
+            self._uses_own_pool = False
+            self._note_response()
             if not self._is_list_kept:
                 await self._follow(view, is_from_configured=is_from_configured)
             return True
         return False
+
+    def _use_own_pool(self, failure: NomadRpcError) -> None:
+        if not self._uses_own_pool:
+            self._log.warn(
+                "no server responds, using this agent's own", servers=",".join(self._servers), reason=failure
+            )
+        self._uses_own_pool = True
+        self._note_response()
+
+    def _note_response(self) -> None:
+        self._responded_at = trio.current_time()
+        self._problem = ""
 
     @property
     def _is_list_kept(self) -> bool:
@@ -360,7 +374,7 @@ class ClientMode:
             self._replace(found)
             if self._problem:  # its text is about the old list
                 self._problem = NO_RESPONSE_YET
-        self._in_pool = None
+        self._uses_own_pool = False
         self._omitted = set()
         self._kept_until = trio.current_time() + KEEP_TIME
         self._servers_were_set.set()

@@ -89,11 +89,12 @@ def test_a_client_that_starts_first_finds_its_server_later() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("token", ["", "s3cret-s3cret-s3cret"], ids=["open", "token"])
-def test_an_agent_with_both_roles_follows_configured_servers_that_start_later(token: str) -> None:
+def test_an_agent_with_both_roles_uses_its_own_server_until_the_configured_ones_start(token: str) -> None:
     with Pool() as pool:
         roles = {"server": {"enabled": True}, "client": {"enabled": True, "servers": [pool.net.host(1)]}}
         agent = pool.start("both", 11, config=roles)
-        until(lambda: "no server responds" in agent.log_text(), "the first refresh")
+        until(lambda: get(agent, "/v1/agent/servers") == [agent.started["rpc"]], "its own server")
+        assert json.loads(agent.api.request("GET", "/v1/agent/health"))["client"]["ok"]
         for number in (1, 2):
             pool.start(f"s{number}", number, "--join", pool.net.host(1), config={"moot": {"token": token}})
         servers = [f"{pool.net.host(number)}:4647" for number in (1, 2)]

@@ -33,9 +33,9 @@ from tests.support.rpc import RecordingLog
 DEAD = "127.46.8.99:4647"
 
 
-def client(*configured: str, node: Node | None = None) -> ClientMode:
+def client(*configured: str, node: Node | None = None, log: RecordingLog | None = None) -> ClientMode:
     rpc = NomadRpcClient("global", is_server=False)
-    return ClientMode(configured, region="global", node_id="id", rpc=rpc, log=RecordingLog(), node=node)
+    return ClientMode(configured, region="global", node_id="id", rpc=rpc, log=log or RecordingLog(), node=node)
 
 
 def join(*servers: Server) -> None:
@@ -78,6 +78,38 @@ async def test_an_agent_with_both_roles_follows_its_member_list_until_servers_ar
         assert await mode.set_servers([second.address]) == []
         join(first, second)
         assert mode.servers == [second.address]
+
+
+@pytest.mark.parametrize("wrong", [DEAD, "nope.invalid"])
+async def test_an_agent_uses_its_own_server_while_no_other_responds_and_says_so_once(wrong: str) -> None:
+    async with serving_rpc("127.46.8.1") as own:
+        log = RecordingLog()
+        mode = client(wrong, node=own.backend.node, log=log)
+        assert mode.problem == "no server has responded yet"
+        for _ in range(3):
+            assert (await refreshed(mode), mode.problem) == ([own.address], "")
+        (line,) = log.lines
+        assert wrong in line
+
+
+async def test_an_agents_own_pool_takes_no_part_in_the_choice_of_servers() -> None:
+    async with pool_of(4) as (configured, own, *own_peers):
+        join(configured)
+        join(own, *own_peers)
+        mode = client(configured.address, node=own.backend.node)
+        for _ in range(2):
+            with patch("trio.open_tcp_stream", partial(connect_only_to, own)):
+                assert await refreshed(mode) == addresses([own, *own_peers])
+            assert await refreshed(mode) == [configured.address]
+
+
+async def test_an_agent_returns_to_its_own_server_only_after_the_keep_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with serving_rpc("127.46.8.1") as own:
+        mode = client(node=own.backend.node)
+        for keep_time, is_healthy, servers in ((3600.0, False, [DEAD]), (0.0, True, [own.address])):
+            monkeypatch.setattr(client_mode, "KEEP_TIME", keep_time)
+            await mode.set_servers([DEAD])
+            assert (await mode.refresh(), mode.servers) == (is_healthy, servers)
 
 
 async def test_a_client_outlasts_a_lack_of_threads_for_lookups() -> None:
