@@ -82,6 +82,8 @@ class ClientMode:
         """The region's live servers in the agent's own member list. Falling back on them does not make them known."""
         self._uses_own_pool = node is not None and not configured
         self._configured = configured
+        self._configured_addresses: Set[str] = set()
+        """The last result of looking up `configured`. After the start, a lookup counts only if a server responds."""
         self._region = region
         self._node_id = node_id
         self._rpc = rpc
@@ -200,7 +202,10 @@ class ClientMode:
         is_new_pool = is_from_configured and known.isdisjoint(first.alive)
         if is_from_configured:
             configured = await self._look_up_configured()
-            known = configured if is_new_pool else known | configured
+            # A configured server at its old address may just have restarted alone, and the others may return.
+            were_replaced = is_new_pool and first.address not in self._configured_addresses
+            known = configured if were_replaced else known | configured
+            self._configured_addresses = configured or self._configured_addresses
         views = await self._ask_omitted(known, first)
         if is_new_pool:  # there is no server to stay with, so the longer list wins a tie
             views.sort(key=lambda view: len(view.alive), reverse=True)
@@ -303,6 +308,7 @@ class ClientMode:
                 return responses[0]
             if not self._servers:
                 self._servers[:] = tried
+                self._configured_addresses = set(tried)
             raise next((error for error in errors if isinstance(error, WrongRegion)), errors[-1])
         finally:
             # The errors' tracebacks refer to these variables, and that cycle would keep the responses in memory.

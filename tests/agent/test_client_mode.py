@@ -441,7 +441,7 @@ async def test_a_client_remembers_its_pool_when_its_configured_server_returns_fi
             assert await refreshed(mode) == addresses(others)
 
 
-async def test_a_client_forgets_its_pool_when_its_configured_server_is_in_another() -> None:
+async def test_a_client_forgets_its_pool_when_a_configured_server_at_a_new_address_is_in_another() -> None:
     async with pool_of(3) as (configured, *old):
         join(configured)
         join(*old)
@@ -450,6 +450,46 @@ async def test_a_client_forgets_its_pool_when_its_configured_server_is_in_anothe
         with patch("trio.open_tcp_stream", partial(connect_only_to, configured)):
             assert await refreshed(mode) == [configured.address]
         assert await refreshed(mode) == [configured.address]
+
+
+@pytest.mark.parametrize("is_early", [False, True], ids=["servers start first", "client starts first"])
+async def test_a_client_remembers_its_pool_when_only_a_configured_server_that_has_left_responds(
+    is_early: bool,
+) -> None:
+    async with pool_of(3) as (seed, *others):
+        mode = client(seed.address)
+        if is_early:
+            await miss_refresh(mode)
+        assert await refreshed(mode) == addresses([seed, *others])
+        await leave_and_restart(mode, seed, others)
+        for _ in range(2):
+            with patch("trio.open_tcp_stream", partial(connect_only_to, seed)):
+                assert await refreshed(mode) == [seed.address]
+            assert await refreshed(mode) == addresses(others)
+
+
+async def test_a_failed_lookup_does_not_make_a_configured_server_look_new() -> None:
+    async with pool_of(3) as (seed, *others):
+        mode = client("servers")
+        with name_of(seed):
+            await mode.refresh()
+        cut([seed], others)
+        trio.socket.set_custom_hostname_resolver(ScriptedResolver({}))
+        for responding in (seed, others[0]):  # the second is an omitted server, so the name is looked up
+            with patch("trio.open_tcp_stream", partial(connect_only_to, responding)):
+                assert await mode.refresh()
+        await leave_and_restart(mode, seed, others)
+        with name_of(seed), patch("trio.open_tcp_stream", partial(connect_only_to, seed)):
+            assert await refreshed(mode) == [seed.address]
+        assert await refreshed(mode) == addresses(others)
+
+
+async def leave_and_restart(mode: ClientMode, server: Server, others: Sequence[Server]) -> None:
+    """Let a server leave, and return alone once the client has dropped it."""
+    join(*others)
+    with patch("trio.open_tcp_stream", partial(connect_only_to, others[0])):
+        assert await refreshed(mode) == addresses(others)
+    join(server)
 
 
 @contextmanager
