@@ -75,7 +75,7 @@ def _play(
         )
         if obstacles := session.start(scenario.start_within).obstacles:
             reasons = "; ".join(map(str, obstacles))
-            raise ClusterError(f"the members of {scenario.name} did not find each other: {reasons}")
+            raise ClusterError(f"the members of {scenario.name} did not agree at the start: {reasons}")
         cluster.check_scenario(expand_random_steps(scenario, seed))  # the transports and the gossip are known now
         has_formed = True
         player.play()

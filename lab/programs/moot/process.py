@@ -112,7 +112,7 @@ async def _run(
 
 async def _follow_api(agent: Agent, served: ServedList) -> None:
     await agent.wait_until_listening()
-    await served.follow(partial(request_members, agent))
+    await served.follow(agent.identity.gossip_name, partial(request_members, agent))
 
 
 async def _join(agent: Agent, peers: Sequence[str], reporter: "Reporter") -> None:

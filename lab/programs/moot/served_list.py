@@ -3,6 +3,9 @@
 The engine's records say more, such as the accuser of a member, so they are kept if the API agrees. For example, the
 engine lists moot-3 as failed at 10 s, but the API shows that only at 10.5 s. The history then has `alive` at 10 s,
 and `failed` at 10.5 s.
+
+The agent's entry for itself keeps the engine's tags and versions. Otherwise, an API that is wrong about all members
+alike would seem to agree with itself.
 """
 
 import time
@@ -82,14 +85,17 @@ class ServedList:
             elif seen.subject not in self._differing:
                 self._add(seen)
 
-    async def follow(self, get: Callable[[], Awaitable[Response]]) -> None:
-        """Read the list now and after each change, until cancelled. `get` sends the request."""
+    async def follow(self, member: str, get: Callable[[], Awaitable[Response]]) -> None:
+        """Read the list now and after each change, until cancelled.
+
+        `member` is the agent's name in the pool, and `get` sends the request.
+        """
         self._is_following = True
         while True:
             self._changed = trio.Event()
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._release_overdue)
-                is_right = await self._check(get)
+                is_right = await self._check(member, get)
                 nursery.cancel_scope.cancel()
             with trio.move_on_after(inf if is_right else RETRY_INTERVAL):
                 await self._changed.wait()
@@ -100,7 +106,7 @@ class ServedList:
             waited = time.monotonic() - self._waiting[0].at if self._waiting else 0.0
             await trio.sleep(max(0.0, WAIT_MAX - waited))
 
-    async def _check(self, get: Callable[[], Awaitable[Response]]) -> bool:
+    async def _check(self, member: str, get: Callable[[], Awaitable[Response]]) -> bool:
         """Read the list once, and record what differs. Returns whether it can be read, and matches the engine."""
         before = self.observer.entries()
         try:
@@ -112,6 +118,8 @@ class ServedList:
             return False
         self._gaps.on_answer(time.monotonic())
         listed = self.observer.entries()
+        if own := listed.get(member):  # the checks compare other lists with these tags and versions
+            served = [replace(seen, metadata=own.metadata) if seen.subject == member else seen for seen in served]
         # the response may be older than an entry that has changed meanwhile, so that waits for the next one
         changed = {name for name in before.keys() | listed.keys() if before.get(name) != listed.get(name)}
         for name in sorted({*listed, *self._differing, *(seen.subject for seen in served)} - changed):

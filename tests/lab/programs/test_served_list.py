@@ -19,6 +19,7 @@ from moot.gossip.swim.events import Refutation
 from moot.http.encoding import encode
 from moot.http.messages import Response
 from moot.http.nomad_schema import MemberInfo, MembersResponse
+from moot.lab.history.observer import metadata_of
 from moot.lab.history.records import Command, Listing, Record, Refuted, RemovalBegan, Seen
 from moot.lab.programs.moot.served_list import RETRY_INTERVAL, WAIT_MAX, ServedList
 from moot.testing import ApiClient, BlockingCluster, Detection
@@ -26,6 +27,7 @@ from tests.cli.commands import moot
 
 ALIVE = SerfMember(Member("c", Address.parse("10.0.0.3", 1), 1, SwimStatus.ALIVE), MemberStatus.ALIVE)
 FAILED = replace(ALIVE, status=MemberStatus.FAILED)
+OWN_NAME = "a.global"
 
 
 def with_record(**changes: object) -> SerfMember:
@@ -66,7 +68,7 @@ async def agent(nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch) -> Agent
     agent = Agent()
     agent.served = [ALIVE]
     agent.engine_lists(ALIVE)
-    nursery.start_soon(agent.list.follow, agent.get)
+    nursery.start_soon(agent.list.follow, OWN_NAME, agent.get)
     await trio.sleep(1)
     agent.records.clear()
     return agent
@@ -118,6 +120,23 @@ async def test_a_wrong_entry_replaces_the_engines_once(
     (seen,) = agent.records
     assert isinstance(seen, Seen)
     assert (seen.status, seen.incarnation) == (status, None)
+
+
+@pytest.mark.parametrize(
+    "wrong", [{"meta": encode_tags({"a": "b"})}, {"versions": bytes(6)}], ids=["tags", "versions"]
+)
+async def test_the_agents_own_entry_keeps_the_engines_metadata_but_not_its_status(
+    agent: Agent, autojump_clock: MockClock, wrong: dict[str, object]
+) -> None:
+    served = with_record(name=OWN_NAME, **wrong)
+    agent.served = [ALIVE, served]
+    agent.engine_lists(with_record(name=OWN_NAME))
+    await trio.sleep(1)
+    agent.served = [ALIVE, replace(served, status=MemberStatus.FAILED)]
+    agent.list.note_change()
+    await trio.sleep(1)
+    assert agent.statuses() == ["alive", "failed"]
+    assert {seen.metadata for seen in agent.records if isinstance(seen, Seen)} == {metadata_of(ALIVE.record)}
 
 
 async def test_a_member_that_only_the_api_lists_is_recorded(agent: Agent, autojump_clock: MockClock) -> None:
@@ -218,6 +237,32 @@ expect = [{{ check = "convergence", within = "8s" }}, {{ check = "responsiveness
     done = moot("lab", "run", str(tmp_path / "case.toml"))
     assert done.returncode == 1, done
     assert re.search(expected, done.stdout), done
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("own_state_folder")
+@pytest.mark.parametrize(
+    ("pool", "change", "expected"),
+    [
+        ("serf", "b'blue', b'red'", "stale tags"),
+        ("nomad", "b'ProtocolCur\":2', b'ProtocolCur\":3'", "stale versions"),
+    ],
+    ids=["tags", "versions"],
+)
+def test_a_run_does_not_pass_if_the_api_is_wrong_about_all_members_alike(
+    pool: str, change: str, expected: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "sitecustomize.py").write_text(BROKEN_API.format(f"Response(body=body.replace({change}))"))
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    (tmp_path / "case.toml").write_text(f"""name = "case"
+cluster = {{ size = 3, pool = "{pool}", tags.color = "blue" }}
+start_within = "30s"
+step = [{{ do = "kill 3" }}]
+""")
+    done = moot("lab", "run", str(tmp_path / "case.toml"))
+    assert done.returncode != 0, done
+    assert expected in done.stdout, done
 
 
 @pytest.mark.slow
