@@ -12,7 +12,7 @@ from moot.lab.cluster.status import ClusterAgent, ClusterStatus
 from moot.lab.history.records import Command
 from moot.lab.language.errors import ClusterError, Unsupported
 from moot.lab.language.goals import Agreed
-from moot.lab.language.operations import Tag
+from moot.lab.language.operations import Request, Tag
 from moot.lab.language.scenario import RandomFaults
 from moot.lab.language.syntax import parse_operation
 from moot.lab.programs.description import local_spec
@@ -86,10 +86,11 @@ def test_tags_that_an_agent_refuses_change_nothing(pool: str, change: str, messa
 
 def with_slow_requests(lab: SimulatedSession, monkeypatch: pytest.MonkeyPatch, seconds: float = 2.0) -> None:
     """A request for the color blue takes that many seconds to reach its member."""
-    call, delays = lab.simulator.call, {"blue": seconds}
+    call = lab.simulator.call
 
-    async def slow_call(name: str, request: Tag) -> object:
-        await lab.simulator.scheduler.until(lambda: False, within=delays.get(request.tags[0][1], 0.0))
+    async def slow_call(name: str, request: Request) -> object:
+        if isinstance(request, Tag) and ("color", "blue") in request.tags:
+            await lab.simulator.scheduler.until(lambda: False, within=seconds)
         return await call(name, request)
 
     monkeypatch.setattr(lab.simulator, "call", slow_call)
@@ -102,6 +103,16 @@ def test_two_tags_on_one_member_run_in_order(monkeypatch: pytest.MonkeyPatch) ->
     lab.begin(parse_operation("tag 3 color=green"))
     assert lab.until(Agreed(), 30).reached
     assert tags_of(lab)["color"] == "green"
+
+
+def test_a_leave_does_not_overtake_a_waiting_tag(monkeypatch: pytest.MonkeyPatch) -> None:
+    lab = started()
+    with_slow_requests(lab, monkeypatch, seconds=10.0)
+    for text in ("tag 3 color=blue", "tag 3 state=draining", "leave 3"):
+        lab.begin(parse_operation(text))
+    lab.finish()
+    ended = [(each.operation.verb, each.error) for each in lab.history().of(Command)]
+    assert ended == [("tag", ""), ("tag", ""), ("leave", "")]
 
 
 def test_a_waiting_tag_does_not_reach_the_next_process(monkeypatch: pytest.MonkeyPatch) -> None:
