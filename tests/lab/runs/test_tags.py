@@ -165,7 +165,7 @@ def test_a_member_must_list_the_tags_that_it_has_accepted(monkeypatch: pytest.Mo
         confirm_tags(request, dict, "")
 
 
-def test_saving_warns_only_of_direct_changes() -> None:
+def test_saving_warns_only_of_changes_without_an_operation() -> None:
     lab = started()
     lab.do(parse_operation("tag 2,3 a=1"))
     lab.sleep_until(lab.now + 1)
@@ -174,7 +174,7 @@ def test_saving_warns_only_of_direct_changes() -> None:
     host.serf.set_tags(host.now, {"direct": "yes"})
     agents = [ClusterAgent(name, name, "moot", "", {}) for name in lab.members()]
     status = ClusterStatus(name="saved", spec=local_spec(size=4), pid=1, directory="", agents=agents, faults=[])
-    assert omissions(status, lab.history()) == ["Omitted: a direct change of the tags of moot-3."]
+    assert omissions(status, lab.history()) == ["Omitted: a change of the tags of moot-3 that no operation caused."]
 
 
 @pytest.mark.slow
