@@ -139,7 +139,7 @@ class ClientMode:
                 if self._own_pool is None or began < self._kept_until:  # a list that was set has no fallback at first
                     self._report(failure)
                     return False
-                self._use_own_pool(failure)
+                self._fall_back_on_own_pool(failure)
                 return True
             self._uses_own_pool = False
             self._note_response()
@@ -148,7 +148,7 @@ class ClientMode:
             return True
         return False
 
-    def _use_own_pool(self, failure: NomadRpcError) -> None:
+    def _fall_back_on_own_pool(self, failure: NomadRpcError) -> None:
         if not self._uses_own_pool:
             self._log.warn(
                 "no server responds, using this agent's own", servers=",".join(self._servers), reason=failure

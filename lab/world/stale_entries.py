@@ -114,9 +114,9 @@ def _may_be_workload(operation: op.Operation) -> bool:
 
 
 def tags_polled_at(world: World) -> float:
-    """The time by which all lists have been read since the last `tag`. `-inf` if that does not matter."""
+    """The time by which all lists have been read since the last `tag`. `-inf` if there was none."""
     requests = (command for command in reversed(world.commands) if isinstance(command.operation, op.Tag))
-    last = next(requests, None) if world.metadata.are_observed else None
+    last = next(requests, None)
     return -inf if last is None else last.at + polling_delay(world)
 
 

@@ -212,6 +212,12 @@ AgentApi.members = members
 """
 
 
+def break_api(response: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let new agents serve this expression as their member list. `body` is the correct one."""
+    (folder / "sitecustomize.py").write_text(BROKEN_API.format(response))
+    monkeypatch.setenv("PYTHONPATH", str(folder), prepend=os.pathsep)
+
+
 @pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder")
@@ -227,8 +233,7 @@ AgentApi.members = members
 def test_a_run_fails_if_only_the_api_is_broken(
     response: str, step: str, expected: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (tmp_path / "sitecustomize.py").write_text(BROKEN_API.format(response))
-    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    break_api(response, tmp_path, monkeypatch)
     (tmp_path / "case.toml").write_text(f"""name = "case"
 cluster.size = 3
 step = [{{ do = "{step}" }}]
@@ -253,8 +258,7 @@ expect = [{{ check = "convergence", within = "8s" }}, {{ check = "responsiveness
 def test_a_run_does_not_pass_if_the_api_is_wrong_about_all_members_alike(
     pool: str, change: str, expected: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (tmp_path / "sitecustomize.py").write_text(BROKEN_API.format(f"Response(body=body.replace({change}))"))
-    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    break_api(f"Response(body=body.replace({change}))", tmp_path, monkeypatch)
     (tmp_path / "case.toml").write_text(f"""name = "case"
 cluster = {{ size = 3, pool = "{pool}", tags.color = "blue" }}
 start_within = "30s"
