@@ -105,6 +105,10 @@ class SerfContext:
         record = self.swim.members.get(name)
         return record if record is not None and record.is_live else None
 
+    def hidden_record(self, name: str) -> Member | None:
+        """Like `live_record`, but only if the member list has the member as failed or left, or not at all."""
+        return None if self.table.is_live(name) else self.live_record(name)
+
     def forget(self, name: str) -> None:
         """Drop the coordinate and contact history of a member that is no longer listed."""
         self.coordinates.forget(name)

@@ -34,7 +34,7 @@ class MemberDetails(Struct, frozen=True, kw_only=True):
     record: Member | None
     """SWIM's record. It can be newer than the one in the member list, and is forgotten sooner."""
     suspicion: Suspicion | None
-    """The running suspicion against the member, for read-only use."""
+    """The running suspicion against the member, for read-only use. None unless it is listed as alive or leaving."""
     packet_contact: Contact | None
     """The latest attempts to reach the member over UDP."""
     stream_contact: Contact | None

@@ -1,7 +1,8 @@
-"""Decides whether a member that has left or was pruned is really back: it must answer a ping.
+"""Decides whether a member that was gone is really back: it must answer a ping.
 
-An alive message does not show that. It can have been sent before the removal, and have been delayed, or kept by a
-peer that missed the removal. Each address is pinged by itself, so that a false one cannot hide the real one.
+An alive message does not show that. It can have been sent before the member went, and have been delayed, or kept by a
+peer that was paused or cut off. `Returns` is for members that have left or were pruned, and `HiddenMembers` for those
+that have failed.
 """
 
 from collections.abc import Callable
@@ -10,7 +11,8 @@ from functools import partial
 
 from moot.gossip.address import Address
 from moot.gossip.messages.member import Member
-from moot.gossip.swim.pings import PINGS_MAX, Pings
+from moot.gossip.serf.context import SerfContext
+from moot.gossip.swim.pings import PINGS_MAX, PINGS_PER_SECOND, Pings
 
 ATTEMPTS = 4
 """How often a claim is pinged, one reap interval apart. If TCP is blocked, no push/pull would repeat it."""
@@ -28,7 +30,8 @@ class _Claim:
 class Returns:
     """Calls `on_return(now, record)` for each removed member that answers.
 
-    `removed_at` gives the Lamport time of a member's removal, or None if it is not removed.
+    `removed_at` gives the Lamport time of a member's removal, or None if it is not removed. Each address is pinged by
+    itself, so that a false one cannot hide the real one.
     """
 
     def __init__(
@@ -76,3 +79,53 @@ class Returns:
             self._on_return(now, record)
         elif has_answered and latest is not None:  # the answer may be older than this removal
             self._ping(now, claim)
+
+
+class HiddenMembers:
+    """Pings failed members that Swim has taken back, and calls `on_answer(now, name)` for each one that answers.
+
+    Swim forgets a dead member after `gossip_to_the_dead_time`, and then accepts any alive message about it.
+    Deviation: Serf lists the member at once, so a peer that resumes after a pause revives it for some seconds.
+
+    Only the member list waits here. If Swim waited too, a restarted member would get no responses to its queries, and
+    no suspicions would help the resumed peer to notice the death. `removed_at` is as for `Returns`.
+    """
+
+    def __init__(
+        self, context: SerfContext, removed_at: Callable[[str], int | None], on_answer: Callable[[float, str], None]
+    ) -> None:
+        self._context = context
+        self._removed_at = removed_at
+        self._on_answer = on_answer
+        self._pinged: set[str] = set()
+        """The members whose next ping has a timer."""
+
+    def must_answer(self, record: Member) -> bool:
+        """Whether this news of a failed member is second-hand, and may be older than the failure."""
+        swim, table = self._context.swim, self._context.table
+        # pings to hosts that have never answered are rate-limited, so a young pool would take minutes to heal
+        if record.name not in table.failed or not swim.gossip.validation.is_valid(record):
+            return False
+        address, failed = record.address.plain, table[record.name].record
+        is_first_hand = swim.origin is not None and swim.origin.address.plain == address
+        return not is_first_hand and address == failed.address.plain and record.incarnation <= failed.incarnation
+
+    def keep_pinging(self, now: float, name: str) -> None:
+        """Ping a member about once per probe interval, for as long as it is hidden."""
+        record = self._context.hidden_record(name)
+        if record is None or name in self._pinged:
+            return
+
+        def ping_again(at: float) -> None:
+            self._pinged.remove(name)
+            self.keep_pinging(at, name)
+
+        # An unanswered ping can take a whole stream timeout to end, and the member may restart meanwhile.
+        swim = self._context.swim
+        swim.pings.begin(now, record, partial(self._on_end, name, self._removed_at(name)))
+        self._pinged.add(name)
+        self._context.timers.set(swim.config.probe_interval + len(swim.members) / PINGS_PER_SECOND, ping_again)
+
+    def _on_end(self, name: str, removed_at: int | None, now: float, has_answered: bool) -> None:
+        if has_answered and self._removed_at(name) == removed_at:  # otherwise the answer may be older than a removal
+            self._on_answer(now, name)

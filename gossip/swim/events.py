@@ -141,19 +141,19 @@ class JoinDone(Struct, frozen=True):
         return any(failure is None for _, failure in self.results)
 
 
+DetectorEvent: TypeAlias = (
+    ProbeFailed | StreamPingOnly | CrashProven | MemberSuspected | SuspicionLifted | SuspicionExpired
+)
+"""The failure detector's findings about a live member."""
+
 SwimEvent: TypeAlias = (
     MemberJoined
     | MemberUpdated
     | MemberGone
-    | MemberSuspected
-    | SuspicionLifted
-    | SuspicionExpired
     | MemberForgotten
+    | DetectorEvent
     | Refutation
-    | ProbeFailed
-    | CrashProven
     | Paused
-    | StreamPingOnly
     | NameConflict
     | MergeRefused
     | PushPullFailed

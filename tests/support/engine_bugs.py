@@ -11,6 +11,7 @@ from moot.gossip.serf.events import MemberChange, UserEventReceived
 from moot.gossip.serf.lamport import RecentMessages
 from moot.gossip.serf.members import MemberStatus, SerfMember
 from moot.gossip.serf.membership import Membership, PrunedMembers
+from moot.gossip.serf.returns import HiddenMembers
 from moot.gossip.serf.user_events import UserEvents
 from moot.gossip.swim import member_state
 from moot.gossip.swim.address_changes import AddressChanges
@@ -114,6 +115,8 @@ def crash_taken_for_leave(
         kind, member = MemberChange.LEAVE, replace(member, status=MemberStatus.LEFT)
     change(self, kind, member, *more)
 
+
+old_news_believed = skip(HiddenMembers, "must_answer", False)
 
 ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "no probes": (no_probes, "dark-host", ("detection",)),

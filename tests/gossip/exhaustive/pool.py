@@ -64,8 +64,9 @@ class Pool:
         answering = None if x and x.has_announced_death else x_address
         active = [(name, state) for name, state in self.running.items() if name != cut_off]
         for name, state in active:
-            for to in state.pings:
-                yield Action(name, Input(Process.ping_succeeds if to == answering else Process.ping_times_out, (to,)))
+            for ping in state.pings:
+                end = Process.ping_succeeds if ping.to == answering else Process.ping_times_out
+                yield Action(name, Input(end, (ping,)))
             if state.record and state.record.is_live and state.record.address != x_address:
                 yield Action(name, Input(Process.declare_dead))
             if state.is_checking_address:
@@ -77,8 +78,8 @@ class Pool:
 
     def lost_pings(self) -> Iterator[Action]:
         for name, state in self.running.items():
-            for to in state.pings:
-                yield Action(name, Input(Process.ping_times_out, (to,)))
+            for ping in state.pings:
+                yield Action(name, Input(Process.ping_times_out, (ping,)))
 
 
 class Model:

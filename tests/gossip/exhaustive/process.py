@@ -29,8 +29,8 @@ from moot.gossip.swim.pings import OnPingEnd
 from tests.support.swim import Driver, address
 
 ADDRESSES: Final = {"a": address(1), "b": address(2), "x": address(3)}
-TIMERS: Final = ("refute", "prune")
-"""The names of the delayed calls in `Membership`, the shorter delay first."""
+TIMERS: Final = ("refute", "ping_again", "prune")
+"""The names of the delayed calls in `Membership` and `HiddenMembers`, the shortest delay first."""
 CONFIG: Final = SerfConfig()
 NO_ANSWER: Final = JoinFailure(FailureKind.UNREACHABLE, "")
 STATUSES_BEFORE: Final = {
@@ -70,6 +70,18 @@ class Table(Struct, frozen=True, cache_hash=True):
         return "the peer's table"
 
 
+class OpenPing(NamedTuple):
+    """A ping that has not ended. `removed_at` is the Lamport time of the removal that it follows, if any."""
+
+    to: Address
+    callback: str
+    """The name of the callback that waits for the answer."""
+    removed_at: Hashable
+
+    def __str__(self) -> str:
+        return self.to.host
+
+
 class Start(NamedTuple):
     """How a process starts. `clock` is from its snapshot. A founder already knows the other two members."""
 
@@ -98,7 +110,7 @@ class Process(Driver):
     def __init__(self, start: Start) -> None:
         super().__init__()
         self.is_founder = start.is_founder
-        self.pings: dict[Address, OnPingEnd] = {}
+        self.pings: dict[OpenPing, OnPingEnd] = {}
         self.reported_status = MemberStatus.NONE
         self.has_impossible_event = False
         self._gossip: list[PacketMessage] = []
@@ -142,11 +154,11 @@ class Process(Driver):
     def fire_timer(self, name: str) -> None:
         self.serf.on_timer(self.now, Timer.SERF_DELAY, self.pending_timers()[name])
 
-    def ping_succeeds(self, to: Address) -> None:
-        self.pings.pop(to)(self.now, True)
+    def ping_succeeds(self, ping: OpenPing) -> None:
+        self.pings.pop(ping)(self.now, True)
 
-    def ping_times_out(self, to: Address) -> None:
-        self.pings.pop(to)(self.now, False)
+    def ping_times_out(self, ping: OpenPing) -> None:
+        self.pings.pop(ping)(self.now, False)
 
     def end_address_check(self, answering: Address | None) -> None:
         streams, self.streams = self.streams, []
@@ -194,7 +206,9 @@ class Process(Driver):
         return True
 
     def _begin_ping(self, now: float, member: Member, done: OnPingEnd) -> None:
-        self.pings[member.address] = done
+        callback = _as_partial(done)
+        _, removed_at = callback.args
+        self.pings[OpenPing(member.address, callback.func.__qualname__, removed_at)] = done
 
     def take_packets(self) -> Packets:
         """Remove and return the messages about `x`."""
@@ -227,8 +241,7 @@ class Process(Driver):
             (frozenset(self.swim.members), frozenset(self.serf.table)),
             (membership.clock.time, membership.pruned.get("x"), membership._recent.get("x"), membership._to_refute),
             frozenset((claim.record, claim.attempts_left) for claim in membership._returns._claims.values()),
-            # each callback has the Lamport time of the removal that its ping is about
-            frozenset((to, _as_partial(done).args[1:]) for to, done in self.pings.items()),
+            (frozenset(self.pings), frozenset(membership._hidden._pinged)),
             self._address_change(),
             (tuple(self.pending_timers()), len(self.streams)),
             (self.reported_status, self.has_impossible_event),

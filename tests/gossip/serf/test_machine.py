@@ -9,6 +9,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
+from moot.gossip.config import LAN
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import (
@@ -104,6 +105,20 @@ class SerfMachine(RuleBasedStateMachine):
     @rule(message=swim_messages)
     def receive_member_state(self, message: Alive | Suspect | Dead) -> None:
         self.node.receive(message)
+
+    @rule(name=st.sampled_from(NAMES[:-1]), incarnation=st.integers(1, 6))
+    def receive_old_news(self, name: str, incarnation: int) -> None:
+        """A member dies, Swim forgets it, and a peer reports it as alive. Single steps would seldom get that far."""
+        news = Alive(record(name, incarnation))
+        self.node.receive(news, Dead(6, name, "observer"))
+        self.serf.swim.prober._reap(self.node.now + LAN.gossip_to_the_dead_time + 1)
+        self.node.receive(news)
+
+    @rule(name=names)
+    def answer_pings(self, name: str) -> None:
+        for _, ping in self.node.sent(Ping):
+            if ping.node == name:
+                self.node.receive(Ack(ping.seq))
 
     @rule(intent=st.builds(JoinIntent, ltimes, names) | st.builds(LeaveIntent, ltimes, names, st.booleans()))
     def receive_intent(self, intent: JoinIntent | LeaveIntent) -> None:
@@ -207,16 +222,21 @@ class SerfMachine(RuleBasedStateMachine):
 
     @invariant()
     def listed_members_are_live_exactly_if_swim_agrees(self) -> None:
+        """The exception is a hidden member, which must then be pinged."""
         for member in self.serf.members():
             row = self.serf.swim.members.get(member.name)
-            live = row is not None and row.status <= SwimStatus.SUSPECT
-            assert live is (member.status in (MemberStatus.ALIVE, MemberStatus.LEAVING)), member
+            is_live = row is not None and row.is_live
+            if member.status in (MemberStatus.ALIVE, MemberStatus.LEAVING):
+                assert is_live, member
+            else:
+                assert not is_live or member.name in self.serf.membership._hidden._pinged, member
 
     @invariant()
-    def live_members_are_listed_or_pruned(self) -> None:
+    def live_members_are_listed_or_pruned_or_pinged(self) -> None:
+        membership = self.serf.membership
         for row in self.serf.swim.members:
-            if row.status <= SwimStatus.SUSPECT and self.serf.member(row.name) is None:
-                assert self.serf.membership.pruned.get(row.name) is not None
+            if row.is_live and self.serf.member(row.name) is None:
+                assert row.name in membership.pruned or row.name in membership._hidden._pinged
 
     @invariant()
     def the_local_member_is_alive_until_it_leaves(self) -> None:

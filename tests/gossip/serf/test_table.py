@@ -39,6 +39,7 @@ def test_a_cell(node: SerfDriver, before: str, name: str, cell: str, answers: bo
         node.in_status("b", MemberStatus(before))
     at_once, later = {
         "": (before, before),
+        "alive (see below)": ("alive", "alive"),  # test_hidden.py has the exception
         "alive if it answers": (before, "alive" if answers else before),
         "pruned in 6 s": ("leaving", "pruned"),
     }.get(cell, (cell, cell))

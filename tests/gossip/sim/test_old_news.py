@@ -29,6 +29,16 @@ def after_old_news(seed: int, *, host_down: bool) -> VirtualPool:
 
 
 @pytest.mark.parametrize("seed", range(3))
+def test_the_peers_of_a_resumed_member_report_nothing_about_the_dead_one(seed: int) -> None:
+    pool = after_old_news(seed, host_down=True)
+    pool.run_for(1)
+    assert pool.hosts["n0"].swim.members["n3"].is_live
+    pool.run_for(60)
+    reporters = {observer for _, observer, event in pool.history if "'n3'" in repr(getattr(event, "member", None))}
+    assert reporters == {"n2"}
+
+
+@pytest.mark.parametrize("seed", range(3))
 def test_the_resumed_member_soon_lists_the_dead_one_as_failed(seed: int) -> None:
     """If its peers refused the old news, they would not help it with their suspicions."""
     pool = after_old_news(seed, host_down=True)

@@ -1,0 +1,128 @@
+"""A failed member that Swim has forgotten, and then takes back on a peer's word, stays failed until it answers."""
+
+from dataclasses import replace
+
+import pytest
+
+from moot.gossip.address import Address
+from moot.gossip.config import LAN, SerfConfig
+from moot.gossip.messages.swim import Alive, Dead, Ping, Suspect
+from moot.gossip.serf.members import MemberStatus, encode_tags
+from tests.support.serf import SERF_TIMERS, SerfDriver
+from tests.support.swim import PEER, address, alive, mapped, member
+
+ALIVE, LEFT, FAILED = MemberStatus.ALIVE, MemberStatus.LEFT, MemberStatus.FAILED
+AT = member("b").address
+
+
+def forgotten(node: SerfDriver, incarnation: int = 3) -> SerfDriver:
+    """`b` has failed, and only the member list remembers that."""
+    node.alive("b", inc=incarnation)
+    node.dies("b")
+    node.serf.swim.members.drop("b")
+    node.events.clear()
+    return node
+
+
+def hidden(node: SerfDriver) -> SerfDriver:
+    """A peer has then reported `b` as alive."""
+    forgotten(node).alive("b", inc=3)
+    return node
+
+
+def pings_within(node: SerfDriver, seconds: float) -> int:
+    """Count the pings that begin, without their retries."""
+    node.packets.clear()
+    node.run(seconds, *SERF_TIMERS)
+    return len({ping.seq for _, ping in node.sent(Ping)})
+
+
+@pytest.mark.parametrize("news", [alive("b", 3), alive("b", 1), alive("b", 3, at=mapped(AT))])
+def test_after_old_news_a_member_is_listed_when_it_answers(node: SerfDriver, news: Alive) -> None:
+    forgotten(node).receive(news)
+    assert node.serf.swim.members["b"].is_live
+    assert (node.status("b"), node.changes()) == (FAILED, [])
+    node.answers("b")
+    assert (node.status("b"), node.changes()) == (ALIVE, [("member-join", "b")])
+    assert pings_within(node, 5) == 0
+
+
+@pytest.mark.parametrize(
+    ("news", "source"),
+    [
+        pytest.param(alive("b", 4), PEER, id="a higher incarnation"),
+        pytest.param(alive("b", 3, at=address(200)), PEER, id="a new address"),
+        pytest.param(alive("b", 3), AT, id="from the member"),
+        pytest.param(alive("b", 3, at=mapped(AT)), AT, id="from the member, which advertises 16 bytes"),
+    ],
+)
+def test_other_news_is_listed_at_once(node: SerfDriver, news: Alive, source: Address) -> None:
+    forgotten(node).receive(news, source=source)
+    assert node.status("b") is ALIVE
+
+
+@pytest.mark.parametrize(("has_answered", "status"), [(False, ALIVE), (True, FAILED)])
+def test_a_host_that_has_never_answered_is_listed_at_once(has_answered: bool, status: MemberStatus) -> None:
+    node = SerfDriver(swim_config=replace(LAN, validate_addresses=True))
+    if has_answered:
+        node.serf.swim.gossip.validation.mark_valid(node.now, AT)
+    assert hidden(node).status("b") is status
+
+
+def test_pings_go_on_until_swim_declares_the_member_dead_again(node: SerfDriver) -> None:
+    before = forgotten(node).member("b")
+    node.alive("b", inc=3)
+    assert pings_within(node, 4.5) == 5
+    node.dies("b")
+    node.run(3, *SERF_TIMERS)  # the last ping is retried
+    assert pings_within(node, 5) == 0
+    assert (node.member("b"), node.changes()) == (before, [])
+
+
+def test_forged_deaths_and_returns_do_not_multiply_the_pings(node: SerfDriver) -> None:
+    forgotten(node, incarnation=1000)
+    for incarnation in range(1, 100):
+        node.receive(Dead(incarnation - 1, "b", "forger"), alive("b", incarnation))
+    assert pings_within(node, 4.5) == 5
+
+
+def test_no_suspicion_or_update_of_a_hidden_member_is_reported(node: SerfDriver) -> None:
+    hidden(node).receive(Suspect(3, "b", "peer"))
+    assert node.serf.inspect("b").suspicion is None
+    node.receive(alive("b", 4, meta=encode_tags({"color": "blue"})))
+    node.run(60)  # probes fail, and a second suspicion expires
+    assert node.serf.counters.suspicions == 2
+    assert (node.status("b"), node.member("b").tags, node.events) == (FAILED, {"role": ""}, [])
+
+
+def test_a_hidden_member_is_listed_with_its_latest_tags(node: SerfDriver) -> None:
+    hidden(node).receive(alive("b", 4, meta=encode_tags({"color": "blue"})))
+    node.answers("b")
+    assert (node.member("b").tags, node.changes()) == ({"color": "blue"}, [("member-join", "b")])
+
+
+@pytest.mark.parametrize(("prune", "status"), [(False, LEFT), (True, None)])
+def test_only_a_ping_that_follows_a_removal_undoes_it(
+    node: SerfDriver, prune: bool, status: MemberStatus | None
+) -> None:
+    hidden(node).leave_intent("b", 5, prune)
+    node.answers("b")
+    assert node.status("b") is status
+    node.run(LAN.probe_interval, *SERF_TIMERS)
+    node.answers("b")
+    assert node.status("b") is ALIVE
+
+
+def test_a_late_answer_does_not_revive_a_member_that_is_dead_again(node: SerfDriver) -> None:
+    hidden(node).run(0.05, *SERF_TIMERS)
+    node.dies("b")
+    node.answers("b")
+    assert (node.status("b"), node.changes()) == (FAILED, [])
+
+
+def test_a_hidden_member_that_is_reaped_is_still_listed_when_it_answers() -> None:
+    node = hidden(SerfDriver(config=SerfConfig(reconnect_timeout=1.0)))
+    node.run(SerfConfig().reap_interval + 1, *SERF_TIMERS)
+    assert node.status("b") is None
+    node.answers("b")
+    assert node.status("b") is ALIVE
