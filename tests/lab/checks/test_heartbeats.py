@@ -132,3 +132,12 @@ def test_goals_ask_a_majority(goal: str, client: str, statuses: str, cut: str | 
     records += [crash(10, "x")] if client == "ended" else []
     state = at_the_end(run_of(*records))
     assert state.is_reached(parse_goal(goal)) == is_reached
+
+
+def test_pools_ignore_an_old_address_that_a_server_cannot_change_without_a_majority() -> None:
+    moved = [
+        crash(20, "x"),
+        started(21, "x", address="new:1"),
+        *(saw(22, each, "x", "alive", address="new:1") for each in "ab"),
+    ]
+    assert at_the_end(run_of(*CUT_OFF, *moved)).is_reached(parse_goal("pools 2"))

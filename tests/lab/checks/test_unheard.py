@@ -6,8 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from moot.lab.checks.judge import judge
+from moot.lab.checks.results import RunOutcome
 from moot.lab.history.history import History
 from moot.lab.history.records import Ended, Overload, Record, Sockets
+from moot.lab.language.scenario import Expect
+from moot.lab.runs import library
 from moot.lab.runs.simulated import run
 from tests.support.runs import (
     POLLED,
@@ -95,6 +98,20 @@ def test_an_explicit_detection_check_judges_only_the_larger_side() -> None:
     late = partitioned(majority_at=30)
     assert {symptom.split()[0] for symptom in symptoms(late, "detection", within=15)} == set("cde")
     assert verdict(late, "detection", within=15, lenient=True).is_vacuous
+
+
+def test_a_healthy_pool_passes_a_partition_that_changes() -> None:
+    """4 reaches 1-3 after they have dropped 5-7. It must suspect those alone, and Lifeguard has slowed it."""
+    steps = do("partition 1-3 4 5-7", after=2), do("partition 1-4", after=14), do("heal", after=53)
+    scenario = scenario_of(*steps, size=7, profile="lan")
+    assert run(scenario, 11).as_expected
+    named = replace(scenario, expects=(Expect(check="detection"),))
+    assert run(named, 11).outcome is RunOutcome.FAILED, "choose a seed with which that takes more than 45 s"
+
+
+@pytest.mark.parametrize("name", ["firewall-reload", "old-claims"])
+def test_a_fault_that_is_meant_to_be_brief_gets_no_advice(name: str) -> None:
+    assert "make it longer" not in run(library.scenario(name), 1).unchecked_end
 
 
 @pytest.mark.parametrize(
