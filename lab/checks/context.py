@@ -32,7 +32,7 @@ class CheckContext:
         self.observers = list(self.world.by_agent)
         """The agents whose views and values are judged."""
         self.is_lenient = False
-        """Whether noise, a split that no member can repair, and a name conflict count as excuses."""
+        """Whether noise, a recent cut, a split that no member can repair, and a name conflict count as excuses."""
         self.excuses_noise = True
         """Whether noise can be an excuse at all. This is only unset to see if a run passes in spite of it."""
         self.excuses_overloads = False

@@ -117,34 +117,36 @@ def _had_time_to_join(context: CheckContext, process: Process, peers: Set[str]) 
 
 
 def unnoticed_partition(context: CheckContext) -> str:
-    """A clause about a fault that separated members, although no view showed that. Empty if there is none."""
+    """A clause about a fault that separated members, although no view dropped one. Empty if there is none."""
     for span, fault in context.epochs.faults:
         if is_block(fault) and _is_unnoticed(context, fault, span):
             seconds = round(min(span.ended, context.world.end) - span.began, 1)
             is_partial = isinstance(fault, LinkOperation) and (fault.links.protocol or fault.links.port)
             advice = "block all protocols and ports" if is_partial else "make it longer"
             return (
-                f"no view changed in response to `{context.world.name_of(fault)}`, which lasted {took(seconds)}; "
-                f"{advice} to test whether members notice it"
+                f"no view dropped a member in response to `{context.world.name_of(fault)}`, "
+                f"which lasted {took(seconds)}; {advice} to test whether members notice it"
             )
     return ""
 
 
 def _is_unnoticed(context: CheckContext, fault: Fault, span: Span) -> bool:
-    """Whether a fault cut running members off from observers, and neither end suspected or dropped the other.
+    """Whether a fault cut running members off from observers, and neither end dropped the other.
 
+    If the fault was shorter than `World.aftermath`, a suspicion is enough, because it need not have expired yet.
     Unlike the checks, this assumes that members only use the port and the protocols on which they listen for gossip.
     """
     world, epoch = context.world, context.epochs.at(span.began)
     links = Connectivity([fault], world.by_agent, world.transports)
     watched = Span(span.began, span.ended + context.polling + context.shortest)
+    is_brief = min(span.ended, world.end) - span.began < world.aftermath
 
     def unheard_by(observer: str) -> frozenset[str]:
         return epoch.awake - epoch.links.reaching([observer], epoch.awake)
 
     def has_reacted(observer: str, member: str) -> bool:
         _, *changes = world.claims.timeline(observer, member, watched)
-        return any(seen.suspected or seen.status in GONE for _, seen in changes)
+        return any(seen.status in GONE or (is_brief and seen.suspected) for _, seen in changes)
 
     def could_show_it(observer: str, member: str) -> bool:
         if world.needs_majority(observer, member) and not epoch.has_quorum(observer):

@@ -40,8 +40,8 @@ class Detection(Checker):
     """Every member lists a crashed or unreachable member as gone in at most `within` seconds.
 
     If moot-3 is killed at 10 s, all others must list it as gone by 55 s. The same applies if it is paused, or if all
-    its messages are blocked. Unless the check is lenient, the larger side of a partition must also list the other
-    side as gone.
+    its messages are blocked. The larger side of a partition must also list the other side as gone. A lenient check
+    skips a partition that begins during another cut, or within 30 s after one.
 
     A failure means that a member noticed too late, or never. If your program is slow by design, raise `within`. If a
     view takes the lost member back, its time starts again; `no-resurrection` judges that return.
@@ -180,8 +180,6 @@ class LossIsNoticed(MarkedAsGone):
         self._loss: Callable[[Epoch, str], Disturbance | None] = cache(self._find_loss)
 
     def subjects(self, observer: str) -> Iterable[str]:
-        if self.context.is_lenient:
-            return self._ever_lost
         unheard = (epoch.unheard_by(observer) for epoch in self.context.epochs if epoch.open_links.has_cuts)
         return [*self._ever_lost, *sorted(set[str]().union(*unheard).difference(self._ever_lost))]
 
@@ -190,11 +188,18 @@ class LossIsNoticed(MarkedAsGone):
 
     def _lost_in_partition(self, epoch: Epoch, observer: str, member: str) -> Disturbance | None:
         """Since when an observer on the larger side has not heard a running member."""
-        if self.context.is_lenient or self.world.needs_majority(observer, member):
+        if self.world.needs_majority(observer, member):
             return None
         is_in_majority = 2 * len(epoch.side_of(observer)) > len(epoch.peers_of(observer))
         is_running = epoch.truth(member) is Truth.RUNNING
-        return epoch.unheard_since(observer, member) if is_in_majority and is_running else None
+        since = epoch.unheard_since(observer, member) if is_in_majority and is_running else None
+        # After a cut, the observer may have to suspect each member alone, with probes that Lifeguard has slowed.
+        return None if since and self.context.is_lenient and self._follows_cut(since.at) else since
+
+    def _follows_cut(self, at: float) -> bool:
+        """Whether a link was cut within `World.aftermath` before the epoch that begins at this time."""
+        *earlier, _ = self.context.epochs.during(Span(at - self.world.aftermath, at))
+        return any(epoch.links.has_cuts for epoch in earlier)
 
     @cached_property
     def _ever_lost(self) -> list[str]:

@@ -141,3 +141,4 @@ def test_pools_ignore_an_old_address_that_a_server_cannot_change_without_a_major
         *(saw(22, each, "x", "alive", address="new:1") for each in "ab"),
     ]
     assert at_the_end(run_of(*CUT_OFF, *moved)).is_reached(parse_goal("pools 2"))
+    assert not at_the_end(run_of(*CUT_OFF, *moved[:-1])).is_reached(parse_goal("pools 2"))

@@ -93,11 +93,24 @@ def test_only_an_excused_return_starts_the_time_again() -> None:
     assert outcome(partitioned(noise, back, again), "convergence", lenient=True) == "failed"
 
 
-def test_an_explicit_detection_check_judges_only_the_larger_side() -> None:
-    assert verdict(partitioned(), "detection", within=15).metrics["last"] == 10
-    late = partitioned(majority_at=30)
-    assert {symptom.split()[0] for symptom in symptoms(late, "detection", within=15)} == set("cde")
-    assert verdict(late, "detection", within=15, lenient=True).is_vacuous
+@pytest.mark.parametrize("lenient", [False, True])
+def test_detection_judges_only_the_larger_side(lenient: bool) -> None:
+    assert verdict(partitioned(), "detection", within=15, lenient=lenient).metrics["last"] == 10
+    late = symptoms(partitioned(majority_at=30), "detection", within=15, lenient=lenient)
+    assert {symptom.split()[0] for symptom in late} == set("cde")
+
+
+@pytest.mark.parametrize(("cut_until", "is_judged"), [(69, True), (71, False), (150, False)])
+def test_the_default_detection_skips_a_partition_soon_after_another_cut(cut_until: float, is_judged: bool) -> None:
+    def blind(until: float) -> History:
+        healed = all_see(until + 1, FIVE, FIVE, "alive")
+        return history(
+            fault(60, cut_until, "cut c<>d"), fault(100, until, "partition a,b"), healed, names=FIVE, end=400
+        )
+
+    assert outcome(blind(200), "detection") == "failed"
+    assert (outcome(blind(200), "detection", lenient=True) == "failed") is is_judged
+    assert outcome(blind(260), "convergence", lenient=True) == "failed"
 
 
 def test_a_healthy_pool_passes_a_partition_that_changes() -> None:
@@ -144,11 +157,19 @@ def test_an_overload_leaves_the_names_and_the_duration_in_the_sentence() -> None
 def test_a_result_names_a_partition_that_no_view_has_shown() -> None:
     brief = history(fault(10, 30, "partition a,b c,d,e"), names=FIVE)
     assert judge(scenario_of(), brief, lambda _: ()).unchecked_end.startswith(
-        "no view changed in response to `partition"
+        "no view dropped a member in response to `partition"
     )
     assert judge(scenario_of(), partitioned(), lambda _: ()).unchecked_end == ""
     by_sender = history(fault(10, 30, "cut a>b,c"), all_see(20, "a", "bc", "failed"), all_see(31, "a", "bc", "alive"))
     assert judge(scenario_of(), by_sender, lambda _: ()).unchecked_end == ""
+
+
+@pytest.mark.parametrize(("seconds", "has_remark"), [(29, False), (31, True)])
+def test_suspicions_are_enough_only_for_a_brief_partition(seconds: float, has_remark: bool) -> None:
+    seen = [*all_see(12, "ab", "cd", "suspect"), *all_see(11 + seconds, "ab", "cd", "alive")]
+    result = judge(scenario_of(), history(fault(10, 10 + seconds, "partition a,b"), seen, names="abcd"), lambda _: ())
+    assert result.as_expected
+    assert result.unchecked_end.startswith("no view dropped a member in response to `partition") is has_remark
 
 
 def test_a_cut_of_the_only_known_protocol_passes_with_a_remark() -> None:
@@ -158,7 +179,7 @@ def test_a_cut_of_the_only_known_protocol_passes_with_a_remark() -> None:
         assert result.as_expected
         return result.unchecked_end
 
-    assert remark("cut c tcp").startswith("no view changed in response to `cut c tcp`, which lasted 290s; block all")
+    assert "in response to `cut c tcp`, which lasted 290s; block all" in remark("cut c tcp")
     assert remark("cut c tcp", all_see(20, "ab", "c", "failed"), all_see(301, "ab", "c", "alive")) == ""
     assert remark("cut a<>c tcp") == remark("cut c udp") == ""
 

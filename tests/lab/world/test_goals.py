@@ -212,6 +212,19 @@ def test_an_outdated_entry_does_not_count_as_alive(records: list[Record], obstac
     assert state.is_reached(parse_goal("b alive")) == (not obstacles)
 
 
+@pytest.mark.parametrize(
+    ("records", "obstacles"),
+    [
+        ([saw(10, "a", "b", "suspect")], ["b is in another pool, but a suspects it"]),
+        (MOVED, ["b is in another pool, but a lists it at an old address"]),
+        ([*MOVED, saw(15, "a", "b", "failed")], []),
+    ],
+)
+def test_an_outdated_entry_does_not_count_as_gone(records: list[Record], obstacles: list[str]) -> None:
+    state = at_the_end(history(partition("b"), records, saw(20, "b", "a", "failed"), names="ab"))
+    assert [obstacle.text for obstacle in state.obstacles(PoolCount(2))] == obstacles
+
+
 def live_state(*records: Record) -> GoalCheck:
     """Four members in a world that keeps no past, like that of a running cluster."""
     run = history(records, names="abcd")
