@@ -78,6 +78,8 @@ class ClientMode:
         """The known servers, in the order in which a refresh asks them."""
         self._omitted: Set[str] = set()
         """Earlier servers, which a refresh asks if the current ones are not a majority. Requests never go to them."""
+        self._is_list_unconfirmed = False
+        """Whether the list is from `set_servers`, and none of its servers has responded since."""
         self._own_pool = None if node is None else PerMember(node, self._addresses_of)
         """The region's live servers in the agent's own member list. Falling back on them does not make them known."""
         self._uses_own_pool = node is not None and not configured
@@ -143,7 +145,10 @@ class ClientMode:
                 return True
             self._uses_own_pool = False
             self._note_response()
+            if not is_from_configured:
+                self._is_list_unconfirmed = False
             if not self._is_list_kept:
+                self._forget_unconfirmed_list()
                 await self._follow(view, is_from_configured=is_from_configured)
             return True
         return False
@@ -153,8 +158,15 @@ class ClientMode:
             self._log.warn(
                 "no server responds, using this agent's own", servers=",".join(self._servers), reason=failure
             )
+        self._forget_unconfirmed_list()
         self._uses_own_pool = True
         self._note_response()
+
+    def _forget_unconfirmed_list(self) -> None:
+        """Stop asking servers that were set but have never responded, because a stranger may get their addresses."""
+        if self._is_list_unconfirmed:
+            self._servers = []
+            self._is_list_unconfirmed = False
 
     def _note_response(self) -> None:
         self._responded_at = trio.current_time()
@@ -378,6 +390,7 @@ class ClientMode:
         if set(found) != set(self._servers):  # a script that repeats its list must not prevent a refresh from ending
             self._refresh_scope.cancel()
             self._replace(found)
+            self._is_list_unconfirmed = True
             if self._problem:  # its text is about the old list
                 self._problem = NO_RESPONSE_YET
         self._uses_own_pool = False

@@ -112,6 +112,46 @@ async def test_an_agent_returns_to_its_own_server_only_after_the_keep_time(monke
             assert (await mode.refresh(), mode.servers) == (is_healthy, servers)
 
 
+@pytest.mark.parametrize("fallback", ["own", "configured"])
+@pytest.mark.parametrize("has_responded", [False, True])
+async def test_a_fallback_forgets_a_list_that_was_set_unless_it_has_responded(
+    fallback: str, has_responded: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(client_mode, "KEEP_TIME", 0.0)
+    async with pool_of(3) as (home, *given):
+        join(home)
+        join(*given)
+        mode = client(node=home.backend.node) if fallback == "own" else client(home.address)
+        await mode.refresh()
+        await mode.set_servers(addresses(given))
+        if has_responded:
+            assert await refreshed(mode) == addresses(given)
+        with patch("trio.open_tcp_stream", partial(connect_only_to, home)):
+            assert await refreshed(mode) == [home.address]
+        assert await refreshed(mode) == addresses(given if has_responded else [home])
+
+
+async def test_a_list_that_is_repeated_during_a_fallback_is_forgotten_later(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def repeat_and_connect(host: str, port: int) -> trio.SocketStream:
+        if host == home.rpc.address.host:
+            with patch.object(client_mode, "KEEP_TIME", 3600.0):
+                await mode.set_servers(addresses(given))
+        return await connect_only_to(home, host, port)
+
+    monkeypatch.setattr(client_mode, "KEEP_TIME", 0.0)
+    async with pool_of(3) as (home, *given):
+        join(home)
+        join(*given)
+        mode = client(home.address)
+        await mode.set_servers(addresses(given))
+        with patch("trio.open_tcp_stream", repeat_and_connect):
+            assert await refreshed(mode) == addresses(given)
+        await mode.set_servers(addresses(given))  # this ends the keep time
+        with patch("trio.open_tcp_stream", partial(connect_only_to, home)):
+            assert await refreshed(mode) == [home.address]
+        assert await refreshed(mode) == [home.address]
+
+
 async def test_a_client_outlasts_a_lack_of_threads_for_lookups() -> None:
     mode = client("configured.invalid")
     mode.servers[:] = ["announced.invalid:4647"]
