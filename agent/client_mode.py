@@ -83,6 +83,7 @@ class ClientMode:
         self._own_pool = None if node is None else PerMember(node, self._addresses_of)
         """The region's live servers in the agent's own member list. Falling back on them does not make them known."""
         self._uses_own_pool = node is not None and not configured
+        self._has_logged_wrong_region = False
         self._configured = configured
         self._configured_addresses: Set[str] = set()
         """The last result of looking up `configured`. After the start, a lookup counts only if a server responds."""
@@ -154,10 +155,13 @@ class ClientMode:
         return False
 
     def _fall_back_on_own_pool(self, failure: NomadRpcError) -> None:
-        if not self._uses_own_pool:
+        is_wrong_region = isinstance(failure, WrongRegion)
+        # An outage logs its first reason. A wrong region needs the operator, so that is logged too, once.
+        if not self._uses_own_pool or (is_wrong_region and not self._has_logged_wrong_region):
             self._log.warn(
                 "no server responds, using this agent's own", servers=",".join(self._servers), reason=failure
             )
+            self._has_logged_wrong_region = is_wrong_region
         self._forget_unconfirmed_list()
         self._uses_own_pool = True
         self._note_response()

@@ -152,6 +152,17 @@ async def test_a_list_that_is_repeated_during_a_fallback_is_forgotten_later(monk
         assert await refreshed(mode) == [home.address]
 
 
+async def test_an_agent_that_uses_its_own_server_also_names_a_wrong_region_once() -> None:
+    async with serving_rpc("127.46.8.1") as own, serving_rpc("127.46.8.2", region="eu") as configured:
+        log = RecordingLog()
+        mode = client(configured.address, node=own.backend.node, log=log)
+        for _ in range(2):
+            with patch("trio.open_tcp_stream", partial(connect_only_to, own)):
+                assert await refreshed(mode) == [own.address]
+            assert await refreshed(mode) == [own.address]
+        assert ["the servers are in: eu" in line for line in log.lines] == [False, True]
+
+
 async def test_a_client_outlasts_a_lack_of_threads_for_lookups() -> None:
     mode = client("configured.invalid")
     mode.servers[:] = ["announced.invalid:4647"]
