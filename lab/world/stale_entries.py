@@ -16,6 +16,7 @@ from moot.lab.history.records import RESOLUTION, Command, Seen
 from moot.lab.history.symptoms import Claim
 from moot.lab.language import operations as op
 from moot.lab.language.views import Status
+from moot.lab.world.epochs import is_disturbing
 from moot.lab.world.metadata import FREQUENT_CHANGES
 from moot.lab.world.processes import Span
 from moot.lab.world.world import World
@@ -95,7 +96,7 @@ def is_keeping_up(world: World, observer: str, member: str, now: float) -> bool:
     changes = own_entries(world, member, now)[1:][-FREQUENT_CHANGES:]
     if len(changes) < FREQUENT_CHANGES or changes[0].at <= max(recently, tags_polled_at(world)):
         return False
-    operations = (command.at for command in reversed(world.commands) if not _may_be_workload(command.operation))
+    operations = (command.at for command in reversed(world.commands) if not _may_be_workload(world, command))
     last_operation = next(operations, world.ready_at)
     return world.metadata.updated_at(observer, member) > max(recently, last_operation)
 
@@ -108,9 +109,11 @@ def may_change_tags(operation: op.Operation) -> bool:
     return isinstance(operation, op.Tag | op.Custom)
 
 
-def _may_be_workload(operation: op.Operation) -> bool:
-    """Whether a test may keep repeating an operation while it waits for a goal or a verdict."""
-    return isinstance(operation, op.Custom | op.SendEvent | op.SendQuery)
+def _may_be_workload(world: World, command: Command) -> bool:
+    """Whether a test may keep repeating a request while it waits for a goal or a verdict."""
+    if isinstance(command.operation, op.Custom):
+        return not is_disturbing(world, command)
+    return isinstance(command.operation, op.SendEvent | op.SendQuery)
 
 
 def tags_polled_at(world: World) -> float:

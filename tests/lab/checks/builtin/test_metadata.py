@@ -182,6 +182,16 @@ def test_a_workload_does_not_keep_an_entry_from_keeping_up(request_: Request) ->
     assert is_agreed(run)
 
 
+@pytest.mark.parametrize(("updated_until", "has_kept_up"), [(88, False), (98, True)])
+def test_an_entry_must_have_kept_up_since_a_call_that_disturbs(updated_until: int, has_kept_up: bool) -> None:
+    calls = [Command(5, WRITE), Command(90, WRITE)]
+    run = run_of(counting("c"), counting("ab", lag=1.5, until=updated_until), calls)
+    assert is_agreed(run)
+    run = with_capabilities(run, replace(POLLED, disturbing=(WRITE.name,)))
+    assert bool(verdict(run, "convergence")) is has_kept_up
+    assert is_agreed(run) is has_kept_up
+
+
 def test_goals_wait_until_polled_lists_have_been_read_after_a_tag() -> None:
     def ending_at(end: float) -> History:
         return with_capabilities(run_of(Command(99, BLUE), end=end), POLLED)
