@@ -111,7 +111,10 @@ class ProcessSession(Session):
         ends = [command.at for command in self.cluster.commands() if may_change_tags(command.operation)]
         if not ends:
             return
-        polled_at = max(ends) + polling_delay(World.of(self.cluster.history(samples=False)))
+        world = World.of(self.cluster.history(samples=False))
+        if not world.metadata.are_observed:
+            return
+        polled_at = max(ends) + polling_delay(world)
         if self.now < polled_at:
             self.report("waiting until the member lists have been read again")
             self._observe_until(polled_at)

@@ -361,7 +361,7 @@ class Session(ABC):
     def _wait_for_polls(self) -> None:
         """Wait until all lists have been read since the last `tag` or `call` that has ended. Later ones do not count.
 
-        Before that, the lists may only seem to agree on the tags.
+        Before that, the lists may only seem to agree on the tags. If no list has tags, there is nothing to wait for.
         """
 
     @abstractmethod

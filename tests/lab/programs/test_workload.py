@@ -65,3 +65,11 @@ def test_a_check_notices_the_tags_that_the_last_call_has_changed(tmp_path: Path)
         cluster.do("call write blue by 2")
         with pytest.raises(CheckFailed, match="moot-1 listed moot-2 with stale tags"):
             cluster.check(Convergence(within=8))
+
+
+def test_a_check_does_not_wait_for_polls_if_no_list_has_tags(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("moot.lab.session.real.polling_delay", lambda _: pytest.fail("it waits for polls"))
+    recipe = write_service(tmp_path, RECIPE.replace(', tags = "tags"', ""))
+    with BlockingCluster(2, program=recipe, network="loopback", timeout=TIMEOUT) as cluster:
+        cluster.do("call read by 1")
+        cluster.check()
