@@ -106,7 +106,7 @@ def _http() -> Iterator[Attack]:
         ("13,000 query parameters", _get(members + many), 414),
         ("512 query parameters, full of escapes", _get(members + escaped), 403),
         ("15,000 headers", _get(members, b"a:\r\n" * 15_000), 431),
-        ("a redirect for a path of 64,000 quotes", _get(b"//" + b'"' * 64_000), 301),
+        ("a redirect for a path of 64,000 quotes", _get(b"//" + b'"' * 64_000), 307),
         ("a body in chunks of one byte", chunked, 403),
         ("pipelined requests for the OpenAPI document", _get(b"/v1/moot/openapi?pretty"), 200),
         ("pipelined requests for the metrics", _get(b"/v1/metrics?format=prometheus"), 200),

@@ -129,10 +129,15 @@ def test_common_parameters_may_be_malformed(text: str, error: str) -> None:
 async def test_redirects_keep_the_query_and_stay_on_the_agent(live: RunningServer) -> None:
     response = await live.request("GET", "//v1//agent/./members?a=1&b=2")
     assert response.headers["location"] == "/v1/agent/members?a=1&b=2"
-    assert response.text == '<a href="/v1/agent/members?a=1&amp;b=2">Moved Permanently</a>.\n\n'
-    moved = await live.request("PUT", "/?x=1")
-    assert (moved.status, moved.headers["location"], moved.body) == (307, "/ui/?x=1", b"")
+    assert response.text == '<a href="/v1/agent/members?a=1&amp;b=2">Temporary Redirect</a>.\n\n'
     assert (await live.request("GET", "//evil.example/%2e%2e/%0d%0ax")).headers["location"] == "/%0D%0Ax"
+
+
+@pytest.mark.parametrize(("path", "location"), [("/?x=1", "/ui/?x=1"), ("//v1/agent/join?x=1", "/v1/agent/join?x=1")])
+async def test_a_redirect_keeps_the_method(live: RunningServer, path: str, location: str) -> None:
+    """After a 301, clients repeat a POST as a GET."""
+    moved = await live.request("POST", path)
+    assert (moved.status, moved.headers["location"], moved.body) == (307, location, b"")
 
 
 def test_configured_headers_are_sent_in_canonical_case() -> None:

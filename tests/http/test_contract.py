@@ -29,6 +29,8 @@ CASES["force_leave/without-region"]["then_status"] = {"s3.global": "left"}
 # Deviation: a 404 says what to use instead. Nomad's has an empty body.
 for unknown in ("plumbing/unknown-path", "plumbing/extra-slash"):
     CASES[unknown]["response"] = {"status": 404, "body_text": UNKNOWN}
+# Current Nomad redirects with 307, which keeps the method. The recording is from an older release.
+CASES["plumbing/unclean-path"]["response"]["status"] = 307
 # Deviation: a join changes the pool, so it needs the token. Nomad accepts it from anyone.
 for unauthorized in ("acl/v1-agent-join-anonymous", "acl/v1-agent-join-unknown-token"):
     CASES[unauthorized]["response"] = {"status": 403}

@@ -537,7 +537,7 @@ def test_any_path_and_query_get_a_response(method: str, path: str, query: dict[s
         pairs = "&".join(f"{quote(key)}={quote(value)}" for key, value in query.items())
         for place in (f"/{quote(path)}", *PATHS.split()):
             response = await application(Request(method, *parse_target(f"{place}?{pairs}".encode())))
-            assert response.status in (200, 301, 307, 400, 404, 405) or response.body == b"No path to region"
+            assert response.status in (200, 307, 400, 404, 405) or response.body == b"No path to region"
             if response.content_type == JSON and response.body:
                 json.loads(response.body)
 

@@ -67,7 +67,6 @@ ACCEPTED = [
         "moot takes the given servers without a ping, as Nomad's documentation describes",
     ),
     Accepted("GET /v1(/agent(/members/|/Members)?)?$", "text|header content-type", "a 404 explains itself"),
-    Accepted(r"GET (//|/v1/\./)", "status: Nomad 307, moot 301", "Nomad 1.1 redirected with 301"),
     Accepted(
         "GET /v1/metrics$", r"(only in \w+:|type of) \.(Counters|Gauges|PrecisionGauges|Samples).*", "other metrics"
     ),
