@@ -5,11 +5,14 @@ This module imports neither trio nor the engine, because commands load it.
 """
 
 from enum import StrEnum
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal
 
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from moot.gossip.join_failure import FailureKind, JoinFailure
+
+VALUES_MAX: Final = 64
+"""Maximum number of values of a repeatable query parameter."""
 
 Name = Annotated[str, Meta(min_length=1)]
 Timestamp = Annotated[str, Meta(pattern=r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$")]

@@ -247,7 +247,10 @@ class ApiClient:
         return self.call("PUT", "/v1/moot/join", schema.JoinReport, {"address": addresses})
 
     def force_leave_each(self, names: Sequence[str], *, prune: bool = False) -> "schema.ForceLeaveReport":
-        """Like `force_leave`, but wait for live members to refute, and return a result for each member."""
+        """Like `force_leave`, but wait for live members to refute, and return a result for each member.
+
+        The agent refuses more than `schema.VALUES_MAX` names.
+        """
         from moot.http import schema
 
         return self.call("PUT", "/v1/moot/force-leave", schema.ForceLeaveReport, {"name": names, "prune": int(prune)})
