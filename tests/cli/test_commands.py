@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import click
 import pytest
@@ -21,6 +22,8 @@ from moot.cli import main
 from moot.cli.console import STOP_SIGNALS, Interrupted, exit_on_signal, outliving_readers
 from moot.cli.dashes import with_double_dashes
 from moot.cli.pool.events import event_line, reply_text
+from moot.common.errors import ConfigError
+from moot.gossip.config import WAN
 from moot.http.client.api import ApiClient
 from moot.http.schema import Change, Clocks, Contact, Event, EventKind, QueryResponse, Suspicion, View
 from moot.testing import BlockingCluster
@@ -243,6 +246,13 @@ def test_a_closed_pipe_gives_no_traceback() -> None:
     with open(writer, "wb") as output:
         done = subprocess.run([*MOOT, "keygen"], stdout=output, stderr=subprocess.PIPE, check=False)
     assert (done.returncode, done.stderr) == (1, b"")
+
+
+def test_a_join_may_take_a_lookup_and_a_connection_with_the_slowest_profile() -> None:
+    with patch("moot.cli.console.connect", side_effect=ConfigError("enough")) as connect:
+        moot("join", "seeds.test", "--address", "http://127.0.0.1:1")
+    _, timeout = connect.call_args.args
+    assert timeout > 2 * WAN.stream_timeout
 
 
 def test_keygen_makes_a_new_key_of_32_bytes() -> None:
