@@ -212,6 +212,11 @@ def test_an_outdated_entry_does_not_count_as_alive(records: list[Record], obstac
     assert state.is_reached(parse_goal("b alive")) == (not obstacles)
 
 
+def test_an_outdated_entry_does_not_count_as_alive_within_a_pool() -> None:
+    state = at_the_end(history([saw(10, observer, "b", "suspect") for observer in "ab"], names="ab"))
+    assert not state.is_reached(PoolCount(1))
+
+
 @pytest.mark.parametrize(
     ("records", "obstacles"),
     [
