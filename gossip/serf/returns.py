@@ -16,6 +16,8 @@ from moot.gossip.swim.pings import PINGS_MAX, PINGS_PER_SECOND, Pings
 
 ATTEMPTS = 4
 """How often a claim is pinged, one reap interval apart. If TCP is blocked, no push/pull would repeat it."""
+REPEATS_PER_SECOND = 20
+"""Approximate limit on the repeated pings to all hidden members together. Their names may be forged."""
 
 
 @dataclass(eq=False)
@@ -120,11 +122,12 @@ class HiddenMembers:
             self._pinged.remove(name)
             self.keep_pinging(at, name)
 
-        # An unanswered ping can take a whole stream timeout to end, and the member may restart meanwhile.
         swim = self._context.swim
-        swim.pings.begin(now, record, partial(self._on_end, name, self._removed_at(name)))
+        swim.pings.begin(now, record, partial(self._on_end, name, self._removed_at(name)), is_repeated=True)
         self._pinged.add(name)
-        self._context.timers.set(swim.config.probe_interval + len(swim.members) / PINGS_PER_SECOND, ping_again)
+        # The next ping does not wait for this one to end, because the member may restart meanwhile.
+        interval = max(swim.config.probe_interval, len(self._pinged) / REPEATS_PER_SECOND)
+        self._context.timers.set(interval + len(swim.members) / PINGS_PER_SECOND, ping_again)
 
     def _on_end(self, name: str, removed_at: int | None, now: float, has_answered: bool) -> None:
         if has_answered and self._removed_at(name) == removed_at:  # otherwise the answer may be older than a removal

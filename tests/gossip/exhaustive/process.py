@@ -205,7 +205,7 @@ class Process(Driver):
         self._gossip.append(message)
         return True
 
-    def _begin_ping(self, now: float, member: Member, done: OnPingEnd) -> None:
+    def _begin_ping(self, now: float, member: Member, done: OnPingEnd, *, is_repeated: bool = False) -> None:
         callback = _as_partial(done)
         _, removed_at = callback.args
         self.pings[OpenPing(member.address, callback.func.__qualname__, removed_at)] = done

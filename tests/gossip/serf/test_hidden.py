@@ -8,6 +8,7 @@ from moot.gossip.address import Address
 from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.messages.swim import Alive, Dead, Ping, Suspect
 from moot.gossip.serf.members import MemberStatus, encode_tags
+from moot.gossip.serf.returns import REPEATS_PER_SECOND
 from tests.support.serf import SERF_TIMERS, SerfDriver
 from tests.support.swim import PEER, address, alive, mapped, member
 
@@ -84,6 +85,18 @@ def test_forged_deaths_and_returns_do_not_multiply_the_pings(node: SerfDriver) -
     for incarnation in range(1, 100):
         node.receive(Dead(incarnation - 1, "b", "forger"), alive("b", incarnation))
     assert pings_within(node, 4.5) == 5
+
+
+def test_many_hidden_members_share_a_rate_limit(node: SerfDriver) -> None:
+    names = [f"forged-{number}" for number in range(200)]
+    node.alive(*names)
+    for name in names:
+        node.dies(name)
+        node.serf.swim.members.drop(name)
+    node.alive(*names)
+    assert pings_within(node, 1) == len(names)
+    node.run(10, *SERF_TIMERS)
+    assert 0 < pings_within(node, 20) <= 1.1 * 20 * REPEATS_PER_SECOND
 
 
 def test_no_suspicion_or_update_of_a_hidden_member_is_reported(node: SerfDriver) -> None:

@@ -57,6 +57,17 @@ def test_a_member_that_restarts_just_after_old_news_is_soon_listed(host_down: bo
         assert pool.all_see({"n3": "alive"})
 
 
+@pytest.mark.parametrize("delay", [3, 4])
+def test_it_is_also_listed_soon_by_a_member_that_reaches_it_only_through_relays(delay: float) -> None:
+    """Earlier pings to the dead host must not use up the retries, which include the relays."""
+    pool = after_old_news(1, host_down=True)
+    pool.faults.links["cut"] = LinkFault(source=frozenset({"n0"}), to=frozenset({"n3"}), both_ways=True, loss=1.0)
+    pool.run_for(delay)
+    pool.start("n3", ["n1"])
+    pool.run_for(2)
+    assert pool.view("n0")["n3"] == "alive"
+
+
 def test_a_leave_that_overtakes_the_answer_to_a_ping_stands() -> None:
     pool = settled(2)
     old = pool.hosts["n1"].swim.me
