@@ -249,11 +249,28 @@ class ApiClient:
     def force_leave_each(self, names: Sequence[str], *, prune: bool = False) -> "schema.ForceLeaveReport":
         """Like `force_leave`, but wait for live members to refute, and return a result for each member.
 
-        The agent refuses more than `schema.VALUES_MAX` names.
+        Many names need several requests. If a later one fails, this does not raise ApiError: the results show what
+        was done, and the `note` of each remaining member says why it was not.
         """
-        from moot.http import schema
+        from moot.http.schema import VALUES_MAX, ForceLeaveReport, ForceLeaveResult
 
-        return self.call("PUT", "/v1/moot/force-leave", schema.ForceLeaveReport, {"name": names, "prune": int(prune)})
+        def send(batch: Sequence[str]) -> ForceLeaveReport:
+            return self.call("PUT", "/v1/moot/force-leave", ForceLeaveReport, {"name": batch, "prune": int(prune)})
+
+        def not_done(name: str, note: str) -> ForceLeaveResult:
+            return ForceLeaveResult(name=name, before="unknown", after="unknown", done=False, note=note)
+
+        names = list(dict.fromkeys(names))
+        report = send(names[:VALUES_MAX])
+        for start in range(VALUES_MAX, len(names), VALUES_MAX):
+            batch, rest = names[start : start + VALUES_MAX], names[start + VALUES_MAX :]
+            try:
+                report.results += send(batch).results
+            except ApiError as error:
+                report.results += [not_done(name, f"the request failed: {error}") for name in batch]
+                report.results += [not_done(name, "not sent, because an earlier request failed") for name in rest]
+                break
+        return report
 
     def leave(self, *, timeout: float | None = None) -> "schema.Left":
         """Make the agent leave the pool gracefully and exit. Returns once the leave has been gossiped."""
