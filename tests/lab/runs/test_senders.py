@@ -5,7 +5,7 @@ from collections import defaultdict
 import pytest
 
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, UserEvent
-from moot.gossip.messages.swim import Alive, Dead, Message, Suspect, User
+from moot.gossip.messages.swim import Ack, Alive, Dead, Message, Suspect, User
 from moot.gossip.sim.event_queue import TICKS_PER_SECOND
 from moot.gossip.sim.trace import Sent
 from moot.lab.history.records import EventDelivered, Seen
@@ -69,7 +69,10 @@ def test_each_sender_sent_a_message_that_arrived_at_that_moment(seed: int) -> No
             for message in one.messages
         ]
         assert arrived, record
-        assert record.transport == "stream" or about in map(topic, arrived), record
+        # a hidden member is listed when it answers a ping, and an ack names no member
+        is_alive = isinstance(record, Seen) and record.status is Status.ALIVE
+        has_answered = is_alive and any(isinstance(message, Ack) for message in arrived)
+        assert record.transport == "stream" or about in map(topic, arrived) or has_answered, record
     assert {record.transport for record in received} == {"packet", "stream"}
     assert {record.status for record in received if isinstance(record, Seen)} == set(Status)
     assert any(isinstance(record, EventDelivered) for record in received)
