@@ -55,7 +55,6 @@ class Observer:
                 incarnation = max(member.record.incarnation, last.incarnation or 0)
                 changed = replace(last, at=at, status=Status(member.status.value), accuser="", confirmed=0)
                 self._see(replace(changed, incarnation=incarnation, ltime=member.ltime), event.origin)
-            # SWIM keeps probing a pruned member, but that is not part of the view, which no longer lists it.
             case swim.MemberSuspected(member=member, source=accuser) if last := self._last(member.name):
                 changed = replace(last, at=at, suspected=True, incarnation=member.incarnation)
                 self._see(replace(changed, accuser=accuser, confirmed=0), event.origin)
