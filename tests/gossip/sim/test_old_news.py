@@ -1,5 +1,7 @@
 """A paused member keeps old news of a dead one. That revives no member, and delays none that is running."""
 
+from collections.abc import Sequence
+
 import pytest
 
 from moot.gossip.faults.model import LinkFault, MessageKind
@@ -66,6 +68,80 @@ def test_it_is_also_listed_soon_by_a_member_that_reaches_it_only_through_relays(
     pool.start("n3", ["n1"])
     pool.run_for(2)
     assert pool.view("n0")["n3"] == "alive"
+
+
+def peers_list_again(pool: VirtualPool, peers: Sequence[str], dead: Sequence[str]) -> bool:
+    """Whether any of the peers lists any of the dead members as alive during the next 90 s."""
+    assert all(pool.view(peer)[name] == "failed" for peer in peers for name in dead)
+    pool.history.clear()
+    pool.run_for(90)
+    return any(
+        observer in peers and event.member.name in dead and event.change is MemberChange.JOIN
+        for _, observer, event in pool.events_of(MemberEvent)
+    )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("size", [4, 10, 30])
+@pytest.mark.parametrize("loss", [0.0, 0.3])
+def test_old_news_revives_no_member_in_larger_pools_or_with_loss(size: int, loss: float) -> None:
+    for seed in range(3):
+        pool = settled(size, seed)
+        *peers, paused, dead = pool.names
+        pool.pause(paused)
+        pool.faults.partition([dead, paused])
+        pool.crash(dead)
+        wait_until_swim_forgets(pool, dead)
+        pool.faults.heal()
+        pool.faults.partition([dead])
+        pool.faults.links["loss"] = LinkFault(loss=loss)
+        pool.resume(paused)
+        pool.join(paused, peers[:1])
+        assert not peers_list_again(pool, peers, [dead])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(6))
+def test_time_alone_lists_no_member_after_a_mass_failure(seed: int) -> None:
+    """The five members that remain need many probe intervals to probe the other fifteen."""
+    pool = settled(20, seed)
+    (*peers, paused), dead = pool.names[:5], pool.names[5:]
+    pool.pause(paused)
+    pool.faults.partition([*dead, paused])
+    for name in dead:
+        pool.crash(name, host_down=True)
+    pool.run_for(120 + 12 * seed)
+    pool.faults.heal()
+    pool.resume(paused)
+    assert not peers_list_again(pool, peers, dead)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(10))
+def test_the_old_news_of_a_second_paused_member_is_no_refutation(seed: int) -> None:
+    """The second one knows a higher incarnation than the first, so its news lifts the suspicions."""
+    pool = settled(8, seed)
+    *peers, first, second, dead = pool.names
+
+    def pause(name: str) -> None:
+        pool.pause(name)
+        pool.faults.links[name] = LinkFault(to=frozenset({name}), both_ways=True, loss=1.0)
+
+    def resume(name: str) -> None:
+        del pool.faults.links[name]
+        pool.resume(name)
+
+    pause(first)
+    pool.run_for(2)
+    pool.serf(dead).set_tags(pool.now, {"version": "2"})
+    pool.run_for(5)
+    pause(second)
+    pool.crash(dead, host_down=True)
+    pool.run_for(100 + 3 * seed)
+    resume(first)
+    pool.run_for(3)
+    resume(second)
+    assert not peers_list_again(pool, peers, [dead])
 
 
 def test_a_leave_that_overtakes_the_answer_to_a_ping_stands() -> None:
