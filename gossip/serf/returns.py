@@ -1,17 +1,20 @@
-"""Decides whether a member that was gone is really back: it must answer a ping.
+"""Decides whether a member that was gone is really back: it must show that it runs, usually by answering a ping.
 
-An alive message does not show that. It can have been sent before the member went, and have been delayed, or kept by a
-peer that was paused or cut off. `Returns` is for members that have left or were pruned, and `HiddenMembers` for those
-that have failed.
+An alive message does not show that. It can have been sent before the member went, and have been delayed, or kept
+by a peer that was paused or cut off. `Returns` is for members that have left or were pruned, and `HiddenMembers` for
+those that have failed.
 """
 
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
+from math import ceil
 
 from moot.gossip.address import Address
 from moot.gossip.messages.member import Member
+from moot.gossip.messages.swim import Suspect
 from moot.gossip.serf.context import SerfContext
+from moot.gossip.swim.events import DetectorEvent, ProbeFailed, StreamPingOnly, SuspicionLifted
 from moot.gossip.swim.pings import PINGS_MAX, PINGS_PER_SECOND, Pings
 
 ATTEMPTS = 4
@@ -84,23 +87,26 @@ class Returns:
 
 
 class HiddenMembers:
-    """Pings failed members that Swim has taken back, and calls `on_answer(now, name)` for each one that answers.
+    """Watches failed members that Swim has taken back, and calls `on_running(now, name)` for each one that runs.
 
     Swim forgets a dead member after `gossip_to_the_dead_time`, and then accepts any alive message about it.
     Deviation: Serf lists the member at once, so a peer that resumes after a pause revives it for some seconds.
 
     Only the member list waits here. If Swim waited too, a restarted member would get no responses to its queries, and
     no suspicions would help the resumed peer to notice the death. `removed_at` is as for `Returns`.
+
+    The answer to a ping usually ends the wait. Otherwise Swim's next probe does, or the refutation or death that
+    follows it. There is no time limit, because that probe can take minutes to come in a large pool.
     """
 
     def __init__(
-        self, context: SerfContext, removed_at: Callable[[str], int | None], on_answer: Callable[[float, str], None]
+        self, context: SerfContext, removed_at: Callable[[str], int | None], on_running: Callable[[float, str], None]
     ) -> None:
         self._context = context
         self._removed_at = removed_at
-        self._on_answer = on_answer
-        self._pinged: set[str] = set()
-        """The members whose next ping has a timer."""
+        self._on_running = on_running
+        self._queue: dict[str, None] = {}
+        """The names of the members to ping again, in this order. A timer is pending unless it is empty."""
 
     def must_answer(self, record: Member) -> bool:
         """Whether this news of a failed member is second-hand, and may be older than the failure."""
@@ -112,23 +118,56 @@ class HiddenMembers:
         is_first_hand = swim.origin is not None and swim.origin.address.plain == address
         return not is_first_hand and address == failed.address.plain and record.incarnation <= failed.incarnation
 
-    def keep_pinging(self, now: float, name: str) -> None:
-        """Ping a member about once per probe interval, for as long as it is hidden."""
+    def keep_pinging(self, now: float, record: Member) -> None:
+        """Ping a member now, and then in turn with the others, for as long as it is hidden."""
+        if not self._queue:
+            self._context.timers.set(self._interval, self._ping_again)
+        if record.name not in self._queue:
+            self._ping(now, record)
+
+    def on_detector_event(self, now: float, event: DetectorEvent) -> None:
+        """Take Swim's evidence that a hidden member runs, since it may refute suspicions but answer no ping in time.
+
+        This does not undo a leave or a prune.
+        """
+        name, swim, table = event.member.name, self._context.swim, self._context.table
         record = self._context.hidden_record(name)
-        if record is None or name in self._pinged:
+        if record is None or self._removed_at(name) is not None:
             return
+        match event:
+            case StreamPingOnly():
+                self._on_running(now, name)
+            case SuspicionLifted() if not self.must_answer(record):  # a second paused peer may have lifted it
+                self._on_running(now, name)
+            case ProbeFailed() if name in table.failed:
+                # A restarted member counts its incarnations from 1 again, but must refute with one above its failure.
+                incarnation = max(record.incarnation, table[name].record.incarnation)
+                swim.member_states.apply_suspect(now, Suspect(incarnation, name, swim.name))
 
-        def ping_again(at: float) -> None:
-            self._pinged.remove(name)
-            self.keep_pinging(at, name)
-
+    @property
+    def _interval(self) -> float:
+        """The seconds between two rounds of pings. A round does not wait for answers, as members may restart."""
         swim = self._context.swim
-        swim.pings.begin(now, record, partial(self._on_end, name, self._removed_at(name)), is_repeated=True)
-        self._pinged.add(name)
-        # The next ping does not wait for this one to end, because the member may restart meanwhile.
-        interval = max(swim.config.probe_interval, len(self._pinged) / REPEATS_PER_SECOND)
-        self._context.timers.set(interval + len(swim.members) / PINGS_PER_SECOND, ping_again)
+        return swim.config.probe_interval + len(swim.members) / PINGS_PER_SECOND
+
+    def _ping_again(self, now: float) -> None:
+        """Ping the members that have waited longest, up to the rate limit. Drop those that are no longer hidden."""
+        pings_left = ceil(self._interval * REPEATS_PER_SECOND)
+        for name in list(self._queue):
+            if not pings_left:
+                break
+            del self._queue[name]
+            if record := self._context.hidden_record(name):
+                self._ping(now, record)
+                pings_left -= 1
+        if self._queue:
+            self._context.timers.set(self._interval, self._ping_again)
+
+    def _ping(self, now: float, record: Member) -> None:
+        on_end = partial(self._on_end, record.name, self._removed_at(record.name))
+        self._context.swim.pings.begin(now, record, on_end, is_repeated=True)
+        self._queue[record.name] = None
 
     def _on_end(self, name: str, removed_at: int | None, now: float, has_answered: bool) -> None:
         if has_answered and self._removed_at(name) == removed_at:  # otherwise the answer may be older than a removal
-            self._on_answer(now, name)
+            self._on_running(now, name)

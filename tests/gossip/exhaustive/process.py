@@ -29,7 +29,7 @@ from moot.gossip.swim.pings import OnPingEnd
 from tests.support.swim import Driver, address
 
 ADDRESSES: Final = {"a": address(1), "b": address(2), "x": address(3)}
-TIMERS: Final = ("refute", "ping_again", "prune")
+TIMERS: Final = ("refute", "_ping_again", "prune")
 """The names of the delayed calls in `Membership` and `HiddenMembers`, the shortest delay first."""
 CONFIG: Final = SerfConfig()
 NO_ANSWER: Final = JoinFailure(FailureKind.UNREACHABLE, "")
@@ -241,7 +241,7 @@ class Process(Driver):
             (frozenset(self.swim.members), frozenset(self.serf.table)),
             (membership.clock.time, membership.pruned.get("x"), membership._recent.get("x"), membership._to_refute),
             frozenset((claim.record, claim.attempts_left) for claim in membership._returns._claims.values()),
-            (frozenset(self.pings), frozenset(membership._hidden._pinged)),
+            (frozenset(self.pings), frozenset(membership.hidden._queue)),
             self._address_change(),
             (tuple(self.pending_timers()), len(self.streams)),
             (self.reported_status, self.has_impossible_event),

@@ -34,7 +34,7 @@ MUTATIONS = {
     "a leaving member gets no reminder": Mutation("self._remind(now)", "pass", "x is running"),
     "a hidden member is not pinged again": Mutation("self._ping_if_hidden(now, name)", "pass", "x is running"),
     "a failed member is hidden, but not pinged": Mutation(
-        "self._hidden.keep_pinging(now, record.name)", "pass", "x is running"
+        "self.hidden.keep_pinging(now, record)", "pass", "x is running"
     ),
     "a return needs no ping": Mutation("record == self._answered", "True", "x is (removed|pruned)"),
     "a refutation is not reported": Mutation(

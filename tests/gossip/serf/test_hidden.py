@@ -1,14 +1,16 @@
 """A failed member that Swim has forgotten, and then takes back on a peer's word, stays failed until it answers."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
 
 from moot.gossip.address import Address
 from moot.gossip.config import LAN, SerfConfig
-from moot.gossip.messages.swim import Alive, Dead, Ping, Suspect
+from moot.gossip.messages.swim import Ack, Alive, Dead, Ping, Suspect
 from moot.gossip.serf.members import MemberStatus, encode_tags
 from moot.gossip.serf.returns import REPEATS_PER_SECOND
+from moot.gossip.swim.effects import Timer
 from tests.support.serf import SERF_TIMERS, SerfDriver
 from tests.support.swim import PEER, address, alive, mapped, member
 
@@ -29,6 +31,28 @@ def hidden(node: SerfDriver) -> SerfDriver:
     """A peer has then reported `b` as alive."""
     forgotten(node).alive("b", inc=3)
     return node
+
+
+def many_hidden(node: SerfDriver, count: int) -> list[str]:
+    names = [f"member-{number}" for number in range(count)]
+    node.alive(*names)
+    for name in names:
+        node.dies(name)
+        node.serf.swim.members.drop(name)
+    node.alive(*names)
+    return names
+
+
+def probe(node: SerfDriver, *, answers_over_tcp: bool = False, meanwhile: Sequence[Alive] = ()) -> None:
+    """Run Swim's next probe of `b`, which gets no answer over UDP."""
+    node.fire(next(timer for timer in node.timers if timer.kind is Timer.PROBE))
+    _, ping = node.sent(Ping)[-1]
+    node.run(LAN.probe_timeout)
+    node.receive(*meanwhile)
+    if answers_over_tcp:
+        (stream,) = (each for each in node.streams if isinstance(each.first, Ping) and each.first.seq == ping.seq)
+        node.reply(stream, Ack(ping.seq))
+    node.run(LAN.probe_interval - LAN.probe_timeout)
 
 
 def pings_within(node: SerfDriver, seconds: float) -> int:
@@ -88,21 +112,81 @@ def test_forged_deaths_and_returns_do_not_multiply_the_pings(node: SerfDriver) -
 
 
 def test_many_hidden_members_share_a_rate_limit(node: SerfDriver) -> None:
-    names = [f"forged-{number}" for number in range(200)]
-    node.alive(*names)
-    for name in names:
-        node.dies(name)
-        node.serf.swim.members.drop(name)
-    node.alive(*names)
+    names = many_hidden(node, 200)
     assert pings_within(node, 1) == len(names)
     node.run(10, *SERF_TIMERS)
-    assert 0 < pings_within(node, 20) <= 1.1 * 20 * REPEATS_PER_SECOND
+    assert 0 < pings_within(node, 20) <= 1.15 * 20 * REPEATS_PER_SECOND
+    assert {ping.node for _, ping in node.sent(Ping)} == set(names)
+
+
+def test_the_last_of_many_hidden_members_is_pinged_as_often_as_a_single_one(node: SerfDriver) -> None:
+    *others, _ = many_hidden(node, 200)
+    node.run(0.3, *SERF_TIMERS)
+    node.receive(*(Ack(ping.seq) for _, ping in node.sent(Ping) if ping.node in others))
+    assert pings_within(node, 5) == 5
+
+
+@pytest.mark.parametrize(("delay", "status"), [(LAN.awareness_max * LAN.probe_interval, ALIVE), (15, FAILED)])
+def test_a_late_ack_counts_as_long_as_it_could_for_a_probe(
+    node: SerfDriver, delay: float, status: MemberStatus
+) -> None:
+    hidden(node).run(1, *SERF_TIMERS)
+    (_, first), *_ = node.sent(Ping)
+    node.fail(*node.streams)
+    node.run(delay - 1, *SERF_TIMERS)
+    node.receive(Ack(first.seq), source=AT)
+    assert node.status("b") is status
+
+
+def test_a_member_is_listed_when_it_answers_a_probe_over_tcp(node: SerfDriver) -> None:
+    probe(hidden(node), answers_over_tcp=True)
+    assert (node.changes(), node.events) == ([("member-join", "b")], [])
+
+
+@pytest.mark.parametrize(
+    ("incarnation", "source", "changes"),
+    [
+        pytest.param(4, PEER, [("member-join", "b")], id="newer than the failure"),
+        pytest.param(3, AT, [("member-join", "b")], id="from the member"),
+        pytest.param(3, PEER, [], id="old news"),
+    ],
+)
+def test_a_lifted_suspicion_counts_unless_its_message_may_be_old(
+    node: SerfDriver, incarnation: int, source: Address, changes: list[tuple[str, str]]
+) -> None:
+    forgotten(node).receive(alive("b", 1), Suspect(1, "b", "peer"))
+    node.receive(alive("b", incarnation, meta=encode_tags({"color": "blue"})), source=source)
+    assert (node.changes(), node.events) == (changes, [])
+    assert ("color" in node.member("b").tags) == bool(changes)
+
+
+@pytest.mark.parametrize(("meanwhile", "incarnation"), [((), 3), ([alive("b", 5)], 5)])
+def test_a_failed_probe_asks_for_a_refutation_that_is_newer_than_the_failure(
+    node: SerfDriver, meanwhile: Sequence[Alive], incarnation: int
+) -> None:
+    forgotten(node).alive("b", inc=1)  # it has restarted
+    probe(node, meanwhile=meanwhile)
+    assert (node.serf.swim.members["b"].incarnation, node.status("b")) == (incarnation, FAILED)
+    node.alive("b", inc=incarnation + 1)
+    assert (node.changes(), node.events) == ([("member-join", "b")], [])
+
+
+@pytest.mark.parametrize(("prune", "status"), [(False, LEFT), (True, None)])
+def test_neither_a_probe_nor_a_refutation_undoes_a_removal(
+    node: SerfDriver, prune: bool, status: MemberStatus | None
+) -> None:
+    hidden(node).leave_intent("b", 5, prune)
+    probe(node, answers_over_tcp=True)
+    probe(node)
+    node.receive(alive("b", 4), source=AT)
+    assert (node.serf.counters.suspicions, node.serf.swim.member_states.suspicions) == (1, {})
+    assert node.status("b") is status
 
 
 def test_no_suspicion_or_update_of_a_hidden_member_is_reported(node: SerfDriver) -> None:
-    hidden(node).receive(Suspect(3, "b", "peer"))
+    forgotten(node).receive(alive("b", 2), Suspect(2, "b", "peer"))
     assert node.serf.inspect("b").suspicion is None
-    node.receive(alive("b", 4, meta=encode_tags({"color": "blue"})))
+    node.receive(alive("b", 3, meta=encode_tags({"color": "blue"})))
     node.run(60)  # probes fail, and a second suspicion expires
     assert node.serf.counters.suspicions == 2
     assert (node.status("b"), node.member("b").tags, node.events) == (FAILED, {"role": ""}, [])

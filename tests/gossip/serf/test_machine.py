@@ -229,14 +229,14 @@ class SerfMachine(RuleBasedStateMachine):
             if member.status in (MemberStatus.ALIVE, MemberStatus.LEAVING):
                 assert is_live, member
             else:
-                assert not is_live or member.name in self.serf.membership._hidden._pinged, member
+                assert not is_live or member.name in self.serf.membership.hidden._queue, member
 
     @invariant()
     def live_members_are_listed_or_pruned_or_pinged(self) -> None:
         membership = self.serf.membership
         for row in self.serf.swim.members:
             if row.is_live and self.serf.member(row.name) is None:
-                assert row.name in membership.pruned or row.name in membership._hidden._pinged
+                assert row.name in membership.pruned or row.name in membership.hidden._queue
 
     @invariant()
     def the_local_member_is_alive_until_it_leaves(self) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 import pytest
 
+from moot.gossip.config import PROFILES
 from moot.gossip.faults.model import LinkFault, MessageKind
 from moot.gossip.messages.serf import LeaveIntent, QueryParams
 from moot.gossip.messages.swim import Alive, User
@@ -68,6 +69,22 @@ def test_it_is_also_listed_soon_by_a_member_that_reaches_it_only_through_relays(
     pool.start("n3", ["n1"])
     pool.run_for(2)
     assert pool.view("n0")["n3"] == "alive"
+
+
+@pytest.mark.parametrize(("profile", "delay"), [("lan", 0.15), ("local", 0.15), ("wan", 1.0)])
+def test_a_restarted_member_is_listed_behind_a_cut_link_and_a_delay(profile: str, delay: float) -> None:
+    """The relay gives up before the ack arrives, so only a refutation shows that the member runs."""
+    swim = PROFILES[profile]
+    pool = settled(3, swim=swim)
+    for version in range(20):  # the new process will start with a far lower incarnation
+        pool.serf("n2").set_tags(pool.now, {"version": str(version)})
+    pool.run_for(10)
+    pool.crash("n2")
+    wait_until_swim_forgets(pool, "n2")
+    pool.faults.links["cut"] = LinkFault(source=frozenset({"n0"}), to=frozenset({"n2"}), both_ways=True, loss=1.0)
+    pool.faults.links["delay"] = LinkFault(to=frozenset({"n2"}), both_ways=True, delay=2 * delay)
+    pool.start("n2", ["n1"])
+    pool.run_until(lambda: pool.view("n0")["n2"] == "alive", 20 * swim.probe_interval)
 
 
 def peers_list_again(pool: VirtualPool, peers: Sequence[str], dead: Sequence[str]) -> bool:
