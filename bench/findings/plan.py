@@ -12,9 +12,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
-from moot.lab.language.scenario import Scenario, Wait
+from moot.lab.language.scenario import Scenario
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.runs import library
+from moot.lab.runs.play import total_wait
 from moot.lab.runs.scenario_file import dump
 
 ROOT: Final = Path(__file__).parents[2]
@@ -110,9 +111,8 @@ class Job:
     @property
     def seconds(self) -> float:
         """How long the steps take if all waits time out."""
-        steps = self.scenario.steps
-        waits = sum(step.within for step in steps if isinstance(step, Wait))
-        return sum(step.delay for step in steps) + waits + self.scenario.settle
+        scenario = self.scenario
+        return sum(step.delay for step in scenario.steps) + total_wait(scenario) + scenario.settle
 
 
 def plan(scenario: Scenario, program: Program, version: str, runs: int, results: Path) -> list[Job]:

@@ -10,8 +10,8 @@ from moot.lab.language.selectors import ALL, LEADER, Selector, format_selector, 
 from moot.lab.language.views import Status
 
 WITHIN = 60.0
-"""The default time limit of a scenario's wait, in seconds."""
-WITHIN_PER_MEMBER = 12.0
+"""The default time limit of a wait in a small cluster, in seconds."""
+WITHIN_PER_MEMBER = 15.0
 WITHIN_MAX = 300.0
 NO_VIEWS = "goals need a member list, which no member reports; add [members] to the recipe"
 _CONDITION = re.compile(r"([\w.-]+)=(.*)")
@@ -131,7 +131,7 @@ def format_goal(goal: Goal) -> str:
             assert_never(goal)
 
 
-def default_within(members: int) -> float:
-    """The seconds for which a test or a command waits for a goal in a cluster with so many members."""
+def default_within(members: int, time_factor: float) -> float:
+    """The seconds for which a scenario, a test or a command waits for a goal, unless it sets a limit."""
     # A member that is cut off needs about 8 s to give up on each peer, because none confirms its suspicions.
-    return min(max(WITHIN, WITHIN_PER_MEMBER * members), WITHIN_MAX)
+    return min(max(WITHIN, WITHIN_PER_MEMBER * members), WITHIN_MAX) * max(1.0, time_factor)

@@ -123,6 +123,9 @@ class ProcessSession(Session):
         # A small run gets its verdict within seconds, and a large one is not judged without a break.
         return min((latest - first) / 4, 3 * (self.now - latest))
 
+    def _time_factor(self) -> float:
+        return self.cluster.status().time_factor
+
     def _is_busy(self) -> bool:
         return self.cluster.status().busy
 

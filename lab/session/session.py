@@ -35,7 +35,7 @@ from moot.lab.interpreter.result import OperationResult
 from moot.lab.language import operations as op
 from moot.lab.language.errors import Aborted
 from moot.lab.language.faults import Change
-from moot.lab.language.goals import Goal, HasStatus, format_goal
+from moot.lab.language.goals import Goal, HasStatus, default_within, format_goal
 from moot.lab.language.keys import without_key
 from moot.lab.language.operations import Operation
 from moot.lab.language.scenario import TIME_DIGITS
@@ -168,10 +168,15 @@ class Session(ABC):
             self._advance(min(self.now + self._poll_interval, deadline))
         return is_true
 
-    def until(self, goal: Goal, within: float) -> Waited:
+    def default_within(self) -> float:
+        """How many seconds a wait may take by default, given the cluster's present size and timing."""
+        return default_within(len(self.members()), self._time_factor())
+
+    def until(self, goal: Goal, within: float | None) -> Waited:
         """Wait up to `within` seconds for a goal, and record the result. Raises ConfigError for a wrong selector.
 
-        If the session is suspended until after that time, the goal counts as missed, even without any obstacles.
+        None stands for `default_within`. If the session is suspended until after that time, the goal counts as
+        missed, even without any obstacles.
         """
         return self._wait(goal, within, is_startup=False)
 
@@ -187,7 +192,9 @@ class Session(ABC):
         self._advance(max(self._undo_times.values(), default=self.now))
         self.wait_for(lambda: not self._undo_times and not self._is_busy(), inf)
 
-    def _wait(self, goal: Goal, within: float, *, is_startup: bool) -> Waited:
+    def _wait(self, goal: Goal, within: float | None, *, is_startup: bool) -> Waited:
+        has_default_limit = within is None
+        within = self.default_within() if within is None else within
         text = "ready" if is_startup else format_goal(goal)
         if isinstance(goal, HasStatus):
             members = self.members()
@@ -203,7 +210,9 @@ class Session(ABC):
             self._note_lateness(began + within)
         obstacles = () if is_reached else tuple(self._obstacles(goal))  # none if it was reached at the last moment
         is_in_time = not (obstacles or is_overdue)
-        waited = Waited(self.now, goal, self.now - began, is_in_time, is_startup, obstacles, is_immediate)
+        waited = Waited(
+            self.now, goal, self.now - began, is_in_time, is_startup, obstacles, is_immediate, has_default_limit
+        )
         self._record(waited)
         self.report(f"{'' if waited.reached else 'not '}{text} after {format_duration(round(waited.seconds, 1))}")
         return waited
@@ -367,6 +376,10 @@ class Session(ABC):
     @abstractmethod
     def _judging_interval(self, first: float, latest: float) -> float:
         """The seconds from the latest attempt to judge the run to the next, given when it and the first one began."""
+
+    @abstractmethod
+    def _time_factor(self) -> float:
+        """The cluster's `World.time_factor`."""
 
     @abstractmethod
     def _is_busy(self) -> bool:

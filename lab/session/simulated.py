@@ -124,6 +124,9 @@ class SimulatedSession(Session):
         # Each attempt reads the whole history, so the longer that is, the fewer attempts there are.
         return max((latest - first) / 4, first / 100)
 
+    def _time_factor(self) -> float:
+        return self._interpreter.world.time_factor
+
     def _is_busy(self) -> bool:
         return self._interpreter.is_busy
 

@@ -16,7 +16,8 @@ from moot.lab.checks.selection import IMPLICIT_CHECKS
 from moot.lab.checks.verdicts import Evidence, failed, inconclusive, passed
 from moot.lab.history.history import History
 from moot.lab.history.records import Ended, Life, LifeEvent, Record, Seen
-from moot.lab.language.scenario import Expect
+from moot.lab.language.goals import Agreed
+from moot.lab.language.scenario import Expect, Wait
 from moot.lab.language.views import Status
 from moot.lab.runs import library
 
@@ -78,6 +79,15 @@ def test_the_longest_run_that_fits_starts_first(tmp_path: Path) -> None:
     assert runner.next_job(waiting, [], 0.0) == nomad
     assert runner.next_job(waiting, [nomad], nomad.cores + 1.1 * serf.cores) == serf
     assert runner.next_job(waiting, [nomad], nomad.cores) is None
+
+
+@pytest.mark.parametrize(("program", "seconds"), [("serf", 75), ("nomad", 300)])
+def test_a_wait_without_a_limit_counts_towards_the_length_of_a_run(
+    program: str, seconds: float, tmp_path: Path
+) -> None:
+    waiting = msgspec.structs.replace(SCENARIO, steps=(Wait(until=Agreed()),), settle=0.0)
+    (job,) = plan(waiting, PROGRAM[program], "1", 1, tmp_path)
+    assert job.seconds == seconds
 
 
 def result_ending_with(status: Status) -> Result:

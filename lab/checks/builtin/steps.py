@@ -14,7 +14,7 @@ from moot.lab.history.records import (
 )
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language.amounts import Seconds
-from moot.lab.language.goals import WITHIN, format_goal
+from moot.lab.language.goals import format_goal
 from moot.lab.language.operations import Add, StartOperation
 from moot.lab.language.syntax import format_operation
 from moot.lab.world.processes import Span
@@ -99,8 +99,7 @@ def _reasons(context: CheckContext, wait: Waited) -> Iterator[Evidence]:
     if next_poll > context.world.end or context.blames_lab(wait.at - wait.seconds, wait.at):
         return
     goal = "ready" if wait.is_startup else format_goal(wait.goal)
-    is_default = round(wait.seconds) == WITHIN and not wait.is_startup
-    limit = took(round(wait.seconds, 1)) + (" (set `within` to wait longer)" if is_default else "")
+    limit = took(round(wait.seconds, 1)) + (" (set `within` to wait longer)" if wait.has_default_limit else "")
     later_values = [value for value in context.history.of(Value) if wait.at < value.at <= next_poll]
     for obstacle in wait.obstacles:
         symptom = obstacle.symptom

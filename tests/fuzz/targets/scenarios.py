@@ -65,7 +65,7 @@ def shortened(loaded: Scenario) -> Scenario:
 def _shortened_step(step: AnyStep) -> AnyStep:
     step = step.with_delay(min(step.delay, STEP_TIME))
     if isinstance(step, Wait):
-        return replace(step, within=min(step.within, STEP_TIME))
+        return replace(step, within=STEP_TIME if step.within is None else min(step.within, STEP_TIME))
     if isinstance(step, RandomFaults):
         return replace(step, lasts=min(step.lasts, FAULT_TIME), every=STEP_TIME)
     return replace(step, lasts=step.lasts and min(step.lasts, FAULT_TIME))

@@ -13,6 +13,7 @@ from moot.lab.language.spec import build_spec
 from moot.lab.programs.moot.group_file import timing_of
 from moot.lab.runs.play import TIMEOUT, timeout_of
 from moot.lab.runs.recipes import checks_of_recipes
+from moot.lab.session.real import ProcessSession
 from tests.support.agents import do, reach, run_cluster
 from tests.support.processes import until
 from tests.support.runs import crash, history, saw
@@ -63,6 +64,7 @@ def test_each_start_records_the_timing_of_its_process(tmp_path: Path) -> None:
         starts = [life for life in cluster.history().of(Life) if life.what is LifeEvent.STARTED]
         intervals = [(life.agent, life.timing and life.timing.probe_interval) for life in starts]
         assert intervals == [("moot-1", 3.0), ("moot-2", 4.0), ("moot-1", 0.5), ("moot-2", 2.0)]
+        assert ProcessSession(cluster).default_within() == 60 * 4 * 7 / 4  # the slowest member's timing counts
 
 
 @pytest.mark.slow

@@ -56,7 +56,7 @@ def test_a_recipes_time_factor_stretches_only_a_built_in_scenario() -> None:
         "nomad",
         50.0,
         600.0,
-        3000.0,
+        3175.0,
     )
     assert [step.delay for step in slow.steps] == [65.0, 0.0]
     assert [expect.parameters for expect in slow.expects[:2]] == [{"within": 75.0}, {"within": 150.0}]
