@@ -453,12 +453,16 @@ def test_other_members_are_not_suspected_of_a_restart(known: Facts) -> None:
     assert "restart" not in advice_for(known)
 
 
+def test_an_agent_that_receives_no_answers_may_lack_only_udp() -> None:
+    assert "firewall admits both UDP and TCP" in advice_for(facts(unanswered=["b", "c", "d"]))
+
+
 def test_a_single_agent_has_no_problem_but_may_have_forgotten_its_pool() -> None:
     own = view("a", ANSWER, ANSWER)
     single = facts(ids="1", view=own)
     assert find_problems(single) == []
     (line,) = _unchecked(single)
-    assert "restarted without a data directory, run `moot join ADDRESS`" in line
+    assert "restarted after a leave or without a data directory, run `moot join ADDRESS`" in line
     assert _unchecked(facts(ids="12", view=own | view("b", ANSWER, ANSWER))) == []
     assert _unchecked(facts(ids="1", view=own, missing=missing("b"))) == []
     assert _unchecked(facts(ids="1", view=own, processes=processes())) == []
