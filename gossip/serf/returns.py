@@ -95,8 +95,8 @@ class HiddenMembers:
     Only the member list waits here. If Swim waited too, a restarted member would get no responses to its queries, and
     no suspicions would help the resumed peer to notice the death. `removed_at` is as for `Returns`.
 
-    The answer to a ping usually ends the wait. Otherwise Swim's next probe does, or the refutation or death that
-    follows it. There is no time limit, because that probe can take minutes to come in a large pool.
+    The answer to a ping usually ends the wait. If pings do not get through, Swim's next probe succeeds only over
+    TCP, or leads to a refutation or a death. There is no time limit, because that probe can be minutes away.
     """
 
     def __init__(
@@ -137,9 +137,9 @@ class HiddenMembers:
         match event:
             case StreamPingOnly():
                 self._on_running(now, name)
-            case SuspicionLifted() if not self.must_answer(record):  # a second paused peer may have lifted it
+            case SuspicionLifted() if not self.must_answer(record):  # else it may be another peer's old news
                 self._on_running(now, name)
-            case ProbeFailed() if name in table.failed:
+            case ProbeFailed() | SuspicionLifted() if name in table.failed:
                 # A restarted member counts its incarnations from 1 again, but must refute with one above its failure.
                 incarnation = max(record.incarnation, table[name].record.incarnation)
                 swim.member_states.apply_suspect(now, Suspect(incarnation, name, swim.name))

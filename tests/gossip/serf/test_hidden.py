@@ -171,6 +171,14 @@ def test_a_failed_probe_asks_for_a_refutation_that_is_newer_than_the_failure(
     assert (node.changes(), node.events) == ([("member-join", "b")], [])
 
 
+def test_a_refutation_that_is_too_low_is_followed_by_a_higher_suspicion(node: SerfDriver) -> None:
+    """While a peer's suspicion lasts, our own failed probe could only confirm it."""
+    forgotten(node, incarnation=60).receive(alive("b", 1), Suspect(1, "b", "peer"), alive("b", 2))
+    assert (node.serf.swim.members["b"].incarnation, node.status("b")) == (60, FAILED)
+    node.alive("b", inc=61)
+    assert (node.changes(), node.events) == ([("member-join", "b")], [])
+
+
 @pytest.mark.parametrize(("prune", "status"), [(False, LEFT), (True, None)])
 def test_neither_a_probe_nor_a_refutation_undoes_a_removal(
     node: SerfDriver, prune: bool, status: MemberStatus | None
