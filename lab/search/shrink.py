@@ -203,7 +203,7 @@ def fewer_operations(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def shorter(scenario: Scenario) -> Iterator[Scenario]:
-    """Shorten delays and fault durations. Wait timeouts are kept, because they decide whether a run fails."""
+    """Shorten delays and fault durations. Each `within` is kept, because it decides whether a run fails."""
     for less in _shorter_times(scenario.settle):
         yield replace(scenario, settle=less)
     for index, step in enumerate(scenario.steps):
