@@ -48,8 +48,12 @@ def test_http_lists_real_agents_and_explains_why_a_member_stays_or_fails(pool: S
         assert (member["Status"], member["Tags"]) == ("alive", {"rack": "7"})
         assert tuple(member.get(key) for key in versions) == (1, 5, 2, 2, 5, 5)
     until(lambda: moot("why", "--address", moot_agent.api.url).returncode == 0, "all answer")
-    (result,) = moot_agent.api.force_leave_each(["s0"]).results
-    assert (result.before, result.after, result.done) == ("alive", "alive", False)
+
+    def serf_stays() -> bool:
+        (result,) = moot_agent.api.force_leave_each(["s0"]).results
+        return (result.before, result.after, result.done) == ("alive", "alive", False)
+
+    until(serf_stays, "s0 refutes")  # gossip can miss a member, with the intent or with its refutation
 
     def is_refuted() -> bool:
         serf_agent.output("force-leave", "m1")
