@@ -115,7 +115,7 @@ def test_many_hidden_members_share_a_rate_limit(node: SerfDriver) -> None:
     names = many_hidden(node, 200)
     assert pings_within(node, 1) == len(names)
     node.run(10, *SERF_TIMERS)
-    assert 0 < pings_within(node, 20) <= 1.15 * 20 * REPEATS_PER_SECOND
+    assert 0 < pings_within(node, 20) <= 1.1 * 20 * REPEATS_PER_SECOND
     assert {ping.node for _, ping in node.sent(Ping)} == set(names)
 
 
