@@ -557,6 +557,9 @@ def test_http_answers_commands_and_waits_end_in_time() -> None:
     assert [(piece.text, piece.symptom) for piece in missed.evidence] == [
         ("`agreed` was not reached within 30s: c has exited, but a lists it as alive", obstacle.symptom)
     ]
+    without_limit = Waited(70, Agreed(), 60.0, False, obstacles=(obstacle,), has_default_limit=True)
+    by_default = verdict(history(without_limit), "goals-reached")
+    assert "within 60s (set `within` to wait longer): c has" in by_default.evidence[0].text
 
 
 # all checkers
