@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import tomllib
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -108,7 +109,7 @@ class Job:
     def cores(self) -> float:
         return self.scenario.cluster.size * self.program.cores_per_member
 
-    @property
+    @cached_property
     def seconds(self) -> float:
         """How long the steps take if all waits time out."""
         scenario = self.scenario
