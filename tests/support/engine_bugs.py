@@ -50,6 +50,11 @@ def any_alive_message_accepted(
     return decide(known, received, me, reclaimable)
 
 
+@replaces(member_state, "suspicion_timeout")
+def suspicion_timeout_halved(timeout: Callable[..., float], *arguments: object) -> float:
+    return timeout(*arguments) / 2
+
+
 @replaces(PushPullSync, "_merge_members")
 def push_pull_ignores_the_dead(
     merge: Callable[..., None], self: PushPullSync, now: float, members: Sequence[Member]
@@ -122,6 +127,7 @@ ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "no probes": (no_probes, "dark-host", ("detection",)),
     "failed probes ignored": (failed_probes_ignored, "dark-host", ("detection",)),
     "suspicion never ends": (skip(MemberStates, "on_suspicion_timer"), "dark-host", ("detection",)),
+    "suspicion ends too early": (suspicion_timeout_halved, "late-answers", ("accuracy",)),
     "suspicion never confirmed": (skip(Suspicion, "confirm"), "dark-host", ("detection",)),
     "no indirect pings": (skip(Prober, "send_indirect_pings", 0), "broken-link", ("accuracy",)),
     "no refutation": (skip(MemberStates, "refute"), "half-deaf", ("accuracy",)),
