@@ -247,7 +247,7 @@ class ApiClient:
         return self.call("PUT", "/v1/moot/join", schema.JoinReport, {"address": addresses})
 
     def force_leave_each(self, names: Sequence[str], *, prune: bool = False) -> "schema.ForceLeaveReport":
-        """Like `force_leave`, but wait for live members to refute, and return a result for each member.
+        """Like `force_leave`, but wait for the effect or a refutation, and return a result for each member.
 
         Many names need several requests. If a later one fails, this does not raise ApiError: the results show what
         was done, and the `note` of each remaining member says why it was not.

@@ -14,6 +14,7 @@ from moot.agent.client_requests import ClientRequests
 from moot.agent.keyring import PoolKeys
 from moot.agent.logs import Logs
 from moot.gossip.address import Address
+from moot.gossip.config import SerfConfig
 from moot.gossip.counters import Counters, RpcCounters
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.member import Member, SwimStatus
@@ -75,12 +76,15 @@ class FakeNode:
 
     def __init__(self, table: Sequence[SerfMember], *keys: bytes) -> None:
         self.table = list(table)
+        self.settings = SimpleNamespace(serf=SerfConfig())
         self.missing: set[str] = set()
         self.members_version = 0
         self.members_calls = 0
         self.calls: list[tuple[object, ...]] = []
         self.refusal: CommandError | None = None
         """If set, all commands fail with this error."""
+        self.on_force_leave: MemberStatus | None = None
+        """If set, a force-leave gives the member this status."""
         self.answers: Answers
         """The replies to the next query."""
         self.counters = Counters()
@@ -124,6 +128,8 @@ class FakeNode:
 
     async def force_leave(self, name: str, *, prune: bool = False) -> None:
         self._record("force_leave", name, prune)
+        if self.on_force_leave is not None:
+            self.set_status(name, self.on_force_leave)
 
     def user_event(self, name: str, payload: bytes, *, coalesce: bool) -> None:
         self._record("user_event", name, payload, coalesce)

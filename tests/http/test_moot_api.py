@@ -3,12 +3,14 @@
 import json
 from functools import partial
 from typing import Any
-from unittest.mock import ANY, AsyncMock
+from unittest.mock import ANY, patch
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from moot.gossip.address import Address
+from moot.gossip.config import SerfConfig
 from moot.gossip.errors import CommandError, MessageTooLarge
 from moot.gossip.messages.serf import Coordinate, Query, QueryParams
 from moot.gossip.messages.swim import Suspect
@@ -150,6 +152,8 @@ async def test_a_force_leave_waits_until_the_member_has_left_or_is_gone(
     agent: FakeApiAgent, live: RunningServer, prune: bool, after: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("moot.http.handlers.moot_api.REFUTE_TIME", PATIENCE)
+    agent.fake.settings.serf = SerfConfig(broadcast_timeout=PATIENCE)
+    agent.fake.on_force_leave = MemberStatus.LEAVING
     async with live.open_request("PUT", f"/v1/moot/force-leave?name=s3.global&prune={prune}") as reader:
         await until(lambda: bool(agent.fake.calls))
         agent.fake.set_status("s3.global", MemberStatus.LEFT)
@@ -158,6 +162,32 @@ async def test_a_force_leave_waits_until_the_member_has_left_or_is_gone(
         (result,) = (await reader.response()).json()["results"]
     assert result == {"name": "s3.global", "before": "alive", "after": after, "done": True, "note": ""}
     assert agent.fake.calls == [("force_leave", "s3.global", prune)]
+
+
+@pytest.mark.parametrize(
+    ("settings", "status", "seconds"),
+    [
+        (SerfConfig(), MemberStatus.LEAVING, 7.0),
+        (SerfConfig(), MemberStatus.LEFT, 7.0),
+        (SerfConfig(broadcast_timeout=20.0, leave_propagate_delay=3.0), MemberStatus.LEAVING, 24.0),
+        (SerfConfig(), MemberStatus.ALIVE, 4.5),
+    ],
+)
+async def test_a_prune_outwaits_the_agents_delay_unless_the_member_refutes(
+    agent: FakeApiAgent, settings: SerfConfig, status: MemberStatus, seconds: float, autojump_clock: MockClock
+) -> None:
+    """The delay runs while the request is gossiped. If their times added up, `ApiClient` would time out first."""
+
+    async def gossip_slowly(name: str, *, prune: bool) -> None:
+        await trio.sleep(4.5)
+        agent.fake.set_status(name, status)
+
+    agent.fake.settings.serf = settings
+    began = trio.current_time()
+    with patch.object(agent.fake, "force_leave", gossip_slowly):
+        result = await MootApi(agent)._force_leave("s3.global", True, "test")
+    assert (result.after, result.done) == (status.value, False)
+    assert trio.current_time() - began == pytest.approx(seconds, abs=0.1)
 
 
 @pytest.mark.parametrize(
@@ -185,11 +215,8 @@ async def test_a_force_leave_says_why_nothing_changed(
     ("status", "note"),
     [("alive", explain(Situation.FORCED)), ("failed", "it is still failed; check again in a moment")],
 )
-async def test_a_force_leave_without_effect_is_explained(
-    status: str, note: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(MootApi, "_settled_status", AsyncMock(return_value=status))
-    async with serving_api(three_servers()) as live:
+async def test_a_force_leave_without_effect_is_explained(status: str, note: str) -> None:
+    async with serving_api(three_servers(MemberStatus(status))) as live:
         _, body = await put(live, "force-leave?name=s3.global", None)
     assert (body["observer"], body["results"][0]["note"]) == ("s1.global", note)
 

@@ -1,15 +1,28 @@
-"""`moot force-leave` with more names than one request may have."""
+"""`moot force-leave` with several names: more than one request may have, and members that take time to go."""
 
 import json
+from collections.abc import Mapping
 from functools import partial
 from subprocess import CompletedProcess
-from unittest.mock import patch
+from typing import Any
+from unittest.mock import Mock, patch
 
+import pytest
 import trio
+from msgspec.structs import replace
 
+from moot.cli.pool import membership
+from moot.cli.pool.local import LocalAgent
 from moot.gossip.serf.members import MemberStatus
 from moot.http.messages import HttpError
+from moot.http.schema import ForceLeaveResult
+from moot.http.situations import Situation, explain
+from moot.lab.cluster.status import ClusterStatus
+from moot.lab.interpreter.result import OperationResult
+from moot.lab.language import operations as op
+from moot.lab.language.views import Status
 from tests.cli.commands import moot
+from tests.cli.responses import cluster_agent, cluster_status
 from tests.http.fakes import fake_member, three_servers
 from tests.http.servers import serving_api
 
@@ -59,3 +72,54 @@ async def test_if_a_later_request_fails_each_member_still_has_a_result() -> None
 async def test_if_the_first_request_fails_only_the_error_is_shown() -> None:
     done = await force_leave(*NAMES, refused=NAMES[0])
     assert (done.returncode, done.stdout, done.stderr.count("too busy")) == (1, "", 1)
+
+
+class SlowCluster:
+    """A local cluster, and its clock. Each member that is forced out is `leaving` for 6 s, and then as in `ends`."""
+
+    def __init__(self, ends: Mapping[str, str]) -> None:
+        self.now = 0.0
+        self.sent_at: dict[str, float] = {}
+        self._ends = ends
+
+    def _sleep(self, seconds: float) -> None:
+        self.now += seconds
+
+    def _listed_as(self, name: str) -> str:
+        if name not in self.sent_at:
+            return "alive"
+        return "leaving" if self.now < self.sent_at[name] + 6 else self._ends[name]
+
+    def status(self) -> ClusterStatus:
+        view = {name: self._listed_as(name) for name in ("a-1", *self._ends) if self._listed_as(name) != "none"}
+        ended = [cluster_agent(name, state="ended") for name in self._ends]
+        return cluster_status({"a-1": view}, cluster_agent("a-1"), *ended)
+
+    def do(self, request: op.ForceLeave | op.Prune) -> OperationResult:
+        self.sent_at[request.member[0]] = self.now
+        statuses = (Status.ALIVE, Status.LEAVING)
+        return OperationResult(operation=replace(request, by=("a-1",)), text="", problem="leaving", statuses=statuses)
+
+    def force_leave(self, *, prune: bool) -> list[ForceLeaveResult]:
+        cluster: Any = self
+        local = LocalAgent(cluster, self.status(), cluster_agent("a-1"), is_chosen=False)
+        with patch.object(membership, "time", Mock(monotonic=lambda: self.now, sleep=self._sleep)):
+            return membership._force_leave_locally(local, list(self._ends), prune=prune, force=False).results
+
+
+@pytest.mark.parametrize(("prune", "end", "after"), [(True, "none", "gone"), (False, "left", "left")])
+def test_all_requests_are_sent_before_the_wait_and_a_late_refutation_is_named(
+    prune: bool, end: str, after: str
+) -> None:
+    cluster = SlowCluster({"a-2": end, "a-3": "alive", "a-4": end})
+    results = [(result.after, result.done, result.note) for result in cluster.force_leave(prune=prune)]
+    assert results == [(after, True, ""), ("alive", False, explain(Situation.FORCED)), (after, True, "")]
+    assert list(cluster.sent_at.values()) == [0, 0, 0]
+    assert cluster.now == pytest.approx(6, abs=0.5)
+
+
+def test_ignored_prunes_share_one_time_limit() -> None:
+    cluster = SlowCluster(dict.fromkeys(["a-2", "a-3", "a-4"], "left"))
+    results = [(result.after, result.done, result.note) for result in cluster.force_leave(prune=True)]
+    assert results == [("left", False, "it is still left; check again in a moment")] * 3
+    assert cluster.now == pytest.approx(10, abs=0.5)
