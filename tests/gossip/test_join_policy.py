@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from random import Random
 
+import pytest
+
 from moot.gossip.join_policy import DEPARTURE_RETRIES, UNTIL_JOINED, DepartureRetries, JoinPolicy, JoinSchedule
 from tests.support.serf import SerfDriver
 from tests.support.swim import address, alive, mapped
@@ -37,10 +39,28 @@ def test_the_delay_doubles_up_to_the_retry_interval() -> None:
     assert attempts(schedule, is_reachable=never, is_alone=always, until=20) == [0, 1, 3, 7, 12, 17]
 
 
-def test_a_member_gives_up_after_its_retries_unless_it_reaches_itself() -> None:
-    schedule = JoinSchedule(JoinPolicy(retry_max=2))
-    assert attempts(schedule, is_reachable=never, is_alone=always, until=100) == [0, 1, 3]
+@pytest.mark.parametrize(
+    ("retry_max", "interval", "times"),
+    [(3, 15, [0, 1, 3, 7, 15, 30, 45]), (1, 30, [0, 1, 3, 7, 15, 31]), (2, 0.5, [0, 0.5, 1])],
+)
+def test_quick_retries_do_not_shorten_the_wait_for_a_late_peer(
+    retry_max: int, interval: float, times: list[float]
+) -> None:
+    schedule = JoinSchedule(JoinPolicy(retry_max=retry_max, retry_interval=interval))
+    assert attempts(schedule, is_reachable=never, is_alone=always, until=100) == times
     assert schedule.has_given_up
+
+
+def test_slow_attempts_do_not_reduce_the_number_of_retries() -> None:
+    schedule = JoinSchedule(JoinPolicy(retry_max=2, retry_interval=1))
+    for now in (1000, 1010, 1020):
+        assert not schedule.is_over
+        assert schedule.is_due(now, is_alone=True)
+        schedule.record(has_reached_target=False, is_alone=True, has_had_peer=False)
+    assert schedule.has_given_up
+
+
+def test_a_member_that_reaches_itself_never_gives_up() -> None:
     schedule = JoinSchedule(JoinPolicy(retry_max=2))
     attempts(schedule, is_reachable=always, is_alone=always, until=100)
     assert not schedule.is_over

@@ -104,15 +104,15 @@ def test_retries_end_when_the_member_leaves_or_crashes(leaves: bool) -> None:
 
 def test_a_member_whose_policy_gives_up_exits() -> None:
     cluster = VirtualPool(2)
-    cluster.start("n1", ["n0"], JoinPolicy(retry_max=2))
+    cluster.start("n1", ["n0"], JoinPolicy(retry_max=2, retry_interval=5))
     cluster.run_for(60)
-    assert attempts(cluster) == [0, 1, 3]
+    assert attempts(cluster) == [0, 1, 3, 7, 12]
     assert exits(cluster) == [("n1", ExitCause.GAVE_UP)]
 
 
 def test_a_member_does_not_give_up_if_it_has_had_a_peer_between_two_attempts() -> None:
     cluster = VirtualPool(3)
-    cluster.start("n1", ["n0"], JoinPolicy(retry_max=6))
+    cluster.start("n1", ["n0"], JoinPolicy(retry_max=2))
     cluster.run_for(32)  # the attempts are at 31 s and at 61 s
     cluster.start("n2", ["n1"])
     cluster.run_for(2)
