@@ -16,7 +16,7 @@ from moot.cli.pool.diagnoses import (
     Process,
     find_problems,
 )
-from moot.cli.pool.why import _unchecked
+from moot.cli.pool.why import _shares_host, _unchecked
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.http.client.nomad import Member
 from moot.http.schema import Contact, Event, EventKind, MemberView
@@ -27,6 +27,7 @@ from moot.lab.world.current_state import EndedFault
 from tests.cli.responses import TIME, event, member_view
 
 HOSTS = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}
+OWN_HOST = "192.0.2.7"
 CONSUL_VERSIONS = {"vsn": "2", "vsn_min": "2", "vsn_max": "3"}
 NO_ANSWER = Contact(state="silent", tried=TIME, answered=None, reason="")
 ANSWER = Contact(state="answers", tried=TIME, answered=TIME, reason="")
@@ -289,6 +290,39 @@ def test_a_force_leave_goes_to_a_server_if_a_client_was_asked() -> None:
     local = facts(is_client=True, processes={"a": Process("a", ProcessState.RUNNING, "", "http://127.0.0.1:6000")})
     assert failed.command(local) == "moot force-leave b --address http://127.0.0.1:6000"
     assert "assumes" not in failed.advice(local) + failed.advice(facts())
+
+
+@pytest.mark.parametrize(
+    ("client", "server", "address"),
+    [
+        ("192.0.2.1", "192.0.2.1", "SERVER"),
+        ("[::1]", "::1", "SERVER"),
+        ("localhost", "127.0.0.1", "SERVER"),
+        ("127.0.0.1", OWN_HOST, "SERVER"),
+        (OWN_HOST, "127.0.0.1", "SERVER"),
+        ("127.0.0.3", "127.0.0.1", "http://127.0.0.1:7646"),
+        ("localhost", "192.0.2.1", "http://192.0.2.1:7646"),
+        ("192.0.2.1", OWN_HOST, f"http://{OWN_HOST}:7646"),
+    ],
+)
+def test_a_placeholder_stands_for_a_server_on_the_host_of_the_client(
+    client: str, server: str, address: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("moot.cli.pool.why.is_this_host", lambda asked: asked.is_loopback or asked.host == OWN_HOST)
+    known = facts(hosts={"a": server}, url=f"http://{client}:7646", is_client=True)
+    known = replace(known, shares_host=_shares_host(known))
+    failed = Problem(Situation.FAILED, ["b"], "")
+    assert failed.command(known) == f"moot force-leave b --address {address}"
+    assert failed.command(replace(known, product="nomad")) == f"nomad server force-leave -address={address} b"
+    assert ("replace SERVER with" in failed.advice(known)) == (address == "SERVER")
+    assert ("assumes" in failed.advice(known)) == (address != "SERVER")
+
+
+def test_a_failed_join_is_not_named_as_the_reason_for_losing_the_last_peer() -> None:
+    refused = JoinFailure(FailureKind.OTHER, "connection refused")
+    alone, failed = find_problems(facts(ids="12", b="failed", join_errors={"b": refused}))
+    assert (alone.situation, failed.situation) == (Situation.ALONE, Situation.FAILED)
+    assert "because" not in DESCRIPTIONS[alone.situation].state
 
 
 def test_commands_quote_names_and_go_to_the_agent_that_was_asked() -> None:
