@@ -296,6 +296,7 @@ def test_a_force_leave_goes_to_a_server_if_a_client_was_asked() -> None:
     ("client", "server", "address"),
     [
         ("192.0.2.1", "192.0.2.1", "SERVER"),
+        ("192.0.2.2", "192.0.2.1", "SERVER"),
         ("[::1]", "::1", "SERVER"),
         ("localhost", "127.0.0.1", "SERVER"),
         ("127.0.0.1", OWN_HOST, "SERVER"),
@@ -308,8 +309,9 @@ def test_a_force_leave_goes_to_a_server_if_a_client_was_asked() -> None:
 def test_a_placeholder_stands_for_a_server_on_the_host_of_the_client(
     client: str, server: str, address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """`server` has answered the client. Another server, which is at 192.0.2.2, may share the client's host too."""
     monkeypatch.setattr("moot.cli.pool.why.is_this_host", lambda asked: asked.is_loopback or asked.host == OWN_HOST)
-    known = facts(hosts={"a": server}, url=f"http://{client}:7646", is_client=True)
+    known = facts(hosts={"a": server, "b": "192.0.2.2"}, url=f"http://{client}:7646", is_client=True)
     known = replace(known, shares_host=_shares_host(known))
     failed = Problem(Situation.FAILED, ["b"], "")
     assert failed.command(known) == f"moot force-leave b --address {address}"
