@@ -1,10 +1,16 @@
-"""The order of operations, and whom a starting member joins. tests/lab/test_conformance.py has the preconditions."""
+"""The order of operations, whom a starting member joins, and heals that end nothing.
 
+tests/lab/test_conformance.py has the other preconditions.
+"""
+
+import re
 from typing import Any
 
 import pytest
 
 from moot.lab.history.records import Command, Life, Seen
+from moot.lab.language.errors import Refused
+from moot.lab.language.faults import fault_texts
 from moot.lab.language.goals import Agreed, PoolCount
 from moot.lab.language.syntax import parse_operation
 from moot.lab.session.simulated import SimulatedSession
@@ -85,3 +91,48 @@ def test_restarted_and_added_members_do_not_merge_separate_pools() -> None:
         "moot-2",
         "moot-5",
     }
+
+
+@pytest.mark.parametrize(
+    ("faults", "heal", "suggested"),
+    [
+        (("cut 1", "cut 2"), "heal cut 1,2", ["heal cut moot-1", "heal cut moot-2"]),
+        (("cut 1,2",), "heal cut 1", ["heal cut moot-1,moot-2"]),
+        (("cut 1 udp", "delay 5ms"), "heal cut 1", ["heal cut moot-1 udp"]),
+        (("cut 1>2",), "heal partition", ["heal cut moot-1>moot-2"]),
+        (("partition 1",), "heal cut 1", ["heal partition"]),
+        (("loss 10%",), "heal loss udp", ["heal loss all"]),
+        (("drop alive 2",), "heal drop dead", ["heal drop alive moot-2"]),
+    ],
+)
+def test_a_heal_that_ends_nothing_is_refused_and_names_those_that_work(
+    faults: tuple[str, ...], heal: str, suggested: list[str]
+) -> None:
+    lab = after(*faults, wait=0.0)
+    with pytest.raises(Refused, match="matches no active fault") as refusal:
+        lab.do(parse_operation(heal))
+    assert re.findall("`(heal .+?)`", str(refusal.value)) == suggested
+    remaining = [len(lab.do(parse_operation(text)).faults) for text in suggested]
+    assert remaining[-1] == len(faults) - len(suggested)
+
+
+def test_a_long_list_of_heals_is_shortened() -> None:
+    lab = after(*(f"cut {source}>{target}" for source in "12" for target in "345"), wait=0.0, size=5)
+    with pytest.raises(Refused, match=r"`heal cut moot-1>moot-5`, and 3 more$"):
+        lab.do(parse_operation("heal cut 1"))
+
+
+@pytest.mark.parametrize(
+    ("faults", "heal"),
+    [((), "heal cut 1"), (("slow 1 5ms",), "heal"), (("delay 5ms", "reject 1"), "heal partition")],
+)
+def test_a_redundant_heal_is_harmless_if_no_fault_of_its_kind_remains(faults: tuple[str, ...], heal: str) -> None:
+    assert len(after(*faults, wait=0.0).do(parse_operation(heal)).faults) == len(faults)
+
+
+def test_the_undo_of_a_fault_that_was_healed_early_is_not_refused() -> None:
+    lab = after("cut 2", wait=0.0)
+    _, injection = lab.inject(parse_operation("cut 1"))
+    lab.do(parse_operation("heal cut 1"))
+    lab.undo(injection)
+    assert fault_texts(lab.changes()) == ["cut moot-2"]
