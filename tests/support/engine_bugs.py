@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from moot.gossip.messages.member import Member, SwimStatus
-from moot.gossip.messages.serf import JoinIntent, LeaveIntent, UserEvent
+from moot.gossip.messages.serf import JoinIntent, LeaveIntent, SerfPushPull, UserEvent
 from moot.gossip.serf.events import MemberChange, UserEventReceived
 from moot.gossip.serf.lamport import RecentMessages
 from moot.gossip.serf.members import MemberStatus, SerfMember
@@ -60,6 +60,13 @@ def push_pull_ignores_the_dead(
     merge: Callable[..., None], self: PushPullSync, now: float, members: Sequence[Member]
 ) -> None:
     merge(self, now, [member for member in members if member.status is SwimStatus.ALIVE])
+
+
+@replaces(Membership, "merge")
+def push_pull_ignores_the_left(
+    merge: Callable[..., None], self: Membership, now: float, remote: SerfPushPull, members: Sequence[Member]
+) -> None:
+    merge(self, now, replace(remote, left_members=()), members)
 
 
 @replaces(Membership, "apply_leave_intent")
@@ -133,6 +140,7 @@ ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "no refutation": (skip(MemberStates, "refute"), "half-deaf", ("accuracy",)),
     "any alive message accepted": (any_alive_message_accepted, "old-claims", ("no-resurrection",)),
     "no push/pull": (skip(PushPullSync, "on_tick"), "udp-cut", ("delivery",)),
+    "push/pull ignores left members": (push_pull_ignores_the_left, "missed-force-leave", ("left-stays-left",)),
     "no reconnects": (skip(Membership, "choose_failed"), "partition-heals", ("convergence",)),
     "prunes forgotten": (skip(PrunedMembers, "add"), "zombie-after-prune", ("prune-removes-dead",)),
     "older leave intent accepted": (older_leave_intent_accepted, "late-intents", ("convergence",)),
