@@ -28,6 +28,11 @@ def timestamp(at: float) -> str:
     return datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
+def unix_time(text: str) -> float:
+    """The inverse of `timestamp`. Raises ValueError."""
+    return datetime.fromisoformat(text).timestamp()
+
+
 def base64_of(payload: bytes) -> str:
     return b64encode(payload).decode()
 

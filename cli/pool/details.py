@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Mapping, Sequence
-from datetime import datetime
 
 import click
 import msgspec
@@ -24,6 +23,7 @@ from moot.cli.console import (
 from moot.cli.names import full_names
 from moot.common.text import count, natural, printable
 from moot.http.client.api import ApiClient
+from moot.http.encoding import unix_time
 from moot.http.schema import Contact, MemberView
 
 VIEW_HEAD = ("Name", "Status", "Inc", "Flaps", "UDP", "TCP", "RTT", "Last change")
@@ -46,7 +46,7 @@ def view(names: Sequence[str], client: ApiClient, as_json: bool) -> None:
     if as_json:
         print_json(known)
         return
-    now = _seconds(known.time)
+    now = unix_time(known.time)
     health = "healthy"
     if known.health_score:
         health = f"slow (health score {known.health_score}), so it waits longer for answers"
@@ -56,7 +56,7 @@ def view(names: Sequence[str], client: ApiClient, as_json: bool) -> None:
     for member in known.members:
         if member.suspicion:
             accusers = ", ".join(member.suspicion.accusers)
-            remaining = max(0.0, _seconds(member.suspicion.until) - now)
+            remaining = max(0.0, unix_time(member.suspicion.until) - now)
             line = f"{member.name} is suspected by {accusers}, and has {remaining:.1f} s left to refute"
             print_wrapped("", printable(line))
 
@@ -73,16 +73,12 @@ def _view_row(member: MemberView, now: float) -> list[Cell]:
         _contact_cell(member.udp),
         _contact_cell(member.tcp),
         "" if rtt is None else f"{1000 * rtt:.1f} ms",
-        f"{change.kind} {_age(now - _seconds(change.time))}" if change else "",
+        f"{change.kind} {_age(now - unix_time(change.time))}" if change else "",
     ]
 
 
 def _contact_cell(contact: Contact) -> str:
     return {"self": "-", "unknown": "?"}.get(contact.state, contact.state)
-
-
-def _seconds(time: str) -> float:
-    return datetime.fromisoformat(time).timestamp()
 
 
 def _age(seconds: float) -> str:

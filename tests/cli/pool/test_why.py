@@ -19,6 +19,7 @@ from moot.cli.pool.diagnoses import (
 from moot.cli.pool.why import _shares_host, _unchecked
 from moot.gossip.join_failure import FailureKind, JoinFailure
 from moot.http.client.nomad import Member
+from moot.http.encoding import timestamp
 from moot.http.schema import Contact, Event, EventKind, MemberView
 from moot.http.situations import DESCRIPTIONS, Situation
 from moot.lab.interpreter.backend import ProcessState
@@ -94,6 +95,20 @@ def refuted(name: str, *accusers: str) -> list[Event]:
     for accuser in accusers:
         events += [event("suspected", name, accuser=accuser), event("refuted", name)]
     return events
+
+
+def at(seconds: float, *events: Event) -> list[Event]:
+    return [replace(each, time=timestamp(seconds)) for each in events]
+
+
+def suspicions_by_b(seconds: float, *, joined: str, after: float) -> list[Event]:
+    """`b` suspects `a` and `c`, which refute that, `after` seconds after a member has joined."""
+    events = [
+        *at(seconds, event("joined", joined)),
+        *at(seconds + after, event("refuted", "a", accuser="b"), event("suspected", "c", accuser="b")),
+        *at(seconds + after + 1, event("refuted", "c")),
+    ]
+    return sorted(events, key=lambda each: each.time)
 
 
 CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
@@ -250,6 +265,43 @@ def test_facts_lead_to_the_right_problem(name: str) -> None:
         (problem.situation, " ".join(problem.members), problem.command(known)) for problem in find_problems(known)
     ]
     assert found == expected
+
+
+ACCUSATIONS: dict[str, tuple[list[Event], list[str]]] = {
+    "b has merged the list of a member that returned": (suspicions_by_b(10, joined="d", after=0.15), []),
+    "the suspicions arrive before the news of the return": (suspicions_by_b(10, joined="d", after=-0.15), []),
+    "the observer has merged such a list three times, and so refuted claims without an accuser": (
+        [each for seconds in (10, 20, 30) for each in at(seconds, event("joined", "d"), event("refuted", "a"))],
+        [],
+    ),
+    "the observer has refuted such claims while no member returned": (
+        [*at(5, event("joined", "d")), *at(10, *[event("refuted", "a")] * 3)],
+        ["refuting a"],
+    ),
+    "the accuser itself has returned": (suspicions_by_b(10, joined="b", after=0.15), ["accusing b"]),
+    "the suspect itself keeps returning": (
+        [each for seconds in (10, 20, 30) for each in at(seconds, event("joined", "c"), *refuted("c", "b"))],
+        ["refuting c"],
+    ),
+    "b keeps accusing others while d restarts every four seconds": (
+        [each for seconds in range(10, 50, 4) for each in suspicions_by_b(seconds, joined="d", after=1)],
+        ["accusing b"],
+    ),
+    "b accuses the same members again after the merge": (
+        [*suspicions_by_b(10, joined="d", after=0), *suspicions_by_b(20, joined="d", after=5)],
+        ["accusing b"],
+    ),
+    "the merge by b does not excuse the earlier accusations by d": (
+        [*at(5, event("refuted", "a", accuser="d"), *refuted("c", "d")), *suspicions_by_b(10, joined="d", after=0)],
+        ["accusing d"],
+    ),
+}
+
+
+@pytest.mark.parametrize("name", ACCUSATIONS)
+def test_a_suspicion_is_ignored_only_if_a_third_member_joined_at_the_same_time(name: str) -> None:
+    events, expected = ACCUSATIONS[name]
+    assert [f"{problem.situation} {problem.members[0]}" for problem in find_problems(facts(events))] == expected
 
 
 def test_every_situation_is_found_by_some_facts() -> None:
