@@ -75,12 +75,16 @@ async def test_if_the_first_request_fails_only_the_error_is_shown() -> None:
 
 
 class SlowCluster:
-    """A local cluster, and its clock. Each member that is forced out is `leaving` for 6 s, and then as in `ends`."""
+    """A local cluster, and its clock. Each member that is forced out is `leaving` for a while, and then as in `ends`.
 
-    def __init__(self, ends: Mapping[str, str]) -> None:
+    That takes 6 s, unless `delays` has another time for the member.
+    """
+
+    def __init__(self, ends: Mapping[str, str], delays: Mapping[str, float] | None = None) -> None:
         self.now = 0.0
         self.sent_at: dict[str, float] = {}
         self._ends = ends
+        self._delays = delays or {}
 
     def _sleep(self, seconds: float) -> None:
         self.now += seconds
@@ -88,7 +92,7 @@ class SlowCluster:
     def _listed_as(self, name: str) -> str:
         if name not in self.sent_at:
             return "alive"
-        return "leaving" if self.now < self.sent_at[name] + 6 else self._ends[name]
+        return "leaving" if self.now < self.sent_at[name] + self._delays.get(name, 6) else self._ends[name]
 
     def status(self) -> ClusterStatus:
         view = {name: self._listed_as(name) for name in ("a-1", *self._ends) if self._listed_as(name) != "none"}
@@ -123,3 +127,10 @@ def test_ignored_prunes_share_one_time_limit() -> None:
     results = [(result.after, result.done, result.note) for result in cluster.force_leave(prune=True)]
     assert results == [("left", False, "it is still left; check again in a moment")] * 3
     assert cluster.now == pytest.approx(10, abs=0.5)
+
+
+def test_each_force_leave_has_its_own_time_limit() -> None:
+    delays = {"a-2": 75, "a-3": 150, "a-4": 1000}
+    cluster = SlowCluster(dict.fromkeys(delays, "left"), delays)
+    assert [result.after for result in cluster.force_leave(prune=False)] == ["left", "left", "leaving"]
+    assert cluster.now == pytest.approx(150 + 90, abs=0.5)
