@@ -372,6 +372,18 @@ def test_a_placeholder_stands_for_a_server_on_the_host_of_the_client(
     assert ("assumes" in failed.advice(known)) == (address != "SERVER")
 
 
+@pytest.mark.parametrize(
+    ("server", "status", "shares_host"),
+    [("b", "failed", False), ("b", "left", False), ("b", "alive", True), ("a", "leaving", True)],
+)
+def test_only_a_live_server_or_the_one_that_answered_can_share_the_host_of_a_client(
+    server: str, status: str, shares_host: bool
+) -> None:
+    known = facts(url=f"http://{HOSTS[server]}:4646", is_client=True)
+    known.members[server]["Status"] = status
+    assert _shares_host(known) is shares_host
+
+
 def test_a_failed_join_is_not_named_as_the_reason_for_losing_the_last_peer() -> None:
     refused = JoinFailure(FailureKind.OTHER, "connection refused")
     alone, failed = find_problems(facts(ids="12", b="failed", join_errors={"b": refused}))
