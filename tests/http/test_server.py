@@ -92,6 +92,17 @@ def test_a_request_that_offers_an_upgrade_keeps_its_body(piece: int) -> None:
     assert all(request.keep_alive for request in parser.requests)
 
 
+@pytest.mark.parametrize("piece", [1, 1000])
+def test_headers_have_no_trailing_blanks_and_include_no_trailers(piece: int) -> None:
+    head = b"PUT / HTTP/1.1\r\nHost: x \t\r\nA: b  c\xa0 \r\nTransfer-Encoding: chunked\r\n\r\n"
+    sent = (head + b"0\r\nHost: y\r\nX-Nomad-Token: secret\r\n\r\n") * 2
+    parser = RequestParser("127.0.0.1", 1000, 1000)
+    for start in range(0, len(sent), piece):
+        parser.feed(sent[start : start + piece], secure=False)
+    expected = {"host": "x", "a": "b  c\xa0", "transfer-encoding": "chunked"}
+    assert [request.headers for request in parser.requests] == [expected] * 2
+
+
 def test_each_request_may_have_the_maximum_of_headers_and_parameters() -> None:
     query = b"&".join([b"a"] * PARAMETERS_MAX)
     parser = RequestParser("127.0.0.1", 10_000, 0)
@@ -168,6 +179,7 @@ async def test_bodies_are_read_in_chunks_and_after_a_continue() -> None:
         (b"GET / HTTP/1.1\r\nHost: x\r\n" + b"a:\r\n" * HEADERS_MAX + b"\r\n", 431),
         (b"GET /?a" + b"&a" * PARAMETERS_MAX + b" HTTP/1.1\r\nHost: x\r\n\r\n", 414),
         (b"PUT / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nTrailer: " + b"y" * 200_000, 431),
+        (b"PUT / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n" + b"a:\r\n" * HEADERS_MAX, 431),
         (b"PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: 9999999\r\nExpect: 100-continue\r\n\r\n", 413),
         (b"PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: 900000\r\n\r\n" + b"x" * 900_000, 413),
         (b"PUT / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n" + b"6\r\nabcdef\r\n" * 20_000, 413),
