@@ -1,4 +1,4 @@
-"""`moot force-leave` with several names: more than one request may have, and members that take time to go."""
+"""`moot force-leave` with more names than one request may have, unknown names, and members that take time to go."""
 
 import json
 from collections.abc import Mapping
@@ -7,13 +7,16 @@ from subprocess import CompletedProcess
 from typing import Any
 from unittest.mock import Mock, patch
 
+import click
 import pytest
 import trio
 from msgspec.structs import replace
 
+from moot.cli.names import full_name
 from moot.cli.pool import membership
 from moot.cli.pool.local import LocalAgent
 from moot.gossip.serf.members import MemberStatus
+from moot.http.client.nomad import Member
 from moot.http.messages import HttpError
 from moot.http.schema import ForceLeaveResult
 from moot.http.situations import Situation, explain
@@ -72,6 +75,22 @@ async def test_if_a_later_request_fails_each_member_still_has_a_result() -> None
 async def test_if_the_first_request_fails_only_the_error_is_shown() -> None:
     done = await force_leave(*NAMES, refused=NAMES[0])
     assert (done.returncode, done.stdout, done.stderr.count("too busy")) == (1, "", 1)
+
+
+@pytest.mark.parametrize(
+    ("name", "hint"),
+    [("db", "`moot members` lists all members."), ("web-3", "did you mean web-2?")],
+)
+def test_an_older_agent_may_know_a_member_that_is_to_be_removed(name: str, hint: str) -> None:
+    listed = [Member(Name="web-2", Addr="10.0.0.2", Port=4648, Status="failed", Tags={})]
+
+    def error(*, to_remove: bool) -> str:
+        with pytest.raises(click.ClickException) as raised:
+            full_name("http://10.0.0.1:4646", "web-1", listed, name, to_remove=to_remove)
+        return raised.value.message
+
+    assert error(to_remove=True).endswith(f"{hint} If {name} failed before this agent joined, ask an older agent")
+    assert "older" not in error(to_remove=False)
 
 
 class SlowCluster:
