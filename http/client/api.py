@@ -251,6 +251,8 @@ class ApiClient:
 
         Many names need several requests. If a later one fails, this does not raise ApiError: the results show what
         was done, and the `note` of each remaining member says why it was not.
+
+        With a longer `broadcast_timeout` at the agent, a prune can outlast the client's default `timeout`.
         """
         from moot.http.schema import VALUES_MAX, ForceLeaveReport, ForceLeaveResult
 
