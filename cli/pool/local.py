@@ -19,7 +19,7 @@ from moot.lab.cluster.client import Cluster, find
 from moot.lab.cluster.discovery import selected_cluster
 from moot.lab.cluster.status import ClusterAgent, ClusterStatus
 from moot.lab.language.program_kinds import kind_of_program
-from moot.lab.language.selectors import parse_selector
+from moot.lab.language.selectors import is_by_number, parse_selector
 
 
 class LocalAgent(NamedTuple):
@@ -41,11 +41,11 @@ class LocalAgent(NamedTuple):
         return kind_of_program(self.agent.program).has_serf_rpc
 
     def select(self, text: str) -> list[ClusterAgent]:
-        """The cluster's agents that an argument selects. Raises ConfigError for a number that is out of range."""
+        """The cluster's agents that an argument selects. Raises ConfigError for an invalid or ambiguous number."""
         try:
             return self.status.select(parse_selector(text))
         except ConfigError:
-            if text.isdecimal():
+            if is_by_number(text):
                 raise
             return []
 

@@ -9,7 +9,15 @@ from moot.common.text import count
 from moot.lab.language.operations import Partition
 from moot.lab.language.roster import Roster
 from moot.lab.language.scenario import Scenario
-from moot.lab.language.selectors import CLONE, Selector, format_selector, numbered, select, value_names
+from moot.lab.language.selectors import (
+    CLONE,
+    Selector,
+    format_selector,
+    is_by_number,
+    select,
+    selector_for,
+    value_names,
+)
 from moot.lab.language.spec import SIZE_MAX, ClusterSpec
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.walk import Part, Visit, rewrite, selectors_of, walk
@@ -62,7 +70,8 @@ def _check_selector(
         if any(not old.agents[name].is_server for name in lost):
             raise ConfigError(f"`{item}` selects a client, whose number would change; use its name")
         if _selected((item,), old_initial):
-            if not _selected((item,), new_initial):
+            # the number of a member that is lost may pass to a client
+            if not _selected((item,), new_initial) or (lost and is_by_number(item)):
                 raise ConfigError(f"`{item}` names a member that would not exist; choose a larger size")
         elif CLONE not in item and _selected((item,), old.members):
             raise ConfigError(f"`{item}` names an added member, whose number would change; edit the file")
@@ -79,13 +88,12 @@ def _partition(partition: Partition, old: Roster, new: Roster) -> Partition:
     if len(after) == len(before):
         return partition
     *named, unnamed = after
-    numbers = {name: number for number, name in enumerate(new.members, 1)}
     sides = []
     placed = named_so_far = 0
     for side in named:
         named_so_far += len(side)
-        end = round(len(unnamed) * named_so_far / (len(numbers) - len(unnamed)))
-        sides.append(numbered(sorted(numbers[name] for name in (*side, *unnamed[placed:end]))))
+        end = round(len(unnamed) * named_so_far / (len(new.members) - len(unnamed)))
+        sides.append(selector_for((*side, *unnamed[placed:end]), new.members))
         placed = end
     return Partition(tuple(sides))
 

@@ -10,7 +10,7 @@ from moot.lab.history.history import History
 from moot.lab.history.records import Command, Life, Seen
 from moot.lab.history.symptoms import Claim, Truth
 from moot.lab.language.operations import map_selectors
-from moot.lab.language.selectors import Selector, numbered
+from moot.lab.language.selectors import selector_for
 from moot.lab.language.spec import ClusterSpec
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.views import Status
@@ -95,10 +95,5 @@ def _changes(history: History, subject: str, span: Span, zero: float) -> Iterato
 
 
 def _text_of(command: Command, cluster: ClusterSpec) -> str:
-    names = cluster.names
-
-    def by_number(selector: Selector) -> Selector:
-        is_numbered = len(cluster.groups) == 1 and all(name in names for name in selector)
-        return numbered(sorted(names.index(name) + 1 for name in selector)) if is_numbered else selector
-
-    return format_operation(map_selectors(command.operation, by_number))
+    order = cluster.names if len(cluster.groups) == 1 else ()
+    return format_operation(map_selectors(command.operation, lambda members: selector_for(members, order)))

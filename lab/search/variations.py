@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from random import Random
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
@@ -13,7 +13,7 @@ from moot.lab.language import operations as op
 from moot.lab.language.goals import AnyHasValue, HasStatus, HasValue
 from moot.lab.language.roster import Roster
 from moot.lab.language.scenario import TIME_DIGITS, AnyStep, RandomFaults, Scenario, Step, schedule
-from moot.lab.language.selectors import ALL, CLONE, Selector, is_by_value, is_glob, numbered, original_of, select
+from moot.lab.language.selectors import ALL, CLONE, Selector, is_by_value, is_glob, original_of, select, selector_for
 from moot.lab.language.spec import ClusterSpec
 from moot.lab.language.walk import Part, Visit, final_roster, map_members, rewrite, selectors_of, walk
 from moot.lab.runs.nemesis import expand_random_steps
@@ -121,23 +121,16 @@ def renumber(scenario: Scenario, mapping: Renumbering) -> Scenario:
     new = replace(old, islands=(), labels=()).with_size(len(mapping)) if removed else old
     before, after = (_without_clones(final_roster(replace(scenario, cluster=each))) for each in (old, new))
     numbers = {**mapping, **{number: number - removed for number in range(old.size + 1, len(before) + 1)}}
-    is_numbered = len(old.groups) == 1
-    places = {before[was - 1]: _Place(now if is_numbered else None, after[now - 1]) for was, now in numbers.items()}
+    new_names = {before[was - 1]: after[now - 1] for was, now in numbers.items()}
+    renumbered = partial(_renumbered, new_names, after if len(old.groups) == 1 else ())
 
     def renumber_part(visit: Visit) -> Part | None:
-        return _without_removed_members(map_members(visit.part, partial(_renumbered, visit.roster, places)))
+        return _without_removed_members(map_members(visit.part, partial(renumbered, visit.roster)))
 
-    islands = [_renumbered(Roster(old), places, select(island, old.names)) for island in old.islands]
+    islands = [renumbered(Roster(old), select(island, old.names)) for island in old.islands]
     labels = tuple(label for label, island in zip(old.labels, islands, strict=False) if island)
     cluster = replace(new, islands=tuple(filter(None, islands)), labels=labels)
     return replace(rewrite(scenario, renumber_part), cluster=cluster)
-
-
-class _Place(NamedTuple):
-    """A member's new number and name. The number is None if steps must use the name."""
-
-    number: int | None
-    name: str
 
 
 def _without_clones(roster: Roster) -> list[str]:
@@ -154,25 +147,23 @@ def _agents_named(item: str, roster: Roster) -> Selector:
         return ()
 
 
-def _renumbered(roster: Roster, places: Mapping[str, _Place], selector: Selector) -> Selector:
-    """The result is empty if all members that the selector includes are removed."""
+def _renumbered(new_names: Mapping[str, str], order: Sequence[str], roster: Roster, selector: Selector) -> Selector:
+    """`order` gives the new numbers. The result is empty if all members that the selector includes are removed."""
 
     def renumber_items(items: Sequence[str]) -> list[str]:
-        numbers = set()
+        agents = []
         others = []
         for item in items:
             names = _agents_named(item, roster)
             if not names:
                 others.append(item)
             for name in names:
-                agent, original = roster.agents[name], original_of(name)
-                if not agent.is_member:
-                    others.append(name)
-                elif original in places and name == original and agent.is_server and (number := places[name].number):
-                    numbers.add(number)
-                elif original in places:  # the number of a clone or a client would be hard to read
-                    others.append(places[original].name + name.removeprefix(original))
-        return [*numbered(sorted(numbers)), *others]
+                original = original_of(name)
+                if not roster.agents[name].is_member:
+                    agents.append(name)
+                elif original in new_names:
+                    agents.append(new_names[original] + name.removeprefix(original))
+        return [*selector_for(agents, order), *others]
 
     included = [item for item in selector if not item.startswith("!")]
     kept = renumber_items(included)

@@ -81,6 +81,11 @@ export function allNames(model, members) {
     : join(members.map((member) => model.label(member)));
 }
 
+// Whether the name of each agent ends in its number. To the cluster, any other number may mean another member.
+export function areNumbered(model, agents) {
+  return agents.every((agent) => model.names[agent].endsWith(`-${model.agents.indexOf(agent) + 1}`));
+}
+
 // Format members as ranges of numbers, such as 1-4,7.
 export function ranges(model, members) {
   const runs = [];
@@ -96,8 +101,7 @@ export function ranges(model, members) {
 // (see `World.name_of`), or if they are too many to name.
 export function shortText(model, { text, parts = [text], names = [] }) {
   const agents = model.named(names);
-  const isNumbered = (agent) => model.names[agent].endsWith(`-${model.agents.indexOf(agent) + 1}`);
-  const byNumber = agents.length === names.length && (agents.length > NAMES_MAX || agents.every(isNumbered));
+  const byNumber = agents.length === names.length && (agents.length > NAMES_MAX || areNumbered(model, agents));
   if (!byNumber) return printable(text);
   return printable(parts.map((part) => (Array.isArray(part) ? ranges(model, model.named(part)) : part)).join(""));
 }

@@ -1,12 +1,15 @@
 """What commands say about a user's program, which has no agent API."""
 
 import json
+import shlex
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from moot.testing import BlockingCluster
 from tests.cli.commands import moot
+from tests.support.processes import MOOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("user_namespaces", "own_state_folder")]
 
@@ -33,3 +36,15 @@ def test_members_explains_why_it_has_no_list_to_show(tmp_path: Path) -> None:
         assert "runs idle, and reports no member list" in moot("members", MOOT_CLUSTER=name).stderr
         cluster.do("kill 1")
         assert f"no agent of cluster {name} is running" in moot("members", MOOT_CLUSTER=name).stderr
+
+
+def test_no_command_takes_an_ambiguous_number_for_something_else(tmp_path: Path) -> None:
+    program = recipe(tmp_path, 'ports = { gossip = 7000 }\n[clients]\ncommand = "sleep 601"')
+    assert moot("cluster", "up", "1", "--program", program, "--clients", "1", "--detach").returncode == 0
+    assert moot("cluster", "add").returncode == 0
+    for command in ("chaos kill 2", "force-leave 1-2", "join 1,2", "members --address 2", "cluster logs 2"):
+        assert "2 is ambiguous; write moot-2 or moot-client-1" in moot(*command.split()).stderr, command
+    for links in ("1>2", "1>2,moot-1"):
+        command = f"{shlex.join(MOOT)} chaos loss 10% {links}"
+        done = subprocess.run(command, shell=True, cwd=tmp_path, capture_output=True, text=True, check=False)
+        assert "the shell took the arrow for a redirection" in done.stderr

@@ -12,6 +12,7 @@ from moot.lab.history.records import Command, Life, Seen
 from moot.lab.language.errors import Refused
 from moot.lab.language.faults import fault_texts
 from moot.lab.language.goals import Agreed, PoolCount
+from moot.lab.language.spec import Group, build_spec
 from moot.lab.language.syntax import parse_operation
 from moot.lab.session.simulated import SimulatedSession
 from tests.support.simulated import scenario_of
@@ -136,3 +137,19 @@ def test_the_undo_of_a_fault_that_was_healed_early_is_not_refused() -> None:
     lab.do(parse_operation("heal cut 1"))
     lab.undo(injection)
     assert fault_texts(lab.changes()) == ["cut moot-2"]
+
+
+@pytest.mark.parametrize(
+    ("operation", "undo"),
+    [
+        ("kill 2,1", "start 2,1"),
+        ("kill 3", "start us-1"),
+        ("pause 1-3", "resume 1-2,us-1"),
+        ("slow !2-3 1s", "slow !2,!us-1 off"),
+        ("cut eu-*>4", "heal cut eu-*>us-2"),
+    ],
+)
+def test_an_undo_has_a_number_only_if_the_name_ends_in_it(operation: str, undo: str) -> None:
+    lab = SimulatedSession(build_spec(groups=(Group(name="eu", size=2), Group(name="us", size=2))), seed=1)
+    lab.start(within=10.0)
+    assert lab.do(parse_operation(operation)).undo == undo

@@ -1,5 +1,7 @@
 """The roster: what selectors mean, and the names and numbers of new agents."""
 
+from typing import Any
+
 import pytest
 
 from moot.common.errors import ConfigError
@@ -7,7 +9,7 @@ from moot.lab.language.errors import Refused
 from moot.lab.language.operations import Add, Clone
 from moot.lab.language.pools import Pools
 from moot.lab.language.roster import Roster
-from moot.lab.language.spec import build_spec
+from moot.lab.language.spec import Group, build_spec
 from moot.lab.language.syntax import format_operation, parse_operation
 
 SPEC = build_spec(size=3, prefix="m", pool="nomad", clients=1)
@@ -87,3 +89,48 @@ def test_the_clients_of_a_recipe_are_members_and_keep_their_role() -> None:
     assert [(agent.name, agent.group.role) for agent in saved.agents()] == list(
         zip(roster.members, ["server", "client"] * 2, strict=True)
     )
+
+
+def grown(*operations: Add, **cluster: Any) -> Roster:
+    roster = Roster(build_spec(**cluster))
+    for operation in operations:
+        roster = roster.after(operation)
+    return roster
+
+
+@pytest.mark.parametrize(
+    "roster",
+    [
+        grown(Add(2), size=3, prefix="m", program="nomad", clients=1),
+        grown(Add(clients=True), Add(2), size=3, prefix="m", program="consul"),
+    ],
+)
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("kill 4", "4 is ambiguous; write m-4 or m-client-1"),
+        ("kill 5", "5 is ambiguous; write m-5 or m-4"),
+        ("kill 1-4", "4 is ambiguous"),
+        ("kill 4-5", "5 is ambiguous"),
+        ("kill 4,5,6", "4 is ambiguous"),
+        ("kill !4", "4 is ambiguous"),
+        ("cut 1>4", "4 is ambiguous"),
+        ("force-leave 4", "4 is ambiguous"),
+    ],
+)
+def test_a_number_that_misses_the_server_of_that_name_is_refused(roster: Roster, text: str, error: str) -> None:
+    with pytest.raises(ConfigError, match=error):
+        roster.resolve(parse_operation(text))
+
+
+@pytest.mark.parametrize(
+    ("roster", "members", "names"),
+    [
+        (grown(size=3, prefix="m", program="nomad", clients=1), "4", "m-client-1"),
+        (grown(Add(), size=3, prefix="m", program="nomad", clients=1), "3-5", "m-3,m-client-1,m-4"),
+        (grown(Add(), size=3, prefix="m", pool="nomad", clients=1), "4", "m-4"),
+        (grown(Add(), groups=(Group(name="eu", size=2), Group(name="us", size=2))), "3", "us-1"),
+    ],
+)
+def test_other_numbers_count_the_members_in_order(roster: Roster, members: str, names: str) -> None:
+    assert format_operation(roster.resolve(parse_operation(f"kill {members}"))) == f"kill {names}"

@@ -17,6 +17,7 @@ from moot.lab.language.views import observers_by_view
 from moot.lab.page.bundle import one_file
 from moot.lab.runs import library, simulated
 from moot.lab.world.world import World
+from tests.lab.page.pages import recorded
 from tests.support.chromium import Chromium
 from tests.support.runs import life, saw
 
@@ -117,3 +118,24 @@ async def test_the_page_has_the_same_pool_at_any_time(browser: Chromium, tmp_pat
         world = World.of(history)
         for at, pool in zip(times, pools, strict=True):
             assert pool == pool_at(world, list(pool["views"]), at), f"at {at}"
+
+
+async def test_an_operation_has_numbers_only_if_the_names_end_in_them(browser: Chromium, tmp_path: Path) -> None:
+    read = """
+        const { actionsFor, questionsFor } = await import("moot/input/actions.js");
+        const { model } = page;
+        const [kill] = actionsFor(model, model.agents);
+        return [kill, ...questionsFor(model)].map(({ operation }) => operation).join("; ");
+    """
+    cases = {
+        "m-1 m-2 m-3 m-4 m-5": "kill 1-5; kill 3; pause 2; partition 1,2; loss 40% 4; add 1",
+        "m-1 m-2 m-3 m-client-1 m-4": (
+            "kill m-1,m-2,m-3,m-client-1,m-4; kill 3; pause 2; partition 1,2; loss 40% m-client-1; add 1"
+        ),
+        "m-1 m-client-1 m-2": "kill m-1,m-client-1,m-2; kill m-2; pause m-client-1; partition 1,m-client-1; add 1",
+    }
+    for text, operations in cases.items():
+        names = text.split()
+        run = History(names=names, records=[life(0, name, "started") for name in names])
+        async with recorded(browser, tmp_path, run=run):
+            assert await browser.run(read) == operations

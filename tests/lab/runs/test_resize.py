@@ -29,6 +29,12 @@ def test_a_partition_keeps_its_number_of_sides(before: str, size: int, after: st
     assert notes == [f"step 1: `{after}` has sides of {sides} members"]
 
 
+def test_a_partition_names_its_clients() -> None:
+    cluster = 'program = "nomad"\nclients = 1\nsize = '
+    changed, _ = resized(scenario("partition 1 2,moot-client-1", cluster=f"{cluster}2"), 5)
+    assert changed == scenario("partition 1,3 2,4-5,moot-client-1", cluster=f"{cluster}5")
+
+
 def test_steps_that_do_not_depend_on_the_size_are_kept() -> None:
     original = scenario("add 2", "clone 3", "kill moot-3~2", "force-leave nobody", "restart all")
     changed, _ = resized(original, 3)
@@ -47,6 +53,8 @@ def test_steps_that_do_not_depend_on_the_size_are_kept() -> None:
         (scenario("add 1", "kill 7"), "`7` names an added member"),
         (scenario("kill 7", cluster='size = 6\npool = "nomad"\nclients = 1'), "`7` selects a client"),
         (scenario("kill 4", cluster='size = 3\nprogram = "nomad"\nclients = 1'), "`4` selects a client"),
+        (scenario("kill 5", cluster='size = 6\nprogram = "nomad"\nclients = 1'), "would not exist"),
+        (scenario("kill 3-5", cluster='size = 6\nprogram = "nomad"\nclients = 1'), "would not exist"),
         (scenario(cluster='islands = ["1-2"]'), "with islands"),
         (scenario(cluster='group = [{ name = "eu" }, { name = "us" }]'), "with groups"),
     ],

@@ -23,6 +23,7 @@ from moot.lab.search.findings import Example
 from moot.lab.search.shrink import guesses, reductions
 from moot.lab.search.timeline import timeline_of
 from moot.lab.search.variations import randomize, renumber
+from tests.support.runs import history
 from tests.support.simulated import do, scenario_of, wait
 
 
@@ -198,9 +199,16 @@ def test_a_finding_names_the_members_of_several_groups() -> None:
 
 
 def test_removing_a_member_keeps_clients_and_goals() -> None:
-    scenario = scenario_of(do("add 1", "kill 4,5"), wait("3 mode=fast"), size=3, clients=1, program="nomad")
+    scenario = scenario_of(do("add 1", "kill 4-5"), wait("3 mode=fast"), size=3, clients=1, program="nomad")
     fewer = renumber(scenario, {1: 1, 3: 2})
-    assert fewer.steps == (do("add 1", "kill 4,moot-client-1"), wait("2 mode=fast"))
+    assert fewer.steps == (do("add 1", "kill moot-client-1,moot-3"), wait("2 mode=fast"))
+
+
+def test_a_finding_names_a_client() -> None:
+    scenario = scenario_of(size=3, clients=1, program="nomad")
+    recorded = history(Command(10.0, parse_operation("kill moot-3,moot-client-1")), names=scenario.cluster.names)
+    result = replace(run(scenario_of(), 1), scenario=scenario, history=recorded)
+    assert [line.operation for line in timeline_of(Example(result, Failure("x", "")))] == ["kill 3,moot-client-1"]
 
 
 @pytest.mark.parametrize("step", [do("call failover 4 by 1"), wait("any leader=moot-4")])

@@ -1,21 +1,24 @@
 // Actions: each button and shortcut key runs an operation, as a step of a scenario does.
 import { isPartition, joinBlocker } from "moot/model/faults.js";
 import { DOWN, NONE, RUNNING, PAUSED, isAlive } from "moot/model/state.js";
-import { allNames, shortText } from "moot/format.js";
+import { allNames, areNumbered, shortText } from "moot/format.js";
 
-// `size` is the number of agents that the operation needs. With `mustRun`, the last of them must be running.
+// #3 stands for the third agent. `size` is how many the operation needs. With `mustRun`, the last must be running.
 const QUESTIONS = [
-  { question: "a member crashes", operation: "kill 3", size: 3, mustRun: true },
-  { question: "a member hangs", operation: "pause 2", size: 2, mustRun: true },
-  { question: "the network splits", operation: "partition 1,2", size: 2 },
-  { question: "a link loses packets", operation: "loss 40% 4", size: 4, mustRun: true },
+  { question: "a member crashes", operation: "kill #3", size: 3, mustRun: true },
+  { question: "a member hangs", operation: "pause #2", size: 2, mustRun: true },
+  { question: "the network splits", operation: "partition #1,#2", size: 2 },
+  { question: "a link loses packets", operation: "loss 40% #4", size: 4, mustRun: true },
   { question: "a new member joins", operation: "add 1", size: 1 },
 ];
 
 // The questions whose operations would have an effect now.
-export function questionsFor({ agents, now }) {
+export function questionsFor(model) {
+  const { agents, now } = model;
   const isPossible = ({ size, mustRun }) => (mustRun ? now.processes[size - 1] === RUNNING : size <= agents.length);
-  return QUESTIONS.filter(isPossible);
+  const member = (_, number) => (areNumbered(model, [number - 1]) ? number : model.selector([number - 1]));
+  const filled = ({ question, operation }) => ({ question, operation: operation.replace(/#(\d)/g, member) });
+  return QUESTIONS.filter(isPossible).map(filled);
 }
 
 // The last value other than 0 that an operation with this verb had in a field, or undefined.

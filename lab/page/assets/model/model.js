@@ -4,7 +4,7 @@ import { isPartition, sidesOf } from "moot/model/faults.js";
 import { News } from "moot/model/news.js";
 import { ALIVE, DOWN, PoolState, RUNNING, codeOf, lastBefore } from "moot/model/state.js";
 import { Values } from "moot/model/values.js";
-import { printable, ranges } from "moot/format.js";
+import { areNumbered, printable, ranges } from "moot/format.js";
 
 const COPY_EVERY = 400; // minimum records between two copies of the state
 const SAMPLES_MAX = 2000; // for each agent
@@ -72,11 +72,11 @@ export class Model {
     return printable(this.names[number]);
   }
 
-  // Format agents for an operation: by name, or by number if there are many or a name contains separators.
+  // Format agents for an operation: by name, or by number if many are numbered or a name contains separators.
   selector(agents) {
     const names = agents.map((agent) => this.names[agent]);
-    const hasClones = this.members.length < this.agents.length; // the cluster's numbers may then differ from ours
-    const byName = (agents.length < 5 || hasClones) && names.every((name) => /^[\w.~-]+$/.test(name));
+    const prefersNames = agents.length < 5 || !areNumbered(this, agents);
+    const byName = prefersNames && names.every((name) => /^[\w.~-]+$/.test(name));
     return byName ? names.join() : ranges(this, agents);
   }
 
