@@ -368,7 +368,7 @@ KeyOperation = Literal["install", "use", "remove"]
 
 
 class KeyBody(Struct, forbid_unknown_fields=True):
-    """A base64 key or the id of an installed key. Set `force` to proceed even if members would be cut off."""
+    """A base64 key or the id of an installed key. Set `force` to proceed even if members could be cut off."""
 
     key: str
     force: bool = False
