@@ -233,6 +233,18 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         [("name", "b", "")],
     ),
     "a conflict that ended when the name moved": (facts([event("conflict", "b", other="10.0.0.2:4648")]), []),
+    "a conflict that ended when the other agent was renamed": (
+        facts([event("conflict", "b", other="10.0.0.3:4648")]),
+        [],
+    ),
+    "three agents with one name, of which the last was renamed": (
+        facts([event("conflict", "b", other="10.0.0.9:4648"), event("conflict", "b", other="10.0.0.3:4648")]),
+        [("name", "b", "")],
+    ),
+    "a conflict at the address of a member that has left": (
+        facts([event("conflict", "b", other="10.0.0.3:4648")], c="left"),
+        [("name", "b", "")],
+    ),
     "the host has lost the agent's address": (
         facts(unanswered=["b", "c", "d"], lost_address="10.0.0.1"),
         [("lost", "a", "")],
