@@ -19,7 +19,7 @@ from moot.lab.cluster.client import Cluster, find
 from moot.lab.cluster.discovery import selected_cluster
 from moot.lab.cluster.status import ClusterAgent, ClusterStatus
 from moot.lab.language.program_kinds import kind_of_program
-from moot.lab.language.selectors import is_by_number, parse_selector
+from moot.lab.language.selectors import AmbiguousNumber, parse_selector
 
 
 class LocalAgent(NamedTuple):
@@ -44,8 +44,8 @@ class LocalAgent(NamedTuple):
         """The cluster's agents that an argument selects. Raises ConfigError for an invalid or ambiguous number."""
         try:
             return self.status.select(parse_selector(text))
-        except ConfigError:
-            if is_by_number(text):
+        except ConfigError as error:
+            if text.isdecimal() or isinstance(error, AmbiguousNumber):
                 raise
             return []
 

@@ -12,7 +12,7 @@ class OperationResult(Struct, kw_only=True):
     operation: Operation
     """The operation as it ran: resolved, and for a request, with the member that got it."""
     text: str
-    """The text of the operation as it was given, with names in place of the items whose meaning could change."""
+    """The text of the operation as it was given."""
     agents: list[str] = []
     """The agents whose processes were affected."""
     faults: list[str] = []

@@ -20,12 +20,10 @@ from moot.lab.language.selectors import (
     CLONE,
     Selector,
     format_selector,
-    is_by_number,
     is_by_value,
     original_of,
     select,
     select_one,
-    selector_for,
     value_names,
     with_agent_names,
 )
@@ -162,15 +160,6 @@ class Roster:
     def with_agent_names(self, selector: Selector) -> Selector:
         """Apply `agent_name` to the items of a selector."""
         return with_agent_names(selector, self.by_member)
-
-    def with_stable_numbers(self, selector: Selector) -> Selector:
-        """Replace a number with its member's name if an `add` could change its meaning. Raises ConfigError."""
-        items = []
-        for item in selector:
-            text = item.removeprefix("!")
-            stable = selector_for(select((text,), self.names), self.names) if is_by_number(text) else (text,)
-            items += [item.removesuffix(text) + each for each in stable]
-        return tuple(items)
 
     def resolve(self, operation: Operation) -> Operation:
         """Replace the selectors of an operation with names.

@@ -148,7 +148,7 @@ def _agents_named(item: str, roster: Roster) -> Selector:
 
 
 def _renumbered(new_names: Mapping[str, str], order: Sequence[str], roster: Roster, selector: Selector) -> Selector:
-    """`order` gives the new numbers. The result is empty if all members that the selector includes are removed."""
+    """Only members in `order` get numbers. The result is empty if all that the selector includes are removed."""
 
     def renumber_items(items: Sequence[str]) -> list[str]:
         agents = []

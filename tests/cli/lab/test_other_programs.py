@@ -42,9 +42,9 @@ def test_no_command_takes_an_ambiguous_number_for_something_else(tmp_path: Path)
     program = recipe(tmp_path, 'ports = { gossip = 7000 }\n[clients]\ncommand = "sleep 601"')
     assert moot("cluster", "up", "1", "--program", program, "--clients", "1", "--detach").returncode == 0
     assert moot("cluster", "add").returncode == 0
-    for command in ("chaos kill 2", "force-leave 1-2", "join 1,2", "members --address 2", "cluster logs 2"):
+    for command in ("chaos kill 2", "force-leave 1-2", "join moot-1,2", "members --address 2", "cluster logs 2"):
         assert "2 is ambiguous; write moot-2 or moot-client-1" in moot(*command.split()).stderr, command
-    for links in ("1>2", "1>2,moot-1"):
+    for links, is_arrow in {"1>2": True, "1>2,moot-1": True, "1>!2": True, "1 > 20270104": False}.items():
         command = f"{shlex.join(MOOT)} chaos loss 10% {links}"
         done = subprocess.run(command, shell=True, cwd=tmp_path, capture_output=True, text=True, check=False)
-        assert "the shell took the arrow for a redirection" in done.stderr
+        assert ("the shell took the arrow for a redirection" in done.stderr) == is_arrow, links

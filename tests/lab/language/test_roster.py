@@ -9,6 +9,7 @@ from moot.lab.language.errors import Refused
 from moot.lab.language.operations import Add, Clone
 from moot.lab.language.pools import Pools
 from moot.lab.language.roster import Roster
+from moot.lab.language.selectors import with_stable_numbers
 from moot.lab.language.spec import Group, build_spec
 from moot.lab.language.syntax import format_operation, parse_operation
 
@@ -134,3 +135,9 @@ def test_a_number_that_misses_the_server_of_that_name_is_refused(roster: Roster,
 )
 def test_other_numbers_count_the_members_in_order(roster: Roster, members: str, names: str) -> None:
     assert format_operation(roster.resolve(parse_operation(f"kill {members}"))) == f"kill {names}"
+
+
+def test_a_number_that_is_valid_for_a_link_can_be_written_in_an_undo() -> None:
+    roster = grown(Add(), groups=(Group(name="eu", size=2), Group(name="us", size=2)), pool="nomad", clients=1)
+    assert format_operation(roster.resolve(parse_operation("cut 3"))) == "cut us-1"
+    assert with_stable_numbers(("3",), roster.names) == ("us-1",)

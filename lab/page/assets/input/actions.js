@@ -1,7 +1,7 @@
 // Actions: each button and shortcut key runs an operation, as a step of a scenario does.
 import { isPartition, joinBlocker } from "moot/model/faults.js";
 import { DOWN, NONE, RUNNING, PAUSED, isAlive } from "moot/model/state.js";
-import { allNames, areNumbered, shortText } from "moot/format.js";
+import { allNames, areNumbered, ranges, shortText } from "moot/format.js";
 
 // #3 stands for the third agent. `size` is how many the operation needs. With `mustRun`, the last must be running.
 const QUESTIONS = [
@@ -16,9 +16,9 @@ const QUESTIONS = [
 export function questionsFor(model) {
   const { agents, now } = model;
   const isPossible = ({ size, mustRun }) => (mustRun ? now.processes[size - 1] === RUNNING : size <= agents.length);
-  const member = (_, number) => (areNumbered(model, [number - 1]) ? number : model.selector([number - 1]));
-  const filled = ({ question, operation }) => ({ question, operation: operation.replace(/#(\d)/g, member) });
-  return QUESTIONS.filter(isPossible).map(filled);
+  const itemFor = (agent) => (areNumbered(model, [agent]) ? ranges(model, [agent]) : model.selector([agent]));
+  const fill = (operation) => operation.replace(/#(\d)/g, (_, number) => itemFor(agents[Number(number) - 1]));
+  return QUESTIONS.filter(isPossible).map(({ question, operation }) => ({ question, operation: fill(operation) }));
 }
 
 // The last value other than 0 that an operation with this verb had in a field, or undefined.
