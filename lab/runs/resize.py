@@ -9,15 +9,7 @@ from moot.common.text import count
 from moot.lab.language.operations import Partition
 from moot.lab.language.roster import Roster
 from moot.lab.language.scenario import Scenario
-from moot.lab.language.selectors import (
-    CLONE,
-    Selector,
-    format_selector,
-    is_by_number,
-    select,
-    selector_for,
-    value_names,
-)
+from moot.lab.language.selectors import CLONE, Selector, format_selector, select, selector_for, value_names
 from moot.lab.language.spec import SIZE_MAX, ClusterSpec
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.walk import Part, Visit, rewrite, selectors_of, walk
@@ -40,7 +32,7 @@ def resized(scenario: Scenario, size: int) -> tuple[Scenario, list[str]]:
         part, old, new = visit.part, visit.roster, next(new_rosters)
         try:
             for selector in selectors_of(part):
-                _check_selector(old.with_agent_names(selector), old, new, cluster.names, target.cluster.names)
+                _check_selector(old.with_agent_names(selector), old, new, cluster.size, size)
             # the members of a selector by value are known only during the run
             if isinstance(part, Partition) and not value_names(part.sides):
                 part = _partition(part, old, new)
@@ -61,20 +53,17 @@ def _check_cluster(cluster: ClusterSpec, size: int) -> None:
         raise ConfigError("cannot resize a scenario with islands; change `size` and `islands` in the file")
 
 
-def _check_selector(
-    selector: Selector, old: Roster, new: Roster, old_initial: Sequence[str], new_initial: Sequence[str]
-) -> None:
-    """Raises ConfigError if a selector would lose a member, or would mean another one."""
+def _check_selector(selector: Selector, old: Roster, new: Roster, old_size: int, new_size: int) -> None:
+    """Raises ConfigError if a selector would lose a member, or would mean another one. Sizes exclude clients."""
     for item in (item.removeprefix("!") for item in selector):
         lost = set(_selected((item,), old.names)).difference(_selected((item,), new.names))
         if any(not old.agents[name].is_server for name in lost):
             raise ConfigError(f"`{item}` selects a client, whose number would change; use its name")
-        if _selected((item,), old_initial):
-            # the number of a member that is lost may pass to a client
-            if not _selected((item,), new_initial) or (lost and is_by_number(item)):
+        if _selected((item,), old.members[:old_size]):
+            if not _selected((item,), new.members[:new_size]):
                 raise ConfigError(f"`{item}` names a member that would not exist; choose a larger size")
-        elif CLONE not in item and _selected((item,), old.members):
-            raise ConfigError(f"`{item}` names an added member, whose number would change; edit the file")
+        elif CLONE not in item and any(old.agents[name].is_server for name in _selected((item,), old.members)):
+            raise ConfigError(f"`{item}` names an added member or a client, whose number would change; edit the file")
     if _selected(selector, old.names) and not _selected(selector, new.names):
         raise ConfigError(f"`{format_selector(selector)}` would select no member; choose a larger size")
 
