@@ -10,7 +10,7 @@ import trio
 
 from moot.agent import joining
 from moot.agent.agent import SIGNALS, Agent
-from moot.agent.config.files import load
+from moot.agent.config.loading import load
 from moot.agent.logs import Logs
 from tests.support.pool import ScriptedResolver, until
 from tests.support.processes import Net

@@ -22,7 +22,7 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 
 from moot.agent.agent import Agent
 from moot.agent.client_mode import ClientMode
-from moot.agent.config.files import load
+from moot.agent.config.loading import load
 from moot.agent.logs import Logs
 from moot.agent.nomad_rpc.client import NomadRpcClient
 from moot.agent.nomad_rpc.protocol import Header, Mode, encode_request

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from moot.agent.config.advice import warnings
-from moot.agent.config.files import load
 from moot.agent.config.keys import ADDRESS_LISTS, SECRET_KEYS, VARIABLES
+from moot.agent.config.loading import load
 from moot.agent.inherited import without_secrets
 from moot.agent.serf_rpc.client import RpcClient, RpcError
 from moot.common.credentials import redact_urls, split_addresses

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from moot.agent.config.files import load
-from moot.agent.config.keys import check_reload
+from moot.agent.config.loading import load
+from moot.agent.config.protections import check_reload
 from moot.agent.nomad_rpc.client import NomadRpcClient, NomadRpcError
 from moot.agent.nomad_rpc.protocol import EMPTY, Header, Mode, encode_request
 from moot.common.errors import ConfigError

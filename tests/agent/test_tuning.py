@@ -10,7 +10,7 @@ import trio
 from trio.testing import MockClock
 
 from moot.agent.agent import Agent
-from moot.agent.config.files import load
+from moot.agent.config.loading import load
 from moot.agent.logs import Logs
 
 FREE_PORTS = {"ports.serf": 0, "ports.http": 0, "ports.rpc": 0}

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import yaml
 
-from moot.agent.config.files import load
 from moot.agent.config.keys import VARIABLES
+from moot.agent.config.loading import load
 from moot.cli.agent import agent as agent_command
 
 DEPLOY = Path(__file__).parents[2] / "deploy"

@@ -15,7 +15,7 @@ import trio
 import trio.testing
 
 from moot.agent.agent import Agent
-from moot.agent.config.files import load
+from moot.agent.config.loading import load
 from moot.agent.logs import Logs
 from moot.gossip.address import Address
 from moot.gossip.counters import Counters

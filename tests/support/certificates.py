@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from moot.agent.config.files import load
+from moot.agent.config.loading import load
 from moot.agent.config.tls import TlsContexts, build_contexts
 
 DAY = datetime.timedelta(days=1)

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from moot.agent.config.files import load
 from moot.agent.config.hcl import parse
+from moot.agent.config.loading import load
 from moot.common.errors import ConfigError
 
 

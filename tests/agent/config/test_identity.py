@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from moot.agent.config import Config
-from moot.agent.config.files import load
 from moot.agent.config.identity import (
     advertised_address,
     clean_directory,
@@ -21,6 +20,7 @@ from moot.agent.config.identity import (
     overruled_key,
     reloaded_tags,
 )
+from moot.agent.config.loading import load
 from moot.agent.keyring import key_id
 from moot.common.errors import ConfigError
 from moot.gossip.address import Address

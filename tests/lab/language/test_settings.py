@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from moot.agent.config.files import load
 from moot.agent.config.keys import protocol_key
+from moot.agent.config.loading import load
 from moot.common.errors import ConfigError
 from moot.gossip.config import SerfConfig, SwimConfig
 from moot.gossip.settings import SETTINGS, SettingValue
