@@ -181,7 +181,8 @@ def test_a_reload_closes_rpc_connections_once_tls_is_mandatory(tmp_path: Path) -
 def test_a_reload_can_turn_a_protection_on_but_not_off(key: str, weaker: object) -> None:
     flags = {f"tls.{name}": True for name in ("http", "rpc", "verify_https_client", "verify_server_hostname")}
     options = {**flags, "moot.token": "a", "tls.tls_min_version": "tls13"}
-    strong, weak = load(options=options), load(options={**options, key: weaker})
+    weakened = {name: value for name, value in {**options, key: weaker}.items() if value != ""}
+    strong, weak = load(options=options), load(options=weakened)
     check_reload(load(), weak)
     check_reload(weak, weak)
     check_reload(weak, strong)
@@ -219,13 +220,14 @@ def test_a_reload_changes_the_access_token_but_does_not_remove_it() -> None:
     ("path", "token"), [("/v1/moot/events", ""), ("/v1/agent/monitor?plain=true&log_level=debug", "old")]
 )
 def test_a_stream_lasts_until_the_token_changes(path: str, token: str) -> None:
+    config = {"moot": {"token": token} if token else {}}
     with (
-        run_agent(config={"moot": {"token": token}}) as agent,
+        run_agent(config=config) as agent,
         closing(HTTPConnection(agent.started["http"], timeout=TIMEOUT)) as connection,
     ):
         connection.request("GET", path, headers={"X-Nomad-Token": token})
         with connection.getresponse() as stream:
-            agent.reload({"moot": {"token": token}})
+            agent.reload(config)
             ApiClient(agent.url, token=token, timeout=TIMEOUT).event("still-open")
             assert any(b"still-open" in line for line in stream)
             agent.reload({"moot": {"token": "new"}})

@@ -37,20 +37,22 @@ class Disk:
         replace_file(path, content, mode)
 
 
-def replace_file(path: Path, content: bytes, mode: int = 0o600) -> None:
+def replace_file(path: Path, content: bytes, mode: int | None = 0o600) -> None:
     """Replace a file atomically, so that a crash leaves either the old or the new contents.
 
-    Follows symbolic links. On OSError, the file is unchanged. A crash can also leave the temporary file
-    `NAME.PID.new` behind, so call `remove_leftovers` at startup.
+    Without a `mode`, the umask decides. Follows symbolic links. On OSError, the file is unchanged. A crash can also
+    leave the temporary file `NAME.PID.new` behind, so call `remove_leftovers` at startup.
     """
     path = Path(os.path.realpath(path))
     temporary = path.with_name(f"{path.name}.{os.getpid()}.new")
     try:
-        handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC, mode)
+        flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC
+        handle = os.open(temporary, flags, 0o666 if mode is None else mode)
         with os.fdopen(handle, "wb") as file:
             with suppress(OSError):  # the file system may not support locks
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)  # shows `remove_leftovers` that the file is in use
-            os.fchmod(file.fileno(), mode)
+            if mode is not None:
+                os.fchmod(file.fileno(), mode)
             file.write(content)
             file.flush()
             os.fsync(file.fileno())

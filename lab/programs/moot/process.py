@@ -69,6 +69,7 @@ def run_agent(argument: str, descriptors: Sequence[int]) -> int:
     def run() -> int:
         injector = FaultInjector(arguments.name)
         config = load_config(arguments.spec, arguments.group, arguments.options)
+        config.in_local_cluster = True
         logs = Logs(level=config.log_level.general, levels=config.log_level.modules, as_json=config.log_json)
         protocol = protocol_of(arguments.spec, config)
         agent = Agent(config, logs, reread=lambda: config, machine=FaultyMachine(injector), protocol=protocol)

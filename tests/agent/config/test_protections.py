@@ -1,6 +1,7 @@
 """An agent has every protection that its configuration asks for, or it is refused."""
 
 from base64 import b64encode
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -65,7 +66,7 @@ def test_blocks_ignore_case_but_tags_and_headers_keep_it() -> None:
 
 
 @pytest.mark.parametrize("create", [Path("secrets.json").touch, Path("secrets.hcl").mkdir], ids=["template", "mount"])
-def test_the_remains_of_a_failed_template_or_mount_are_errors(create) -> None:
+def test_the_remains_of_a_failed_template_or_mount_are_errors(create: Callable[[], None]) -> None:
     create()
     with pytest.raises(ConfigError, match=r"^secrets\."):
         loaded()

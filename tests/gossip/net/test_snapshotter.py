@@ -43,13 +43,18 @@ def flapping() -> list[MemberEvent]:
 class Snapshot:
     """A snapshotter with its file and messages."""
 
-    def __init__(self, path: Path, *, rejoin: bool = False) -> None:
+    def __init__(self, path: Path, *, rejoin: bool = False, is_own: bool = False) -> None:
         self.path = path
         self.reports: list[str] = []
         self.clocks = (1, 1, 1)
         self.disk = Mock(wraps=Disk())
         self.writer = Snapshotter(
-            path, rejoin_after_leave=rejoin, report=self._report, clocks=lambda: self.clocks, disk=self.disk
+            path,
+            rejoin_after_leave=rejoin,
+            report=self._report,
+            clocks=lambda: self.clocks,
+            disk=self.disk,
+            is_own=is_own,
         )
 
     def _report(self, text: str) -> None:
@@ -189,9 +194,37 @@ async def test_invalid_lines_are_reported_and_an_incomplete_one_is_removed(file:
         file.record(joined("c"))
     assert list(file.content().alive) == ["a", "c"]
     assert file.reports == [
-        "line 1 skipped, unknown line type: '\\xff\\x1b garbage'",
+        "line 1 skipped, unknown line type",
         "incomplete last line skipped, probably from a crash",
     ]
+
+
+@pytest.mark.parametrize("content", [b"c2VjcmV0\n", b"c2VjcmV0", b'[\n  "c2VjcmV0"\n]', b"# notes\n", b"\0\0\1"])
+@pytest.mark.parametrize("name", ["snapshot", "snapshot.compact"])
+async def test_a_foreign_file_is_neither_changed_nor_quoted(
+    file: Snapshot, clock: MockClock, name: str, content: bytes
+) -> None:
+    (foreign := file.path.with_name(name)).write_bytes(content)
+    async with file.running():
+        file.record(joined("a"))
+    assert foreign.read_bytes() == content
+    assert ("it is not a snapshot" in "".join(file.reports)) == (foreign == file.path)
+    assert "c2VjcmV0" not in "".join(file.reports)
+
+
+@pytest.mark.parametrize(
+    ("content", "is_own"),
+    [(b"ali", False), (bytes(70_000), False), (b"\0\0ck: 3\nclock: 7\n", False), (b"\xff" * 64, True)],
+    ids=["torn", "zeros", "hole", "garbled"],
+)
+async def test_a_damaged_snapshot_is_continued(
+    tmp_path: Path, clock: MockClock, content: bytes, is_own: bool
+) -> None:
+    file = Snapshot(tmp_path / "snapshot", is_own=is_own)
+    file.path.write_bytes(content)
+    async with file.running():
+        file.record(joined("a"))
+    assert list(file.content().alive) == ["a"]
 
 
 async def test_only_the_end_of_a_huge_file_is_read_and_it_is_compacted(

@@ -82,9 +82,8 @@ def test_an_invalid_line_is_skipped_and_reported(line: str, error: str) -> None:
     assert warning.startswith(f"line 3 skipped, {error}")
 
 
-def test_warnings_are_short_few_and_printable() -> None:
-    assert read(b"\x1b[31m\xff").warnings == ["line 1 skipped, unknown line type: '\\x1b[31m\\xff'"]
-    assert [warning[-2:] for warning in read("x" * 60, "x" * 61).warnings] == ["x'", "'…"]
+def test_warnings_are_few_and_quote_nothing() -> None:
+    assert read(b"\x1b[31m\xff").warnings == ["line 1 skipped, unknown line type"]
     restored = read(*["junk" * 100] * 1000, "clock: 4")
     assert restored.clock == 4
     assert len(restored.warnings) == WARNINGS_MAX + 1
@@ -104,7 +103,7 @@ def test_long_and_incomplete_lines_are_skipped() -> None:
     chunks = [b"clock: 3\n", *[b"x" * 65536] * 64, b"\nclock: 4\n", *[b"y" * 65536] * 64]
     restored = replay(chunks, rejoin_after_leave=False)
     assert (restored.clock, restored.torn_size) == (4, 64 * 65536)
-    assert restored.warnings[0].startswith(f"line 2 skipped, longer than {LINE_MAX} bytes: 'xxx")
+    assert restored.warnings[0].startswith(f"line 2 skipped, longer than {LINE_MAX} bytes")
     assert restored.warnings[1:] == ["incomplete last line skipped, probably from a crash"]
     assert read("#" * LINE_MAX).warnings == []
 
