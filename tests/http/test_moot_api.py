@@ -19,6 +19,7 @@ from moot.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
 from moot.gossip.serf.members import MemberStatus
 from moot.gossip.swim.events import Ticket
 from moot.http.handlers.moot_api import MootApi
+from moot.http.regions import Regions
 from moot.http.situations import Situation, explain
 from tests.http.fakes import NEW, OLD, FakeApiAgent, identity, text_of, three_servers
 from tests.http.servers import HttpResponse, RunningServer, serving_api
@@ -185,7 +186,7 @@ async def test_a_prune_outwaits_the_agents_delay_unless_the_member_refutes(
     agent.fake.settings.serf = settings
     began = trio.current_time()
     with patch.object(agent.fake, "force_leave", gossip_slowly):
-        result = await MootApi(agent)._force_leave("s3.global", True, "test")
+        result = await MootApi(agent, Regions(agent))._force_leave("s3.global", True, "test")
     assert (result.after, result.done) == (status.value, False)
     assert trio.current_time() - began == pytest.approx(seconds, abs=0.1)
 

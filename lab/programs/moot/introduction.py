@@ -5,19 +5,15 @@ has those of a whole pool, it sends the list to each process, which adds the mem
 """
 
 import contextlib
-import dataclasses
 import time
-from collections.abc import Callable, Sequence
-from pathlib import Path
+from collections.abc import Sequence
 from typing import Final
 
 import trio
 
-from moot.gossip.address import Address
 from moot.gossip.messages.member import Member
 from moot.gossip.net.node import Node
 from moot.gossip.serf.core import Serf
-from moot.gossip.serf.snapshot import SnapshotRecorder, replay
 from moot.gossip.swim.events import MemberJoined
 from moot.lab.cluster.lines import decode_line, encode_line
 from moot.lab.history.observer import metadata_of
@@ -65,20 +61,6 @@ class Introduction:
 
 
 # in an agent's process
-
-
-def forget_members(snapshot: Path, is_in_cluster: Callable[[Address], bool]) -> None:
-    """Remove the cluster's members from the snapshot of a stopped cluster, because the agent would join them again.
-
-    The Lamport times remain, and so do the members that the cluster did not start.
-    """
-    with contextlib.suppress(FileNotFoundError):
-        restored = replay([snapshot.read_bytes()], rejoin_after_leave=False)
-        alive, failed = (
-            {name: address for name, address in members.items() if not is_in_cluster(address)}
-            for members in (restored.alive, restored.failed)
-        )
-        snapshot.write_bytes(SnapshotRecorder(dataclasses.replace(restored, alive=alive, failed=failed)).content())
 
 
 def own_record(node: Node) -> bytes:

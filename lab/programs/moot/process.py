@@ -33,9 +33,10 @@ from moot.lab.network.faulty import FaultInjector, FaultyMachine
 from moot.lab.network.feed import follow_faults
 from moot.lab.programs.moot.direct_requests import record_of
 from moot.lab.programs.moot.group_file import load_config
-from moot.lab.programs.moot.introduction import add_members, forget_members, own_record, receive_list, record_of_list
+from moot.lab.programs.moot.introduction import add_members, own_record, receive_list, record_of_list
 from moot.lab.programs.moot.served_list import ServedList, request_members
 from moot.lab.programs.moot.settings import protocol_of
+from moot.lab.programs.moot.snapshots import forget_clocks, forget_members
 
 LISTENING: Final = b"listening"
 MAY_JOIN: Final = b"\n"
@@ -59,6 +60,8 @@ class AgentArguments(Struct):
     """Whether it starts from a list of members."""
     reads_api: bool
     """Whether it reports its list as its API serves it; see `served_list`."""
+    keeps_only_peers: bool
+    """Whether it starts as without a snapshot, except that the members listed there count towards the quorum."""
 
 
 def run_agent(argument: str, descriptors: Sequence[int]) -> int:
@@ -70,6 +73,9 @@ def run_agent(argument: str, descriptors: Sequence[int]) -> int:
         injector = FaultInjector(arguments.name)
         config = load_config(arguments.spec, arguments.group, arguments.options)
         config.in_local_cluster = True
+        if arguments.keeps_only_peers and config.moot.snapshot:
+            config.rejoins = False
+            forget_clocks(config.moot.snapshot)
         logs = Logs(level=config.log_level.general, levels=config.log_level.modules, as_json=config.log_json)
         protocol = protocol_of(arguments.spec, config)
         agent = Agent(config, logs, reread=lambda: config, machine=FaultyMachine(injector), protocol=protocol)

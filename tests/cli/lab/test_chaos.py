@@ -148,3 +148,22 @@ def test_a_clone_does_not_take_the_number_of_an_agent_that_is_added_later() -> N
 
 def test_an_unknown_option_is_not_taken_for_a_member() -> None:
     assert "No such option" in moot("chaos", "partition", "1", "2", "--for", "5s").stderr
+
+
+@pytest.mark.usefixtures("own_state_folder")
+def test_a_restart_gives_a_lone_survivor_no_leader() -> None:
+    with run_cluster(size=3) as cluster:
+        snapshot = cluster.folder / "moot-1.snapshot"
+        until(lambda: snapshot.read_text().count("alive: ") >= 3, "the snapshot")
+        do(cluster, "kill 2,3")
+        do(cluster, "restart 1")
+        do(cluster, "restart 1")
+        until(lambda: "no leader, because" in (cluster.folder / "moot-1.log").read_text(), "the warning")
+        api = ApiClient(cluster.status().agents[0].url)
+        assert api.get("/v1/status/leader", str, {"stale": ""}) == ""
+        assert "has no quorum without moot-2.global, moot-3.global" in " ".join(moot("why").stdout.split())
+        do(cluster, "start 2")
+        until(lambda: api.get("/v1/status/leader", str, {"stale": ""}), "a leader")
+        do(cluster, "kill 2")
+        do(cluster, "restart 1 fresh")
+        assert api.get("/v1/status/leader", str, {"stale": ""})

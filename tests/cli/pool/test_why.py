@@ -142,6 +142,10 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         facts(ids="12", missing=missing("b", "c")),
         [("missing-member", "c", "moot force-leave c")],
     ),
+    "the missing servers of the snapshot cost the quorum": (
+        facts(ids="1", missing=missing("b", "c"), missing_for_quorum=["b", "c"]),
+        [("leaderless", "a", ""), ("missing-member", "b c", "moot force-leave b c")],
+    ),
     "the supervisor knows why members of the snapshot are missing": (
         facts(ids="1", missing=missing("b", "c", "d"), processes=processes(c="paused", d="ended")),
         [("paused", "c", ""), ("unlisted", "b", "moot join b"), ("missing-member", "d", "moot force-leave d")],

@@ -13,7 +13,7 @@ from moot.lab.history.records import Introduced
 from moot.lab.language.spec import build_spec
 from moot.lab.network import addresses
 from moot.lab.network.addresses import AddressAllocator
-from moot.lab.programs.moot.introduction import forget_members
+from moot.lab.programs.moot.snapshots import forget_members
 from tests.cli.commands import moot
 from tests.support.agents import do, reach
 from tests.support.processes import until
