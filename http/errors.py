@@ -7,6 +7,7 @@ from typing import Final
 
 from moot.common.errors import MootError
 from moot.gossip.errors import CommandError, TooLarge
+from moot.http.schema import KeyWait
 
 PERMISSION_DENIED: Final = "Permission denied"
 TOKEN_NOT_FOUND: Final = "ACL token not found"
@@ -29,8 +30,12 @@ class NotSent(MootError):
 
 
 class UnsafeKeyChange(MootError):
-    """A key operation was not sent, because it could cut members off. The hints suggest how to proceed."""
+    """A key operation was not sent, because it could cut members off, or give the key to a removed member.
 
-    def __init__(self, text: str, hints: list[str]) -> None:
+    The hints suggest how to proceed. `wait` is set if the operation is only too early.
+    """
+
+    def __init__(self, text: str, hints: list[str], wait: KeyWait | None = None) -> None:
         super().__init__(text)
         self.hints = hints
+        self.wait = wait

@@ -104,7 +104,7 @@ class ProxyError(ApiError):
 
 
 class KeyChangeRefused(ApiError):
-    """The agent refused a key change that could cut members off. `refusal.hints` suggest how to proceed."""
+    """The agent refused a key change that is unsafe. `refusal.hints` suggest how to proceed."""
 
     def __init__(self, refusal: "schema.KeyRefusal", body: str = "") -> None:
         super().__init__(409, body, refusal.error)
@@ -330,7 +330,10 @@ class ApiClient:
         return self.call("GET", "/v1/moot/keys", schema.KeyListing, {"show": int(show)}, KEYS_TIMEOUT)
 
     def change_keys(self, operation: "schema.KeyOperation", key: str, *, force: bool = False) -> "schema.KeyChange":
-        """Install, use or remove a key, given as base64 or by its id. Raises KeyChangeRefused."""
+        """Install, use or remove a key, given as base64 or by its id.
+
+        Raises KeyChangeRefused. If an installation is only too early, `refusal.wait.seconds` is the remaining time.
+        """
         from moot.http import schema
 
         path = f"/v1/moot/keys/{operation}"
