@@ -41,7 +41,7 @@ def _private_ip() -> str:
 
 
 def _interface_ip(name: str) -> str:
-    """The first address of an interface, preferring IPv4. As in Nomad, `name` may be a regular expression."""
+    """As in Nomad, IPv4 and larger networks come first, and `name` may be a regular expression."""
     entries = [entry for entry in interface_addresses() if not entry.ip.is_link_local]
     try:
         found = [entry for entry in entries if entry.name == name]
@@ -51,4 +51,4 @@ def _interface_ip(name: str) -> str:
     if not found:
         names = ", ".join(dict.fromkeys(entry.name for entry in entries))
         raise ValueError(f"names the interface {name}, but on this host only these have an IP address: {names}")
-    return str(min(found, key=lambda entry: entry.ip.version).ip)
+    return str(min(found, key=lambda entry: entry.size_rank).ip)

@@ -2,7 +2,9 @@
 
 import re
 import socket
+from collections.abc import Callable
 from contextlib import suppress
+from functools import cache
 from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_address, ip_interface
 from typing import Final, NamedTuple, TypeAlias
 
@@ -16,6 +18,10 @@ FAR_AWAY: Final = (IPv4Address("192.88.99.1"), IPv6Address("2000::1"))
 GUEST_NETWORKS: Final = re.compile(r"docker|br-[0-9a-f]{12}|veth|virbr|lx[cd]br|podman|cni|flannel|vmnet|vboxnet")
 """Name prefixes of the interfaces that lead to this host's own containers and virtual machines."""
 
+ROUTES: Final = "/proc/self/net/fib_trie"
+"""Lists the IPv4 routes of all of Linux's tables."""
+ROUTES_SIZE_MAX: Final = 256 * 1024
+
 
 class InterfaceAddress(NamedTuple):
     """One address of a network interface, with its prefix length."""
@@ -26,6 +32,11 @@ class InterfaceAddress(NamedTuple):
     @property
     def ip(self) -> Ip:
         return self.address.ip
+
+    @property
+    def size_rank(self) -> tuple[int, int]:
+        """Sorts IPv4 first, and then the largest network first."""
+        return self.ip.version, self.address.network.prefixlen
 
 
 def interface_addresses() -> list[InterfaceAddress]:
@@ -43,8 +54,9 @@ def interface_addresses() -> list[InterfaceAddress]:
 def usable_addresses() -> list[Ip]:
     """The addresses at which other hosts can probably reach this one, the most likely first.
 
-    As in Nomad, private addresses come before public ones, the default route's interface before others, and IPv4
-    before IPv6. Virtual IPs and interfaces that are down are left out, and bridges for containers come last.
+    As in Nomad, private addresses come before public ones, the default route's interface before others, IPv4 before
+    IPv6, and larger networks before smaller ones. Unlike Nomad, this leaves out virtual IPs, which no route uses, and
+    puts bridges for containers last.
     """
     everything = interface_addresses()
     loopback = {entry.name for entry in everything if entry.ip.is_loopback}  # its other addresses are virtual IPs
@@ -52,22 +64,37 @@ def usable_addresses() -> list[Ip]:
     sources = [source_address(destination) for destination in FAR_AWAY]
     default_routes = {entry.name for entry in entries if entry.ip in sources}
 
-    def rank(entry: InterfaceAddress) -> tuple[bool, bool, bool, int, bool]:
+    def rank(entry: InterfaceAddress) -> tuple[int, ...]:
         has_default_route = entry.name in default_routes
         is_for_guests = GUEST_NETWORKS.match(entry.name) is not None and not has_default_route
-        return is_for_guests, entry.ip.is_global, not has_default_route, entry.ip.version, entry.ip not in sources
+        return is_for_guests, entry.ip.is_global, not has_default_route, *entry.size_rank, entry.ip not in sources
+
+    @cache  # Kubernetes can put thousands of virtual IPs on a host
+    def routed() -> set[Ip | None]:
+        return set(map(source_address, route_destinations().difference(entry.ip for entry in everything)))
 
     def is_usable(entry: InterfaceAddress) -> bool:
-        return entry.ip in sources or (entry.name not in loopback and _has_route(entry, entries))
+        return entry.ip in sources or (entry.name not in loopback and _has_route(entry, entries, routed))
 
     return [entry.ip for entry in sorted(filter(is_usable, entries), key=rank)]
 
 
-def _has_route(entry: InterfaceAddress, entries: list[InterfaceAddress]) -> bool:
-    """Whether the address has a subnet that is reached through its interface. An interface that is down has none."""
+def _has_route(
+    entry: InterfaceAddress, entries: list[InterfaceAddress], routed: Callable[[], set[Ip | None]]
+) -> bool:
+    """Whether the address leads to its subnet or, without one, to any other host. It does not if its link is down."""
+    if entry.address.network.num_addresses == 1:
+        return entry.ip in routed()
     own = {other.ip for other in entries if other.name == entry.name}
     neighbour = next((ip for ip in entry.address.network.hosts() if ip not in own), None)
     return neighbour is not None and source_address(neighbour) in own
+
+
+def route_destinations() -> set[Ip]:
+    """The first address of each IPv4 route. Empty except on Linux."""
+    with suppress(OSError), open(ROUTES, encoding="ascii") as routes:
+        return set(map(IPv4Address, re.findall(r"\|-- (\S+)\n", routes.read(ROUTES_SIZE_MAX))))
+    return set()
 
 
 def source_address(destination: Ip) -> Ip | None:

@@ -23,7 +23,10 @@ Configure: TypeAlias = Callable[[str], None]
 
 @pytest.fixture
 def configure(monkeypatch: pytest.MonkeyPatch) -> Configure:
-    """Pretend to be a host with interfaces such as `eth0 10.0.0.2/24 default, wlan0 10.1.0.2/24 down`."""
+    """Pretend to be a host with interfaces such as `eth0 10.0.0.2/24 default, wlan0 10.1.0.2/24 down`.
+
+    An address after those words is the destination of a further route.
+    """
 
     def apply(description: str) -> None:
         rows = [row.split() for row in f"lo 127.0.0.1/8, {description}".split(",")]
@@ -31,10 +34,14 @@ def configure(monkeypatch: pytest.MonkeyPatch) -> Configure:
 
         def source_address(destination: interfaces.Ip) -> interfaces.Ip | None:
             up = [(entry, row) for entry, row in zip(entries, rows, strict=True) if "down" not in row]
-            direct = [entry.ip for entry, _ in up if destination in entry.address.network]
+            direct = [
+                entry.ip for entry, row in up if destination in entry.address.network or str(destination) in row
+            ]
             default = [entry.ip for entry, row in up if "default" in row and entry.ip.version == destination.version]
             return next(iter(direct + default), None)
 
+        routes = {ip_address(word) for row in rows for word in row[2:] if word[0].isdigit()}
+        monkeypatch.setattr(interfaces, "route_destinations", lambda: routes | {entry.ip for entry in entries})
         monkeypatch.setattr(interfaces, "source_address", source_address)
         for module in ("moot.gossip.net.interfaces", "moot.agent.config.templates"):
             monkeypatch.setattr(f"{module}.interface_addresses", lambda: entries)
@@ -56,6 +63,9 @@ def configure(monkeypatch: pytest.MonkeyPatch) -> Configure:
         ("kube-ipvs0 10.96.0.1/32 down, lo 10.9.0.1/24, eth0 11.0.0.2/24 default", "11.0.0.2"),
         ("eth0 10.0.0.100/32, eth0 10.0.0.2/24 default", "10.0.0.2"),
         ("docker0 172.17.0.1/16", "172.17.0.1"),
+        ("eth0 11.0.0.2/24 default, wg0 10.0.0.2/32 10.8.0.0", "10.0.0.2"),
+        ("eth0 11.0.0.2/24 default, dummy0 10.0.0.2/32", "11.0.0.2"),
+        ("eth1 192.168.0.2/24, eth2 10.0.0.2/16", "10.0.0.2"),
     ],
 )
 def test_a_wildcard_is_advertised_as_the_most_likely_address(configure: Configure, host: str, expected: str) -> None:
@@ -75,9 +85,16 @@ def test_the_real_interfaces_and_routes_can_be_read() -> None:
     assert interfaces.source_address(loopback) == loopback
 
 
+@pytest.mark.linux
+def test_the_real_routes_include_the_loopback_network() -> None:
+    assert ip_address("127.0.0.0") in interfaces.route_destinations()
+
+
 # ---- values in a configuration
 
-HOST = "eth10 10.1.0.2/24, eth1 fd00::2/64, eth1 10.0.0.2/24 default, wg0 fe80::9/64, wg0 fd09::2/64"
+HOST = (
+    "eth10 10.1.0.2/24, eth1 fd00::2/64, eth1 10.0.0.100/32, eth1 10.0.0.2/24 default, wg0 fe80::9/64, wg0 fd09::2/64"
+)
 
 
 @pytest.mark.parametrize(
