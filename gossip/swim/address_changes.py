@@ -117,7 +117,7 @@ class AddressChanges:
             if len(self._changes) < CHANGES_MAX and not self._state.leaving:
                 change = self._changes[claim.name] = AddressChange(claim, follows_leave)
                 self._begin(change, now)
-        elif claim.address != change.claim.address:
+        elif claim.address.plain != change.claim.address.plain:
             change.claim = claim
             change.follows_leave = follows_leave
             change.attempts_left = ATTEMPTS
@@ -159,7 +159,7 @@ class AddressChanges:
         state.timers.cancel(change.timer)
         known = state.members.get(change.claim.name)
         timeout = state.config.probe_timeout * 2 ** (ATTEMPTS - change.attempts_left)
-        if known is None or known.address == change.claim.address:  # there is no longer anything to decide
+        if known is None or known.address.plain == change.claim.address.plain:  # nothing is left to decide
             self._accept(change, now)
             return
         # Only TCP shows whether the old process is paused, and that does not matter once it has left.
@@ -223,7 +223,7 @@ class AddressChanges:
         # A member that is leaving still answers pings. One that has returned also refutes the leave.
         left = known if known is not None and known.status is SwimStatus.LEFT else None
         is_outdated = left is not None and change.claim.incarnation <= left.incarnation
-        if not is_confirmed or is_outdated or check.new_address != change.claim.address:
+        if not is_confirmed or is_outdated or check.new_address.plain != change.claim.address.plain:
             self._retry(change, now)
             return
         change.is_due = check.old is Response.NONE
