@@ -382,7 +382,14 @@ class ApiClient:
 
     def get(self, path: str, kind: type[T], query: Query = (), timeout: float | None = None) -> T:
         """Like `call` with GET, but without msgspec: `kind` is `dict`, `list` or `str`, and items are not checked."""
-        raw = self.request("GET", path, query, timeout)
+        return self._parse(self.request("GET", path, query, timeout), kind)
+
+    def get_filtered(self, path: str) -> tuple[list[object], bool]:
+        """A list from Consul, and whether Consul says that it has left out items that the token may not read."""
+        with self._send("GET", path, (), self.timeout, None) as response:
+            return self._parse(response.read(), list), response.is_filtered
+
+    def _parse(self, raw: bytes, kind: type[T]) -> T:
         with suppress(ValueError, RecursionError):
             if isinstance(value := json.loads(raw), kind):
                 return value

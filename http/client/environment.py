@@ -49,15 +49,21 @@ def client_of(
 def is_consul_address(address: str, variables: Mapping[str, str]) -> bool:
     """Whether an address probably belongs to Consul, judging by its port and by CONSUL_HTTP_ADDR."""
     configured = variables.get("CONSUL_HTTP_ADDR", "")
-    if configured and address in (configured, consul_url(configured, variables), with_standard_port(configured)):
+    if configured and address in (configured, consul_url(configured, variables), default_consul_url(variables)):
         return True
     return address.rstrip("/").endswith(CONSUL_PORTS)
 
 
 def consul_url(address: str, variables: Mapping[str, str]) -> str:
-    """Add `https://` to an address without a scheme if CONSUL_HTTP_SSL asks for TLS."""
-    wants_tls = variables.get("CONSUL_HTTP_SSL", "").lower() in TRUE
-    return f"https://{address}" if wants_tls and "://" not in address else address
+    """Give an address its scheme. As for `consul`, CONSUL_HTTP_SSL selects TLS even if the address has `http://`."""
+    scheme = "https" if variables.get("CONSUL_HTTP_SSL", "").lower() in TRUE else "http"
+    rest = re.sub("(?i)^http://", "", address)
+    return address if "://" in rest else f"{scheme}://{rest}"
+
+
+def default_consul_url(variables: Mapping[str, str]) -> str:
+    """The URL that `consul` would call for CONSUL_HTTP_ADDR, which must be set."""
+    return with_standard_port(consul_url(variables["CONSUL_HTTP_ADDR"], variables))
 
 
 def with_standard_port(address: str) -> str:

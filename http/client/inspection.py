@@ -33,6 +33,8 @@ class MemberList(NamedTuple):
     region: str
     datacenter: str
     members: list[Member]
+    hidden: str | None = ""
+    """Evidence that Consul hides some members from the token. Empty if it hides none, and None if that is unknown."""
 
     @property
     def observer(self) -> str:
@@ -105,13 +107,8 @@ def _nomad_members(client: ApiClient) -> MemberList:
 
 
 def _consul_members(client: ApiClient) -> MemberList:
-    rows = client.get("/v1/agent/members", list)
-    if not rows:  # Consul omits the members that the token may not read; an agent always knows itself
-        raise TokenRefused("", "Consul lists no members, because the token may not read nodes")
-    try:
-        members = [read_consul_member(row) for row in rows]
-    except ValueError as error:
-        raise NotAnAgent(client.url, problem=str(error)) from None
+    members, is_filtered = _readable_members(client)
+    hidden = "Consul says that it has filtered the list" if is_filtered else ""
     try:
         itself = client.get("/v1/agent/self", dict)
     except ApiError as error:
@@ -120,11 +117,27 @@ def _consul_members(client: ApiClient) -> MemberList:
         # the token may read nodes but not agents, which is enough for `consul members`
         url = urlsplit(client.url)
         at_host = [member["Name"] for member in members if member["Addr"] == plain_host(url.hostname or "")]
-        return MemberList(at_host[0] if len(at_host) == 1 else url.netloc, "", "", members)
+        return MemberList(at_host[0] if len(at_host) == 1 else url.netloc, "", "", members, hidden or None)
+    match itself:
+        case {"Stats": {"serf_lan": {"members": str(total), "failed": str(failed)}}} if total.isdecimal():
+            # Old versions, and requests without a token, get no header. But a member may also have joined just now.
+            if int(total) > len(members) and int(total) > len(members := _readable_members(client)[0]):
+                hidden = f"the agent counts {total} members, {failed} of them failed, but lists {len(members)}"
     match itself:
         case {"Config": {"NodeName": str(node), "Datacenter": str(datacenter)}}:
-            return MemberList(node, "", datacenter, members)
+            return MemberList(node, "", datacenter, members, hidden)
     raise NotAnAgent(client.url, problem="it does not report its name and datacenter")
+
+
+def _readable_members(client: ApiClient) -> tuple[list[Member], bool]:
+    """The members that the token may read, and whether Consul says that there are others."""
+    rows, is_filtered = client.get_filtered("/v1/agent/members")
+    if not rows:  # an agent always knows itself
+        raise TokenRefused("", "Consul lists no members, because the token may not read nodes")
+    try:
+        return [read_consul_member(row) for row in rows], is_filtered
+    except ValueError as error:
+        raise NotAnAgent(client.url, problem=str(error)) from None
 
 
 def health_problem(client: ApiClient) -> str:

@@ -19,9 +19,11 @@ TLS_HINTS = {
     "CERTIFICATE_REQUIRED|HANDSHAKE_FAIL": "it requires a client certificate: {0}_CLIENT_CERT and {0}_CLIENT_KEY",
     "UNKNOWN_CA|CERTIFICATE_|BAD_CERTIFICATE|DECRYPT_ERROR": "it rejected the client certificate; check"
     " {0}_CLIENT_CERT and {0}_CLIENT_KEY",
-    "WRONG_VERSION|RECORD_LAYER|HTTP_REQUEST": "it does not speak TLS: use http:// (the default port is 4646)",
+    "WRONG_VERSION|RECORD_LAYER|HTTP_REQUEST": "it does not speak TLS: use http:// {1}",
 }
 """Advice after a failed handshake, keyed by a regular expression for OpenSSL's reason code. `{0}` is a prefix."""
+PLAIN_HTTP_HINTS = {"NOMAD": "(the default port is 4646)", "CONSUL": "without CONSUL_HTTP_SSL"}
+"""The text for `{1}`, by prefix."""
 
 
 class _Message:
@@ -35,6 +37,7 @@ class _Message:
 
     def reset(self) -> None:
         self.phrase = ""
+        self.is_filtered = False
         self.body = bytearray()
         self.has_headers = False
         self.is_complete = False
@@ -46,9 +49,11 @@ class _Message:
     def on_status(self, phrase: bytes) -> None:
         self.phrase += phrase.decode("latin-1")
 
-    def on_header(self, name: bytes, _value: bytes) -> None:
+    def on_header(self, name: bytes, value: bytes) -> None:
         if name.lower() in (b"content-length", b"transfer-encoding"):
             self.ends_with_connection = False
+        elif name.lower() == b"x-consul-results-filtered-by-acls":
+            self.is_filtered = value.strip() == b"true"
 
     def on_headers_complete(self) -> None:
         self.has_headers = True
@@ -74,6 +79,8 @@ class ClientResponse:
         self._receive_head()
         self.status = self._parser.get_status_code()
         self.phrase = self._message.phrase
+        self.is_filtered = self._message.is_filtered
+        """Whether Consul says that it has left out what the token may not read."""
 
     def read(self, end: bytes = b"") -> bytes:
         """Read the body up to and including the byte `end`, or all of it if `end` is omitted."""
@@ -137,7 +144,11 @@ def explain_failure(error: OSError, prefix: str) -> str:
         hint = "TLS_SERVER_NAME sets the expected name" if is_name_mismatch else "CACERT sets the CA file"
         return f"its certificate is not trusted: {message.rstrip('.')}; {prefix}_{hint}"
     if reason := getattr(error, "reason", ""):
-        hints = (hint.format(prefix) for expression, hint in TLS_HINTS.items() if re.search(expression, reason))
+        hints = (
+            hint.format(prefix, PLAIN_HTTP_HINTS[prefix])
+            for expression, hint in TLS_HINTS.items()
+            if re.search(expression, reason)
+        )
         return next(hints, f"TLS failed: {reason_of(error)}")
     return reason_of(error)
 

@@ -18,6 +18,8 @@ from moot.lab.cluster.discovery import (
 
 SILENCE_MAX = 10.0
 """How many seconds a command waits for a sign of life from a supervisor."""
+FOR_OTHER_CLUSTERS = ("CONSUL_HTTP_TOKEN_FILE", "CONSUL_HTTP_SSL")
+"""Variables that would override a local cluster's token, or the scheme of its URLs."""
 
 
 def reachable_clusters(*, with_experiments: bool = True) -> list[str]:
@@ -73,5 +75,5 @@ def connect(address: str, timeout: float) -> ApiClient:
     variables = _ask_about(address, "GetVariables")
     if not isinstance(variables, dict):
         return identify(address, timeout)
-    inherited = {name: value for name, value in os.environ.items() if name != "CONSUL_HTTP_TOKEN_FILE"}
+    inherited = {name: value for name, value in os.environ.items() if name not in FOR_OTHER_CLUSTERS}
     return identify(address, timeout, inherited | variables)

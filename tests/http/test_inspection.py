@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from moot.http.client.api import ApiClient, ApiError, NotAnAgent
-from moot.http.client.environment import with_standard_port
+from moot.http.client.environment import default_consul_url, with_standard_port
 from moot.http.client.inspection import MemberList, identify, is_only_client, member_list
 from moot.http.client.nomad import Member
 from moot.http.messages import Request, Response
@@ -71,6 +71,48 @@ async def test_a_consul_agent_that_hides_its_name_is_recognized_by_its_address(f
     async with serving(Api(hidden)) as live:
         client = ApiClient(f"{form.format(HOST)}:{live.address.port}", product="consul")
         assert (await trio.to_thread.run_sync(member_list, client)).observer == "a"
+
+
+def consul_self(total: int) -> object:
+    stats = {"serf_lan": {"members": str(total), "failed": "1"}}
+    return {"Config": {"NodeName": "a", "Datacenter": "dc1"}, "Stats": stats}
+
+
+@pytest.mark.parametrize(
+    ("itself", "is_filtered", "hidden"),
+    [
+        (consul_self(1), False, ""),
+        (consul_self(3), False, "the agent counts 3 members, 1 of them failed, but lists 1"),
+        (Response(status=403), True, "Consul says that it has filtered the list"),
+        (Response(status=403), False, None),
+    ],
+)
+async def test_a_partial_list_of_consul_is_recognized(itself: object, is_filtered: bool, hidden: str | None) -> None:
+    headers = (("X-Consul-Results-Filtered-By-ACLs", "true"),) if is_filtered else ()
+    members = Response(json.dumps([ROW | {"Status": 1}]).encode(), headers=headers)
+    assert (await Api({**CONSUL, "/v1/agent/members": members, "/v1/agent/self": itself}).members()).hidden == hidden
+
+
+@pytest.mark.parametrize(
+    ("address", "ssl", "expected"),
+    [
+        ("consul.example", "true", "https://consul.example:443"),
+        ("consul.example", "", "http://consul.example:80"),
+        ("http://consul.example", "1", "https://consul.example:443"),
+        ("HTTP://[::1]:8500", "true", "https://[::1]:8500"),
+        ("https://consul.example:8501", "false", "https://consul.example:8501"),
+    ],
+)
+def test_consuls_variables_choose_the_scheme_and_the_port(address: str, ssl: str, expected: str) -> None:
+    assert default_consul_url({"CONSUL_HTTP_ADDR": address, "CONSUL_HTTP_SSL": ssl}) == expected
+
+
+async def test_consul_gets_no_token_in_plain_text_if_tls_is_wanted() -> None:
+    api = Api(CONSUL)
+    async with serving(api) as live:
+        variables = {**TOKENS, "CONSUL_HTTP_SSL": "true"}
+        client = await trio.to_thread.run_sync(identify, f"http://{live.address}", 30.0, variables)
+    assert (client.url, api.tokens) == (f"https://{live.address}", set())
 
 
 @pytest.mark.parametrize("bodies", [{}, {"/v1/moot/product": Response(b"<html>")}, {"/v1/moot/product": {}}])

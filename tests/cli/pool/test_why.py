@@ -189,6 +189,10 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         facts(ids="", product="nomad", leader_problem="the agent's server did not respond"),
         [("leaderless", "a", "")],
     ),
+    "a token hides some members, which may be the missing servers": (
+        consul_servers(c="left", hidden="the list is filtered"),
+        [("partial", "a", "")],
+    ),
     "autopilot has removed a server": (
         consul_servers(c="left"),
         [("missing", "c", "consul operator raft list-peers -http-addr=x")],
@@ -485,7 +489,8 @@ REAL_SERVERS = {
 @pytest.mark.parametrize("name", REAL_SERVERS)
 def test_all_advice_about_a_real_server_begins_with_a_backup_except_in_a_local_cluster(name: str) -> None:
     product, tags = REAL_SERVERS[name]
-    assert situations_with_backup(with_tags(tags, product=product), "c", "b") == set(Situation)
+    about_servers = set(Situation) - {Situation.PARTIAL}
+    assert situations_with_backup(with_tags(tags, product=product), "c", "b") == about_servers
     assert situations_with_backup(with_tags(tags, product=product, processes=processes()), "c", "b") == set()
 
 

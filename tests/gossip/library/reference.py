@@ -28,7 +28,7 @@ DESCRIBED_ELSEWHERE = {
 """The text that replaces the description of these names."""
 INTERNAL = {
     *("BaseCluster.__init__", "BaseCluster.snapshot", "AsyncCluster.of", "Run.__init__", "Run.qualify"),
-    *("ApiClient.call", "ApiClient.decode", "ApiClient.get", "ApiClient.stream"),
+    *("ApiClient.call", "ApiClient.decode", "ApiClient.get", "ApiClient.get_filtered", "ApiClient.stream"),
     *("History.add", "History.header", "Verdict.noting", "Verdict.described_by"),
 }
 """Methods of exported classes that only moot itself calls."""
