@@ -163,7 +163,7 @@ def test_a_restart_gives_a_lone_survivor_no_leader() -> None:
         assert api.get("/v1/status/leader", str, {"stale": ""}) == ""
         assert "has no quorum without moot-2.global, moot-3.global" in " ".join(moot("why").stdout.split())
         do(cluster, "start 2")
-        until(lambda: api.get("/v1/status/leader", str, {"stale": ""}), "a leader")
+        until(lambda: api.get("/v1/status/leader", str, {"stale": ""}) != "", "a leader")
         do(cluster, "kill 2")
         do(cluster, "restart 1 fresh")
         assert api.get("/v1/status/leader", str, {"stale": ""})
