@@ -62,7 +62,8 @@ def normalize(blocks: list[Tree], parent: str = "") -> Tree:
     def spelling(name: str) -> str:
         return name.lower() if key_of(name) in NAMES and not is_map else name
 
-    tree = keep_repeats((spelling(name), value) for block in blocks for name, value in block.items())
+    items = [(spelling(name), value) for block in blocks for name, value in block.items()]
+    tree = dict(items) if is_map else keep_repeats(items)  # a tag may be empty
     for name, value in tree.items():
         inner = value if isinstance(value, list) else [value]
         is_block = bool(inner) and all(isinstance(block, dict) for block in inner)

@@ -190,6 +190,15 @@ def test_a_reload_can_turn_a_protection_on_but_not_off(key: str, weaker: object)
         check_reload(strong, weak)
 
 
+@pytest.mark.parametrize("key", ["server.encrypt", "moot.ipc_auth"])
+def test_a_reload_does_not_claim_to_add_a_secret_that_needs_a_restart(key: str) -> None:
+    without = {"moot.ipc_addr": "127.0.0.1"}
+    first, second = (load(options={**without, key: letter * 22 + "=="}) for letter in "AQ")
+    check_reload(first, second)
+    with pytest.raises(ConfigError, match=f"turning on {key} needs a restart"):
+        check_reload(load(options=without), first)
+
+
 def test_a_reload_can_remove_tls_settings_that_had_no_effect() -> None:
     options = {"tls.verify_https_client": True, "tls.verify_server_hostname": True, "tls.tls_min_version": "tls13"}
     check_reload(load(options=options), load())

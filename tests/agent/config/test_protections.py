@@ -54,11 +54,12 @@ def test_blocks_ignore_case_but_tags_and_headers_keep_it() -> None:
     config = loaded("""
         TLS { HTTP = true, TLS_Cipher_Suites = "" }
         Moot { Tags { Rack = "A", rack = "b", Token = "c" } }
+        moot { tags { Token = "" } }
         HTTP_API_Response_Headers { X-Mine = "Y" }
         server { Server_Join { Retry_Join = ["a"] } }
     """)
     assert config.tls.http
-    assert config.moot.tags == {"Rack": "A", "rack": "b", "Token": "c"}
+    assert config.moot.tags == {"Rack": "A", "rack": "b", "Token": ""}
     assert config.http_api_response_headers == {"X-Mine": "Y"}
     assert config.server.retry_join == ["a"]
     with pytest.raises(ConfigError, match=r"^1\.hcl: acl\.enabled is not supported"):
@@ -101,6 +102,7 @@ def test_a_near_miss_is_refused_with_the_right_spelling(text: str, hint: str) ->
         'keyring "aead" { active = true }',
         'acl { token_ttl = "30s", replication_token = "t" }',
         'encrypt_key = ""',
+        '{"//encrypt": "a comment"}',
     ],
 )
 def test_a_name_that_only_resembles_a_protection_is_a_warning(text: str) -> None:

@@ -193,6 +193,10 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
         consul_servers(c="left", hidden="the list is filtered"),
         [("partial", "a", "")],
     ),
+    "only Raft shows that a token hides members": (
+        facts(ids="1", product="consul", hidden=None, raft=["10.0.0.1:8300", "10.0.0.2:8300"]),
+        [("partial", "a", "")],
+    ),
     "autopilot has removed a server": (
         consul_servers(c="left"),
         [("missing", "c", "consul operator raft list-peers -http-addr=x")],
