@@ -96,7 +96,9 @@ def test_an_agent_with_both_roles_uses_its_own_server_until_the_configured_ones_
         until(lambda: get(agent, "/v1/agent/servers") == [agent.started["rpc"]], "its own server")
         assert json.loads(agent.api.request("GET", "/v1/agent/health"))["client"]["ok"]
         for number in (1, 2):
-            pool.start(f"s{number}", number, "--join", pool.net.host(1), config={"moot": {"token": token}})
+            pool.start(
+                f"s{number}", number, "--join", pool.net.host(1), config={"moot": {"token": token} if token else {}}
+            )
         servers = [f"{pool.net.host(number)}:4647" for number in (1, 2)]
         until(lambda: get(agent, "/v1/agent/servers") == servers, "the configured pool")
 

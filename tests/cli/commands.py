@@ -1,5 +1,6 @@
 """Run `moot` commands inside the test process."""
 
+import signal
 import sys
 import warnings
 from subprocess import CompletedProcess
@@ -13,12 +14,15 @@ from tests.support.agents import Agent
 
 def moot(*arguments: str, stdin: str | bytes = "", **environment: str) -> CompletedProcess[str]:
     """Run a command inside this process, with `stdin` on its standard input."""
+    blocked = signal.pthread_sigmask(signal.SIG_BLOCK, [])
     with CliRunner(env=environment).isolation(stdin) as (output, errors, _), warnings.catch_warnings():
         warnings.simplefilter("ignore", ResourceWarning)  # files stay open, and clusters may outlive the command
         try:
             code = main.run(arguments)
         except SystemExit as end:  # shell completion exits this way
             code = int(end.code or 0)
+        finally:  # `cluster run` leaves signals blocked, which the processes of later tests would inherit
+            signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
         for stream in (sys.stdout, sys.stderr):
             stream.flush()
         return CompletedProcess(arguments, code, output.getvalue().decode(), errors.getvalue().decode())

@@ -169,7 +169,10 @@ def test_every_response_conforms_to_its_schema() -> None:
 
         other.process.send_signal(signal.SIGSTOP)
         until(lambda: api.send("GET", "/v1/moot/view")[0]["members"][1]["suspicion"] is not None, "a suspicion")
+        until(lambda: api.send("GET", "/v1/moot/agent")[0]["key_wait"] is not None, "the failure")
+        api.send("PUT", "/v1/moot/keys/install", body={"key": OTHER_KEY}, status=409)
         other.process.send_signal(signal.SIGCONT)
+        until(lambda: api.send("GET", "/v1/moot/agent")[0]["key_wait"] is None, "the return")
         events = api.send("GET", "/v1/moot/events", {"after": "bad.1", "follow": "false"})
         assert {"gap", "joined", "updated", "user-event", "query", "suspected"} <= {event["kind"] for event in events}
         api.send("PUT", "/v1/moot/leave")
