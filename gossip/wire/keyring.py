@@ -3,6 +3,7 @@
 `cryptography` is imported only when the first keyring is created, which saves 6 MB of memory in unencrypted pools.
 """
 
+import hashlib
 from base64 import b64decode
 from collections.abc import Callable, Sequence
 from itertools import islice
@@ -32,6 +33,11 @@ def decode_key(text: str) -> bytes:
             f"Invalid encryption key: it has {len(key)} bytes, not 16, 24 or 32; `moot keygen` prints a valid one"
         )
     return key
+
+
+def key_id(key: bytes) -> str:
+    """A fingerprint that identifies a key without revealing it."""
+    return hashlib.sha256(key).hexdigest()[:8]
 
 
 class Keyring:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from moot.agent.keyring import key_id
+from moot.gossip.wire.keyring import key_id
 from moot.http.client.api import ApiClient
 from tests.cli.commands import ask, moot
 from tests.support.agents import FREE_PORTS, KEY, Agent, Pool, run_agent, run_pool, wait_until_joined

@@ -21,10 +21,10 @@ from moot.agent.config.identity import (
     reloaded_tags,
 )
 from moot.agent.config.loading import load
-from moot.agent.keyring import key_id
 from moot.common.errors import ConfigError
 from moot.gossip.address import Address
 from moot.gossip.net.disk.files import save_keys
+from moot.gossip.wire.keyring import key_id
 
 OLD, NEW = bytes(range(32)), bytes(range(100, 132))
 KEY = base64.b64encode(OLD).decode()
