@@ -66,6 +66,8 @@ class Result(Struct, frozen=True):
     """The earliest `Verdict.next_violation` that would fail the run."""
     recipe_warnings: tuple[str, ...] = ()
     """Probable mistakes in recipes, which the members' responses have shown."""
+    advice: str = ""
+    """A change to the steps that may explain why the run has not passed."""
 
     def __str__(self) -> str:
         """A text such as `crash (simulator, seed 1)` or `crash (real, seed 1, speed 10)`."""

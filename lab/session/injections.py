@@ -21,6 +21,8 @@ class Injection:
     changes: dict[Hashable, Change]
     covered: dict[Hashable, Change]
     allow_failure: bool
+    awaits_undo: bool
+    """Whether the session waits for the requests of the undo, such as the join of a member that it starts."""
 
     def awaits_resume(self, current: Sequence[Change]) -> bool:
         """Whether the undo would start a member that cannot finish its leave, because it is paused."""
@@ -34,12 +36,14 @@ class Injections:
     def __init__(self) -> None:
         self._open: list[Injection] = []
 
-    def add(self, operation: Operation, before: Sequence[Change], *, allow_failure: bool) -> Injection:
+    def add(
+        self, operation: Operation, before: Sequence[Change], *, allow_failure: bool, awaits_undo: bool
+    ) -> Injection:
         """Note an operation that will be undone. `before` are the cluster's changes before it ran."""
         changes = _by_place(changes_of(operation))
         # A member that was killed while it was leaving had not gone yet, so a kill covers nothing.
         covered = [change for change in before if place_of(change) in changes and not isinstance(change, op.Kill)]
-        self._open.append(Injection(changes, _by_place(covered), allow_failure))
+        self._open.append(Injection(changes, _by_place(covered), allow_failure, awaits_undo))
         return self._open[-1]
 
     def keep(self, operation: Operation) -> None:

@@ -4,7 +4,7 @@ The interpreter gives each operation one meaning. A session does the same for wh
 that a scenario (`moot.lab.runs.play`), a test (`moot.testing`) and `moot chaos random` are only lists of its calls.
 These rules hold for all of them:
 
-1. An operation has finished when `do` returns. Only `begin` leaves a request, such as `leave`, in the background.
+1. An operation has taken effect when `do` returns. Only `begin` leaves a request or a join in the background.
 2. An undo takes back what its own operation did, if that is still in effect, and nothing else; see `injections`.
 3. Time passes only inside the session's methods. Whichever of them is waiting also runs the undos that fall due.
 4. A run does not end while a check needs more time to reach a verdict, unless another check has failed; see
@@ -120,15 +120,18 @@ class Session(ABC):
         undo_at: float | None = None,
         allow_failure: bool = False,
         background: bool = False,
+        awaits_undo: bool = True,
     ) -> tuple[OperationResult, Injection]:
         """Run an operation that will be undone: at the time `undo_at`, or else by a call of `undo`.
 
-        With `background`, it runs as in `begin`.
+        With `background`, it runs as in `begin`. So does its undo, unless `awaits_undo` is set.
         """
         with self._injecting:
             before = self.changes()
             result = self._run(operation, allow_failure=allow_failure, background=background)
-            injection = self._injections.add(result.operation, before, allow_failure=allow_failure)
+            injection = self._injections.add(
+                result.operation, before, allow_failure=allow_failure, awaits_undo=awaits_undo
+            )
         if undo_at is not None:
             self._undo_times[injection] = round(undo_at, TIME_DIGITS)
         return result, injection
@@ -138,7 +141,7 @@ class Session(ABC):
         with self._injecting:
             self._undo_times.pop(injection, None)
             for step in self._injections.remove(injection, self.changes()):
-                self._run(step, allow_failure=injection.allow_failure, background=False)
+                self._run(step, allow_failure=injection.allow_failure, background=not injection.awaits_undo)
 
     def record_refusal(self, operation: Operation, reason: str) -> None:
         """Add a refused operation to the history as a failed command. The interpreter records no refusals."""
@@ -184,6 +187,10 @@ class Session(ABC):
         """Let the cluster run until an injection's timed undo has finished."""
         while injection in self._undo_times:
             self._advance(self._undo_times[injection])
+
+    def wait_for_requests(self) -> None:
+        """Let the cluster run until the requests in the background have ended."""
+        self.wait_for(lambda: not self._is_busy(), inf)
 
     def finish(self, *, early: bool = False) -> None:
         """Wait until all timed undos have run, and all requests have ended. With `early`, the undos run at once."""
@@ -371,6 +378,7 @@ class Session(ABC):
         """Wait until all lists have been read since the last `tag` or `call` that has ended. Later ones do not count.
 
         Before that, the lists may only seem to agree on the tags. If no list has tags, there is nothing to wait for.
+        Likewise, the keys must have been read since the last `key` request.
         """
 
     @abstractmethod

@@ -61,6 +61,7 @@ class Cause(NamedTuple):
     span: Span
     about: op.Operation | str | None = None
     """The fault or the request, or the agent whose process has changed."""
+    is_pause: bool = False
 
 
 _ALWAYS: Final = Span(-inf, inf)
@@ -293,7 +294,7 @@ class Excuses:
 
     def _pauses(self, process: Process) -> list[Cause]:
         lasting = (pause for pause in process.pauses if pause.lasts(self._epochs.shortest))
-        return [Cause(f"pause {process.agent}", pause, process.agent) for pause in lasting]
+        return [Cause(f"pause {process.agent}", pause, process.agent, is_pause=True) for pause in lasting]
 
     def _fault(self, fault: op.Fault, epoch: Epoch) -> Cause:
         return Cause(self._name_of(fault), epoch.faults[fault], fault)

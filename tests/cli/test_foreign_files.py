@@ -40,7 +40,7 @@ def test_an_invalid_file_is_named(command: str, name: str, text: str) -> None:
 def test_a_history_can_have_any_member_name(name: str) -> None:
     seen = {"t": "seen", "at": 1, "observer": "a", "subject": name, "status": "alive"}
     fault = {"t": "fault-began", "at": 2, "operation": {"verb": "partition", "sides": [["a"], [name]]}}
-    Path("a.jsonl").write_text(history(HEADER | {"names": ["a", name]}, seen, fault))
+    Path("a.jsonl").write_text(history(HEADER | {"names": ["a", name]}, seen, fault, {"t": "ended", "at": 3}))
     assert "digest" in moot("lab", "judge", "a.jsonl", "--report", "report", "--verbose").stdout
 
 

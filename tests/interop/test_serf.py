@@ -11,7 +11,6 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from moot.agent.keyring import key_id
 from moot.gossip.address import Address
 from moot.gossip.config import LAN, WAN, WireConfig
 from moot.gossip.messages.member import Member, SwimStatus
@@ -20,6 +19,7 @@ from moot.gossip.messages.swim import Alive, PushPull
 from moot.gossip.serf.members import encode_tags
 from moot.gossip.swim.push_pull import REGOSSIP_MAX
 from moot.gossip.wire.codec import encode
+from moot.gossip.wire.keyring import key_id
 from moot.gossip.wire.stream import StreamReader, frame
 from tests.cli.commands import ask, moot
 from tests.interop.pools import SerfAgent, SerfPool

@@ -11,14 +11,13 @@ from moot.lab.history.symptoms import Truth
 from moot.lab.language import operations as op
 from moot.lab.language.selectors import original_of
 from moot.lab.language.views import Status
-from moot.lab.world.world import World
 
 
 def crashes_listed_as_left(context: CheckContext) -> Iterator[Evidence]:
     """Yield evidence for each view that lists a crashed member as left, although nothing has asked for that."""
     world = context.world
     crashed = [process for process in world.processes if process.exit and not process.has_left]
-    if not crashed or not _knows_all_requests(world):
+    if not crashed or not _knows_all_requests(context):
         return
     exempt = set(_left_or_removed(context.history))
     for process in (each for each in crashed if each.member not in exempt):
@@ -31,10 +30,16 @@ def crashes_listed_as_left(context: CheckContext) -> Iterator[Evidence]:
                 yield wrong_view(seen, Truth.DEAD, contrast=contrast).evidence(at)
 
 
-def _knows_all_requests(world: World) -> bool:
-    """Another program can force a member out without the lab's knowledge, and a flood sends fake leaves."""
-    are_observed = all(each.is_observed_in_process for each in world.capabilities.values())
-    return are_observed and not (world.has_flood or world.outsiders)
+def _knows_all_requests(context: CheckContext) -> bool:
+    """A program with a recipe can force a member out by itself, and a flood sends fake leaves.
+
+    Serf does that only on request. The lab does not see direct requests to it, but a scenario sends none.
+    """
+    world, is_scenario = context.world, bool(context.history.scenario)
+    are_known = all(
+        each.is_observed_in_process or (is_scenario and each.is_exact) for each in world.capabilities.values()
+    )
+    return are_known and not (world.has_flood or world.outsiders)
 
 
 def _left_or_removed(history: History) -> Iterator[str]:

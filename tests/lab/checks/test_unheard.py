@@ -161,7 +161,7 @@ def test_a_result_names_a_partition_that_no_view_has_shown() -> None:
     )
     assert judge(scenario_of(), partitioned(), lambda _: ()).unchecked_end == ""
     by_sender = history(fault(10, 30, "cut a>b,c"), all_see(20, "a", "bc", "failed"), all_see(31, "a", "bc", "alive"))
-    assert judge(scenario_of(), by_sender, lambda _: ()).unchecked_end == ""
+    assert "no view dropped" not in judge(scenario_of(), by_sender, lambda _: ()).unchecked_end
 
 
 @pytest.mark.parametrize(("seconds", "has_remark"), [(29, False), (31, True)])

@@ -198,6 +198,19 @@ async def test_an_error_makes_the_list_unreadable_until_it_is_served_again(
     assert [record.is_readable for record in agent.records if isinstance(record, Listing)] == [False, True]
 
 
+async def test_a_list_that_hangs_is_unreadable_until_a_later_request_is_answered(
+    agent: Agent, autojump_clock: MockClock
+) -> None:
+    agent.delay = 1e6
+    agent.engine_lists(ALIVE)
+    agent.list.note_change()
+    await trio.sleep(5)
+    assert len([record for record in agent.records if isinstance(record, Listing)]) == 1
+    agent.delay = 0.0
+    await trio.sleep(10)
+    assert len([record for record in agent.records if isinstance(record, Listing)]) == 2
+
+
 BROKEN_API = """
 from moot.http.handlers.agent_api import AgentApi
 from moot.http.messages import Response

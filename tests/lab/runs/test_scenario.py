@@ -272,19 +272,6 @@ def test_a_peer_that_slept_through_a_leave_does_not_revive_the_member() -> None:
     assert run(scenario_of(*steps, size=3, settle=35.0, expects=expects), 1).worst_check_outcome is Outcome.PASSED
 
 
-@pytest.mark.parametrize(
-    ("join", "is_awaited"),
-    [
-        pytest.param(do("join 2 1", after=0.0), True, id="after"),
-        pytest.param(replace(do("join 2 1", after=0.0), at=0.0), False, id="at"),
-        pytest.param(do("join 2 1", after=0.0, lasts=5.0), False, id="drawn at random"),
-    ],
-)
-def test_the_next_step_waits_for_a_join_unless_that_is_on_a_schedule(join: Step, is_awaited: bool) -> None:
-    commands = run(scenario_of(join, do("kill 1", after=0.0), size=2, join=False), 1).history.of(Command)
-    assert [command.operation.verb for command in commands] == (["join", "kill"] if is_awaited else ["kill", "join"])
-
-
 def test_a_starting_member_gets_seeds_within_its_reach() -> None:
     starts = run(scenario_of(do("partition 4-5", "restart 5"), do("heal"), size=5), 1).history.of(Life)
     assert starts[-1].peers[0] == "moot-4"

@@ -141,7 +141,6 @@ def test_valid_steps_are_accepted(step: str) -> None:
         ('"loss 10%"]', '"force-leave 9"]', "22: step.1.do: there is no member 9"),
         ('"loss 10%"]', '"kill 7", "add 1"]', "22: step.1.do: there is no member 7"),
         ('"loss 10%"]', '"kill moot-3~2"]', "22: step.1.do: there is no member moot-3~2"),
-        ("for = 20", "background = true", "23: step.1.background: needs `for`"),
         ('for = "1m"', "", "30: step.3: needs the key `for`"),
         ('["kill", "cut"]', "[]", "31: step.3.random: name at least one kind"),
         (

@@ -1,6 +1,7 @@
 """`detection` fails if a crash is listed as left, unless a request can have caused that."""
 
 import pytest
+from msgspec.structs import replace
 
 from moot.agent.client_requests import ForceLeaveBegan
 from moot.lab.history.history import History
@@ -65,3 +66,9 @@ def test_any_leave_or_removal_is_an_excuse(records: list[Record]) -> None:
 
 def test_another_program_can_force_a_member_out_unseen() -> None:
     assert verdict(with_capabilities(shown_as_left(), POLLED, names="a"), "detection")
+
+
+def test_only_in_a_scenario_the_lab_knows_all_requests_to_serf() -> None:
+    beside_serf = with_capabilities(shown_as_left(), replace(POLLED, is_exact=True), names="a")
+    assert symptoms(beside_serf, "detection") == ["b c dead-as-left"]
+    assert verdict(replace(beside_serf, scenario=""), "detection")

@@ -1,0 +1,65 @@
+"""Time that was not judged is no pass."""
+
+import pytest
+from msgspec.structs import replace
+
+from moot.gossip.swim import member_state
+from moot.lab.checks.judge import judge
+from moot.lab.checks.results import Result, RunOutcome
+from moot.lab.history.history import History
+from moot.lab.language.scenario import Expect
+from moot.lab.runs.headlines import headline_of
+from moot.lab.runs.simulated import run
+from tests.support.runs import crash, history, outcome, pause, saw
+from tests.support.simulated import do, scenario_of
+
+
+def judged(recorded: History, *expects: Expect) -> Result:
+    return judge(scenario_of(expects=expects), recorded, lambda _: ())
+
+
+def test_a_view_that_is_wrong_for_most_of_a_default_limit_is_inconclusive() -> None:
+    unnoticed = history(pause(10, 50, "c"))
+    headline = headline_of(judged(unnoticed))
+    assert headline.outcome is RunOutcome.INCONCLUSIVE
+    assert "after the resume of c. Delay that by 7s" in headline.reason
+    own_limit = Expect(check="detection", parameters={"within": 45.0}, lenient=True)
+    assert judged(unnoticed, own_limit).outcome is RunOutcome.PASSED
+
+
+def test_a_pass_says_how_long_an_unnoticed_outage_must_last() -> None:
+    headline = headline_of(judged(history(pause(10, 35, "c"))))
+    assert headline.outcome is RunOutcome.PASSED
+    assert (
+        "`detection` was not judged, because an outage ended unnoticed after 25s; it must last 45s" in headline.reason
+    )
+
+
+def test_a_run_goes_on_after_a_lost_member_was_listed_as_gone() -> None:
+    gone = [saw(15, observer, "c", "failed") for observer in "ab"]
+    assert dict(judged(history(crash(10, "c"), gone, end=16)).undecided) == {"recovery": 25}
+
+
+def test_the_history_of_a_scenario_needs_its_last_record() -> None:
+    whole = history()
+    cut = replace(whole, records=whole.records[:-1])
+    assert "cut off" in judged(cut).error
+    assert judged(replace(cut, scenario="")).error == ""  # as saved from a cluster
+
+
+@pytest.mark.parametrize(("timeout", "expected"), [(None, RunOutcome.PASSED), (0.0, RunOutcome.FAILED)])
+def test_a_pause_does_not_excuse_a_failure_without_time_for_a_refutation(
+    monkeypatch: pytest.MonkeyPatch, timeout: float | None, expected: RunOutcome
+) -> None:
+    if timeout is not None:
+        monkeypatch.setattr(member_state, "suspicion_timeout", lambda *_: timeout)
+    assert run(scenario_of(do("pause 3", lasts=2.5), size=5, settle=5.0), 1).outcome is expected
+
+
+@pytest.mark.parametrize(("size", "expected"), [(3, "failed"), (70, "passed")])
+def test_the_default_of_convergence_grows_with_the_interval_of_push_pulls(size: int, expected: str) -> None:
+    names = [f"m{number}" for number in range(size)]
+    late = history(saw(10, "m0", "m1", "failed"), saw(170, "m0", "m1", "alive"), names=names, end=400)
+    verdicts = {expect.check: verdict for expect, verdict in judged(late).verdicts}
+    assert verdicts["convergence"].outcome == expected
+    assert outcome(late, "convergence", within=150) == "failed"
