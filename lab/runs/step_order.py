@@ -2,6 +2,7 @@
 
 import enum
 from collections.abc import Sequence
+from math import inf
 
 from moot.common.errors import ConfigError
 from moot.lab.checks.ineffective_steps import is_disruption
@@ -26,24 +27,33 @@ def effects_of(steps: Sequence[AnyStep], members: Sequence[str]) -> list[Effect]
     """The `Effect` of each step. `members` are those that the cluster has by the end."""
     effects = []
     following: Step | None = None  # the next operation, unless it or a goal before it has a time of its own
-    has_limit = has_schedule = False
+    has_limit = False
     for step in reversed(steps):
         effect = Effect.NEVER
         if isinstance(step, Step) and not step.background:
             last = step.do[-1]
             if step.at is None and isinstance(last, op.Join | op.Tag):
                 effect = Effect.ALWAYS
-            elif following and not (has_schedule or step.allow_failure or _interferes(following, last, members)):
+            elif following and not (step.allow_failure or _interferes(following, last, members)):
                 effect = Effect.AFTER_GOALS if has_limit else Effect.NOW
         effects.append(effect)
-        has_schedule |= step.at is not None  # any wait before this step could make it late
-        if step.after:
+        if step.after or step.at is not None:
             following = None
         elif isinstance(step, Step):
             following, has_limit = step, False
         elif isinstance(step, Wait):
             has_limit |= step.within is not None
     return effects[::-1]
+
+
+def deadlines_of(steps: Sequence[AnyStep]) -> list[float]:
+    """For each step: how late it may begin without delaying a later one that has `at`, counted like `at`."""
+    deadlines, deadline = [], inf
+    for step in reversed(steps):
+        deadline -= step.duration
+        deadlines.append(deadline)
+        deadline = deadline - step.after if step.at is None else step.at
+    return deadlines[::-1]
 
 
 def _interferes(step: Step, pending: op.Operation, members: Sequence[str]) -> bool:

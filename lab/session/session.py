@@ -188,9 +188,9 @@ class Session(ABC):
         while injection in self._undo_times:
             self._advance(self._undo_times[injection])
 
-    def wait_for_requests(self) -> None:
-        """Let the cluster run until the requests in the background have ended."""
-        self.wait_for(lambda: not self._is_busy(), inf)
+    def wait_for_requests(self, within: float) -> None:
+        """Let the cluster run until the requests in the background have ended, for at most `within` seconds."""
+        self.wait_for(lambda: not self._is_busy(), within)
 
     def finish(self, *, early: bool = False) -> None:
         """Wait until all timed undos have run, and all requests have ended. With `early`, the undos run at once."""

@@ -44,7 +44,7 @@ def played(*steps: str, **more: Any) -> Result:
         (['do="add", background=true', "kill 1"], Effect.NEVER),
         (['do="add", allow_failure=true', "kill 1"], Effect.NEVER),
         (["add", 'do="kill 1", after="1s"'], Effect.NEVER),
-        (["leave 3", "loss 5%", 'do="kill 3", at="1s"'], Effect.NEVER),
+        (["add", 'do="kill 1", at="60s"'], Effect.NEVER),
     ],
 )
 def test_whether_the_first_step_waits(steps: list[str], effect: Effect) -> None:
@@ -57,6 +57,8 @@ def test_whether_the_first_step_waits(steps: list[str], effect: Effect) -> None:
         ["kill 3", 'until="3 failed"', "add", "force-leave 3 by 4", 'until="3 left"'],
         ["key install b by 1", "key use b by 2", "key remove a by 3"],
         ["key install b by 1", 'until="agreed", within="5s"', "key use b by 2"],
+        ["key install b by 1", "key use b by 2", "key remove a by 3", 'do="kill 3", at="5s"'],
+        ["kill 3", 'until="3 failed"', "add", "force-leave 3 by 4", 'until="3 left"', 'do="event x", at="60s"'],
     ],
 )
 def test_no_step_overtakes_the_one_before_it(steps: list[str]) -> None:
@@ -68,14 +70,41 @@ def test_a_start_that_cannot_join_waits_briefly_and_does_not_fail() -> None:
     assert (add.error, round(heal.began - add.at)) == ("", 3)
 
 
+@pytest.mark.parametrize(
+    "steps",
+    [
+        ["leave 3", "event x"],
+        ["leave 3", "event x", 'do="loss 1%", for="500ms"'],
+        ["loss 99%", "restart 3", "event x"],
+        ["loss 99%", 'do=["restart 3", "event x"]'],
+    ],
+)
+def test_no_wait_delays_a_step_that_has_a_time(steps: list[str]) -> None:
+    commands = played("event first", *steps, 'do="pause 1", at="700ms"').history.of(Command)
+    paused = next(command for command in commands if command.operation.verb == "pause")
+    assert round(paused.began - commands[0].began, 1) == 0.7
+
+
 def test_a_later_operation_does_not_widen_the_limit_of_a_goal() -> None:
     slow = 'size = 5, settings = { gossip_interval = "1s" }'
     assert played("leave 3", 'until="3 left", within="1s"', "start 3", cluster=slow).outcome is RunOutcome.FAILED
 
 
-def test_a_step_that_fails_after_a_wait_gets_advice() -> None:
-    assert "background = true" in other_checks(played("leave 3", "event x by 3"))[0]
-    assert played("leave 3", "event x", 'do="kill 3", after="5s"').advice == ""
+@pytest.mark.parametrize(
+    ("steps", "is_advised"),
+    [
+        (["leave 3", "event x by 3"], True),
+        (["leave 3", "leave 4", 'do="kill 3", after="200ms"'], True),
+        (["leave 3", 'until="3 left", within="10s"', "event x by 3"], True),
+        (["leave 3", "event x", 'do="kill 3", after="5s"'], False),
+        (["restart 4", "start 4"], False),
+        (["event x", "partition 1,2", 'until="agreed"', "heal"], False),
+    ],
+)
+def test_only_a_step_that_fails_because_of_a_wait_gets_advice(steps: list[str], is_advised: bool) -> None:
+    result = played(*steps)
+    assert result.outcome is not RunOutcome.PASSED
+    assert any("background = true" in line for line in other_checks(result)) == is_advised
 
 
 @pytest.mark.parametrize(
