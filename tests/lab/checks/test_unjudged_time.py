@@ -30,9 +30,17 @@ def test_a_view_that_is_wrong_for_most_of_a_default_limit_is_inconclusive() -> N
 def test_a_pass_says_how_long_an_unnoticed_outage_must_last() -> None:
     headline = headline_of(judged(history(pause(10, 35, "c"))))
     assert headline.outcome is RunOutcome.PASSED
-    assert (
-        "`detection` was not judged, because an outage ended unnoticed after 25s; it must last 45s" in headline.reason
-    )
+    assert "`detection` was not judged, because no outage was undisturbed for more than 25s" in headline.reason
+    assert "one must last 46s" in headline.reason
+    assert judged(history(pause(10, 56, "c"))).outcome is RunOutcome.FAILED
+
+
+@pytest.mark.parametrize("cut", ["cut 1>2 udp", "cut 1 udp", "cut 3>4 tcp"])
+def test_a_partial_cut_excuses_only_a_side_that_has_lost_udp(monkeypatch: pytest.MonkeyPatch, cut: str) -> None:
+    monkeypatch.setattr(member_state, "suspicion_timeout", lambda *_: 1e6)
+    steps = replace(do("partition 1,2", lasts=80.0), background=True), do(cut, after=5.0, lasts=1.0)
+    verdicts = {expect.check: verdict for expect, verdict in run(scenario_of(*steps, size=5), 1).verdicts}
+    assert verdicts["detection"].outcome == "failed"
 
 
 def test_a_run_goes_on_after_a_lost_member_was_listed_as_gone() -> None:
