@@ -9,9 +9,10 @@ from moot.lab.network.network import Network
 from moot.lab.programs.files import ClusterFiles
 from moot.lab.programs.moot.program import MootProgram
 from moot.lab.programs.program import Program
+from moot.lab.programs.recipe.agents import RecipeAgents, Supervision
 from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.model import Recipe
-from moot.lab.programs.recipe.program import RecipeProgram, Supervision
+from moot.lab.programs.recipe.program import RecipeProgram
 from moot.lab.programs.recipe.requirements import check_recipe, check_together, recipe_for
 from moot.lab.programs.serf.program import SerfProgram
 
@@ -49,6 +50,13 @@ class ProgramLoader:
         check_together([program for program, _ in self._loaded], [recipe])
         check_recipe(recipe_for(recipe, role), spec)
         self._recipes.append(recipe)
-        return RecipeProgram(
-            recipe, spec, files.folder, network, self.scheduler, self.supervisor, role=role, speed=self.speed
+        agents = RecipeAgents(
+            recipe=recipe_for(recipe, role),
+            spec=spec,
+            folder_of=files.folder,
+            network=network,
+            scheduler=self.scheduler,
+            supervisor=self.supervisor,
+            speed=self.speed,
         )
+        return RecipeProgram(recipe, agents, role)
