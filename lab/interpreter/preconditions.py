@@ -1,20 +1,17 @@
 """The states that the processes and the faults must be in for an operation to run."""
 
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 from msgspec.structs import replace
 
-from moot.common.text import abridged
 from moot.lab.interpreter.backend import ProcessState
+from moot.lab.interpreter.undo_texts import listed
 from moot.lab.language import operations as op
 from moot.lab.language.errors import Refused
 from moot.lab.language.faults import ActiveFaults
-from moot.lab.language.syntax import format_operation
 
 StateOf: TypeAlias = Callable[[str], ProcessState]
-HEALS_MAX: Final = 4
-"""How many heals an error suggests."""
 
 
 def narrowed(operation: op.Operation, state_of: StateOf, is_leaving: Callable[[str], bool]) -> op.Operation:
@@ -70,10 +67,8 @@ def check_redundant(heal: op.Heal, active: ActiveFaults) -> None:
     Cuts and partitions count as one kind, because either can split a pool.
     """
     kinds = ("cut", "partition") if heal.kind in ("cut", "partition") else (heal.kind,)
-    undos = [op.inverse(fault) for fault in active if fault.verb in kinds]
-    if heals := [f"`{format_operation(undo)}`" for undo in undos if undo]:
-        listed = ", ".join(abridged(heals, HEALS_MAX))
-        raise Refused(f"this matches no active fault. Use `heal` to end all network faults, or choose from: {listed}")
+    if heals := listed(filter(None, (op.inverse(fault) for fault in active if fault.verb in kinds))):
+        raise Refused(f"this matches no active fault. Use `heal` to end all network faults, or choose from: {heals}")
 
 
 def _require(names: Sequence[str], state_of: StateOf, *allowed: ProcessState) -> None:

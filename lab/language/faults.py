@@ -30,7 +30,10 @@ def apply(active: ActiveFaults, operation: Fault | op.Heal | op.Clear) -> Active
         case op.Clear():
             return ()
         case op.Heal():
-            return tuple(fault for fault in active if not _heals(operation, fault))
+            healed = {fault for fault in active if _heals(operation, fault)}
+            if operation.links is not None:  # beside a cut on the same links, a total loss stays
+                healed = {fault for fault in healed if fault.verb == operation.kind} or healed
+            return tuple(fault for fault in active if fault not in healed)
         case op.LinkOperation() | op.Partition():
             places[place_of(operation)] = operation
         case op.MemberOperation(members):

@@ -411,6 +411,19 @@ def parse_operation(text: str) -> Operation:
     return operation
 
 
+def parse_operations(text: str) -> list[Operation]:
+    """Parse operations that `and` connects, as in the undo `slow 1 1s and slow 2 off`. Raises ConfigError."""
+    words = text.split()
+    if words[:1] in (["event"], ["call"]):  # their payload can be any words
+        return [parse_operation(text)]
+    return [parse_operation(part) for part in re.split(f" and (?=(?:{'|'.join(VERBS)})(?: |$))", " ".join(words))]
+
+
+def format_operations(operations: Sequence[Operation]) -> str:
+    """The inverse of `parse_operations`."""
+    return " and ".join(map(format_operation, operations))
+
+
 def _correct_form(verb: str, words: Sequence[str]) -> str:
     """The form of a verb's arguments, or the corrected text if the words are members that lack their commas."""
     form = VERBS[verb].arguments

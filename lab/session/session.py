@@ -19,6 +19,7 @@ import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
+from functools import partial
 from math import ceil, inf
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -31,6 +32,7 @@ from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Ended, Overload, Record, Waited
 from moot.lab.history.symptoms import Obstacle
+from moot.lab.interpreter.injections import Injection, Injections
 from moot.lab.interpreter.result import OperationResult
 from moot.lab.language import operations as op
 from moot.lab.language.errors import Aborted
@@ -42,8 +44,8 @@ from moot.lab.language.scenario import TIME_DIGITS
 from moot.lab.language.selectors import select_with_external, with_agent_names
 from moot.lab.language.spec import ClusterSpec
 from moot.lab.language.syntax import format_operation
+from moot.lab.language.undo import overwrite_of
 from moot.lab.language.views import Views
-from moot.lab.session.injections import Injection, Injections
 
 POLL_INTERVAL: Final = 0.1
 """Seconds between checks of a condition."""
@@ -85,6 +87,8 @@ class Session(ABC):
         self._injections = Injections()
         self._injecting = threading.RLock()
         """Async tests call from several threads, whose changes must not be confused."""
+        self._undoers: dict[Injection, Callable[[Operation], object]] = {}
+        """For each injection, what runs the operations of its undo."""
         self._undo_times: dict[Injection, float] = {}
         self._accounted_until = -inf
         """Up to this time, the session has either been running, or has recorded that it was not."""
@@ -106,12 +110,13 @@ class Session(ABC):
     def do(self, operation: Operation, *, allow_failure: bool = False) -> OperationResult:
         """Run an operation, and return once it has finished."""
         result = self._run(operation, allow_failure=allow_failure, background=False)
-        self._injections.keep(result.operation)
+        self._injections.keep(overwrite_of(result.operation, ()))
         return result
 
     def begin(self, operation: Operation, *, allow_failure: bool = False) -> None:
         """Like `do`, but leave a request in the background once it has been sent. Its result is only recorded."""
-        self._injections.keep(self._run(operation, allow_failure=allow_failure, background=True).operation)
+        result = self._run(operation, allow_failure=allow_failure, background=True)
+        self._injections.keep(overwrite_of(result.operation, ()))
 
     def inject(
         self,
@@ -129,9 +134,8 @@ class Session(ABC):
         with self._injecting:
             before = self.changes()
             result = self._run(operation, allow_failure=allow_failure, background=background)
-            injection = self._injections.add(
-                result.operation, before, allow_failure=allow_failure, awaits_undo=awaits_undo
-            )
+            injection = self._injections.add(overwrite_of(result.operation, before))
+            self._undoers[injection] = partial(self._run, allow_failure=allow_failure, background=not awaits_undo)
         if undo_at is not None:
             self._undo_times[injection] = round(undo_at, TIME_DIGITS)
         return result, injection
@@ -140,8 +144,9 @@ class Session(ABC):
         """End an injection's faults, bring back those that it has covered, and resume or start its members."""
         with self._injecting:
             self._undo_times.pop(injection, None)
+            run = self._undoers.pop(injection)
             for step in self._injections.remove(injection, self.changes()):
-                self._run(step, allow_failure=injection.allow_failure, background=not injection.awaits_undo)
+                run(step)
 
     def record_refusal(self, operation: Operation, reason: str) -> None:
         """Add a refused operation to the history as a failed command. The interpreter records no refusals."""

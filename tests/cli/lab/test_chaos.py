@@ -167,3 +167,21 @@ def test_a_restart_gives_a_lone_survivor_no_leader() -> None:
         do(cluster, "kill 2")
         do(cluster, "restart 1 fresh")
         assert api.get("/v1/status/leader", str, {"stale": ""})
+
+
+def test_the_shell_prints_an_exact_undo_and_says_what_was_active(mixed: Cluster) -> None:
+    moot("chaos", "slow", "1", "1ms")
+    replacing = moot("chaos", "slow", "1,2", "2ms")
+    assert replacing.stderr == "note: this replaces: `slow moot-1 1ms`\n"
+    assert replacing.stdout.endswith("undo: moot chaos slow 1 1ms and slow 2 off\n")
+    assert moot(*replacing.stdout.splitlines()[-1].split()[2:]).returncode == 0
+    assert mixed.status().faults == ["slow moot-1 1ms"]
+
+    repeated = moot("chaos", "slow", "1", "1ms")
+    assert repeated.stderr == "note: already active: `slow moot-1 1ms`\n"
+    assert repeated.stdout == "faults: slow moot-1 1ms\nrepair: moot chaos slow 1 off\n"
+    missed = moot("chaos", "slow", "2", "off")
+    assert missed.returncode == 0
+    assert missed.stderr.startswith("warning: this ended nothing")
+    assert "`slow moot-1 off`" in missed.stderr
+    do(mixed, "clear")

@@ -109,3 +109,37 @@ def test_a_condition_and_a_check_warn_too() -> None:
 def test_a_step_with_at_does_not_release_the_steps_after_it() -> None:
     result = play('{do = "partition 1", for = 40}, {do = "event x", at = 1}, {until = "agreed"}')
     assert result.history.of(Waited)[-1].at > 40
+
+
+@pytest.mark.parametrize(
+    ("steps", "repair", "fault"),
+    [
+        ('{do = "slow 3 2s"}, {after = 5, do = "slow 2 off"}', "slow moot-2 off", "slow moot-3 2s"),
+        ('{do = "clock 3 +1s"}, {after = 5, do = "clock 2 reset"}', "clock moot-2 reset", "clock moot-3 +1s"),
+        ('{do = "cut 3"}, {until = "3 failed"}, {do = "heal loss"}', "heal loss", "cut moot-3"),
+        ('{do = "pause 3"}, {until = "3 failed"}, {do = "heal"}, {until = "agreed"}', "heal", "pause moot-3"),
+        ('{do = "pause 3"}, {until = "3 failed"}, {do = "resume 2"}', "resume moot-2", "pause moot-3"),
+    ],
+)
+def test_a_repair_that_misses_makes_a_run_inconclusive(steps: str, repair: str, fault: str) -> None:
+    result = play(steps)
+    assert result.outcome is RunOutcome.INCONCLUSIVE
+    assert complaint(result).startswith(f"`{repair}` ended nothing, and `{fault}` never ended")
+    assert complaint(judge(result.scenario, load(result.history.dump()), checks_of_recipes)) == complaint(result)
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_named"),
+    [
+        ('{do = "cut 3", for = 20}, {until = "agreed"}, {do = "heal"}', False),
+        ('{do = "slow 2 5ms"}, {do = "pause 3", for = 20}, {after = 1, do = "resume 3"}', True),
+        ('{do = "pause 3"}, {until = "3 failed"}, {do = ["heal", "slow all off"]}', True),
+        ('{do = "pause 3"}, {until = "3 failed"}, {do = ["heal", "resume 3"]}, {until = "agreed"}', False),
+        ('{do = "delay 5ms"}, {after = 5, do = "heal partition"}, {until = "agreed"}', True),
+        ('{do = "slow 3 5ms"}, {after = 5, do = "slow 2 off", allow_failure = true}', True),
+    ],
+)
+def test_a_harmless_repair_passes(steps: str, is_named: bool) -> None:
+    result = play(steps)
+    assert result.outcome is RunOutcome.PASSED
+    assert ("ended nothing" in result.unchecked_end) == is_named

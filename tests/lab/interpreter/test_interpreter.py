@@ -142,11 +142,11 @@ def test_the_undo_of_a_fault_that_was_healed_early_is_not_refused() -> None:
 @pytest.mark.parametrize(
     ("operation", "undo"),
     [
-        ("kill 2,1", "start 2,1"),
+        ("kill 2,1", "start 1-2"),
         ("kill 3", "start us-1"),
         ("pause 1-3", "resume 1-2,us-1"),
-        ("slow !2-3 1s", "slow !2,!us-1 off"),
-        ("cut eu-*>4", "heal cut eu-*>us-2"),
+        ("slow !2-3 1s", "slow 1,us-2 off"),
+        ("cut eu-*>4", "heal cut 1-2>us-2"),
     ],
 )
 def test_an_undo_has_a_number_only_if_the_name_ends_in_it(operation: str, undo: str) -> None:

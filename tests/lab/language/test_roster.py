@@ -9,7 +9,7 @@ from moot.lab.language.errors import Refused
 from moot.lab.language.operations import Add, Clone
 from moot.lab.language.pools import Pools
 from moot.lab.language.roster import Roster
-from moot.lab.language.selectors import with_stable_numbers
+from moot.lab.language.selectors import selector_for
 from moot.lab.language.spec import Group, build_spec
 from moot.lab.language.syntax import format_operation, parse_operation
 
@@ -140,4 +140,4 @@ def test_other_numbers_count_the_members_in_order(roster: Roster, members: str, 
 def test_a_number_that_is_valid_for_a_link_can_be_written_in_an_undo() -> None:
     roster = grown(Add(), groups=(Group(name="eu", size=2), Group(name="us", size=2)), pool="nomad", clients=1)
     assert format_operation(roster.resolve(parse_operation("cut 3"))) == "cut us-1"
-    assert with_stable_numbers(("3",), roster.names) == ("us-1",)
+    assert selector_for(["us-1"], roster.names) == ("us-1",)

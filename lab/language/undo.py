@@ -1,0 +1,73 @@
+"""What an undo is: each place that an operation has written gets back what it held before, and nothing else changes.
+
+A *place* is the loss on some links, the partition, the pause of one member, and so on; see `place_of`.
+"""
+
+from collections.abc import Hashable, Sequence
+from typing import NamedTuple, TypeAlias
+
+from msgspec.structs import replace
+
+from moot.lab.language import operations as op
+from moot.lab.language.faults import Change, apply, changes_of, place_of
+from moot.lab.language.operations import Operation
+
+Places: TypeAlias = dict[Hashable, Change | op.Leave | None]
+"""What some places hold. None is an empty place. A Leave stands for a member that has yet to be added."""
+
+
+class Overwrite(NamedTuple):
+    """The places that an operation has written. `before` lacks those that cannot get their contents back."""
+
+    before: Places
+    after: Places
+
+    def undo(self) -> list[Operation]:
+        """The operations that restore the places, with one operation for all members that need the same."""
+        members: dict[Operation, list[str]] = {}
+        for place, old in self.before.items():
+            new = self.after[place]
+            if old != new and (step := old or (new and op.inverse(new))):
+                if isinstance(step, op.MemberOperation):
+                    members.setdefault(replace(step, members=()), []).extend(step.members)
+                else:
+                    members[step] = []
+        steps = [replace(step, members=tuple(names)) if names else step for step, names in members.items()]
+        # In a shell, an argument such as -5s is accepted only after `moot chaos clock`.
+        return sorted(steps, key=lambda step: not isinstance(step, op.SetClock))
+
+
+def overwrite_of(operation: Operation, active: Sequence[Change], added: Sequence[str] = ()) -> Overwrite:
+    """What a resolved operation does to the `active` changes. `added` are the members that an `add` has created."""
+    emptied: Sequence[Change] = ()
+    match operation:
+        case op.Add():
+            absent: Places = {place_of(op.Kill((name,))): op.Leave((name,)) for name in added}
+            return Overwrite(absent, dict.fromkeys(absent))
+        case op.Restart(members) | op.Move(members):  # the old process cannot come back
+            return Overwrite({}, {place_of(kind((name,))): None for name in members for kind in (op.Pause, op.Kill)})
+        case op.Resume(members):
+            emptied = changes_of(op.Pause(members))
+        case op.Start(members):
+            emptied = changes_of(op.Kill(members))
+        case op.Clear():
+            emptied = [change for change in active if not isinstance(change, op.Kill)]
+        case op.Heal() | op.Slow() | op.SetClock() | op.Flood():
+            faults = tuple(change for change in active if isinstance(change, op.Fault))
+            remaining = set(apply(faults, operation))
+            emptied = [fault for fault in faults if fault not in remaining]
+    after: Places = dict.fromkeys(map(place_of, emptied))
+    after |= by_place(changes_of(operation))
+    # A member that is killed while it leaves has not gone yet, so a kill replaces no kill.
+    held = {} if isinstance(operation, op.Kill) else by_place(active)
+    return Overwrite({place: held.get(place) for place in after}, after)
+
+
+def by_place(changes: Sequence[Change]) -> dict[Hashable, Change]:
+    return {place_of(change): change for change in changes}
+
+
+def is_repair(operation: Operation) -> bool:
+    """Whether an operation can only end certain faults or pauses. `clear` does not count, as it cannot miss any."""
+    is_off = isinstance(operation, op.MemberFault) and op.inverse(operation) is None
+    return is_off or isinstance(operation, op.Heal | op.Resume)
