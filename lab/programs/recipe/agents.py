@@ -17,22 +17,9 @@ from moot.lab.language.spec import AgentSpec, ClusterSpec
 from moot.lab.network.network import Network
 from moot.lab.programs.recipe.actions import ActionFailed, Caller
 from moot.lab.programs.recipe.file import variables_in
-from moot.lab.programs.recipe.model import (
-    Action,
-    Condition,
-    OperationAction,
-    Recipe,
-)
-from moot.lab.programs.recipe.polling import (
-    KnownAgents,
-    Poller,
-    ValuePoller,
-)
-from moot.lab.programs.recipe.variables import (
-    Variables,
-    initial_pool,
-    variables_of,
-)
+from moot.lab.programs.recipe.model import Action, Condition, OperationAction, Recipe
+from moot.lab.programs.recipe.polling import KnownAgents, Poller, ValuePoller
+from moot.lab.programs.recipe.variables import Variables, initial_pool, variables_of
 from moot.lab.world.values import ID
 
 OPERATION_TIMEOUT: Final = 30.0

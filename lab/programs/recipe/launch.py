@@ -21,15 +21,9 @@ from moot.lab.programs.recipe.actions import environment_of
 from moot.lab.programs.recipe.agents import Process, RecipeAgents
 from moot.lab.programs.recipe.group_file import user_config
 from moot.lab.programs.recipe.https import certificate_files, client_context, https_port
-from moot.lab.programs.recipe.model import (
-    Recipe,
-)
-from moot.lab.programs.recipe.polling import (
-    poll_interval,
-)
-from moot.lab.programs.recipe.requirements import (
-    executable_of,
-)
+from moot.lab.programs.recipe.model import Recipe
+from moot.lab.programs.recipe.polling import poll_interval
+from moot.lab.programs.recipe.requirements import executable_of
 from moot.lab.programs.recipe.setup import PoolSetup
 from moot.lab.programs.recipe.variables import (
     TOKEN_VARIABLES,
@@ -81,12 +75,9 @@ class RecipeLauncher:
         if sponsors:
             command += fill_words(recipe.added.arguments, {**variables, "output": output})
         self.interval = poll_interval(recipe, len(members))
-        earlier_id = (
-            self._agents.processes[agent.name].id if agent.name in self._agents.processes and has_files else None
-        )
-        self._agents.processes[agent.name] = Process(
-            variables, self.interval, reason, sponsors, tls, earlier_id=earlier_id
-        )
+        processes = self._agents.processes
+        earlier_id = processes[agent.name].id if agent.name in processes and has_files else None
+        processes[agent.name] = Process(variables, self.interval, reason, sponsors, tls, earlier_id=earlier_id)
         paths = [path for path in (executable, spec.group.config) if path]
         if config is not None:
             paths += config.paths_in_run()

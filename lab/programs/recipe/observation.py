@@ -17,17 +17,8 @@ from moot.lab.programs.program import Report
 from moot.lab.programs.recipe.actions import ActionFailed
 from moot.lab.programs.recipe.agents import OPERATION_TIMEOUT, RecipeAgents
 from moot.lab.programs.recipe.direct_requests import command_of, leave_of
-from moot.lab.programs.recipe.model import (
-    Action,
-    Heartbeats,
-    MemberList,
-)
-from moot.lab.programs.recipe.polling import (
-    ClientPoller,
-    MemberPoller,
-    Poller,
-    ValuePoller,
-)
+from moot.lab.programs.recipe.model import Action, Heartbeats, MemberList
+from moot.lab.programs.recipe.polling import ClientPoller, MemberPoller, Poller, ValuePoller
 from moot.lab.world.values import ID
 
 ACCESS_INTERVAL: Final = 0.5
@@ -41,39 +32,35 @@ class RecipeObserver:
         self._recipe = agents.recipe
 
     async def observe(self, agent: ClusterAgent, report: Report) -> None:
-        recipe = self._recipe
-        process = self._agents.processes[agent.name]
-        gaps = ListGaps(agent.name, report, self._agents.speed)
+        agents, recipe, speed = self._agents, self._recipe, self._agents.speed
+        process = agents.processes[agent.name]
+        gaps = ListGaps(agent.name, report, speed)
         # One value may be unreadable for reasons of its own, so a member without a list is silent only if all are.
-        value_gaps = (
-            None
-            if recipe.members
-            else ListGaps(agent.name, report, self._agents.speed, tolerated=len(recipe.values) - 1)
-        )
+        value_gaps = None if recipe.members else ListGaps(agent.name, report, speed, tolerated=len(recipe.values) - 1)
         for name, action in recipe.actions().items():
             if isinstance(action, MemberList):
                 kind = ClientPoller if isinstance(action, Heartbeats) else MemberPoller
-                caller = self._agents.caller(agent, action)
+                caller = agents.caller(agent, action)
                 key = f"{recipe.file}: {name}"
-                warn = partial(self._agents.supervisor().warn, key)
+                warn = partial(agents.supervisor().warn, key)
                 process.pollers.append(
-                    kind(key, agent, caller, report, action, known=self._agents.known, gaps=gaps, warn=warn)
+                    kind(key, agent, caller, report, action, known=agents.known, gaps=gaps, warn=warn)
                 )
         for name, source in recipe.values.items():
             key = f"{recipe.file}: values.{name}"
             value_poller = ValuePoller(
-                key, agent, self._agents.caller(agent, source), report, source, name, gaps=value_gaps
+                key, agent, agents.caller(agent, source), report, source, name, gaps=value_gaps
             )
             process.pollers.append(value_poller)
             if name == ID:
                 process.id_poller = value_poller
-        if isinstance(self._agents.network, Namespaces):  # otherwise requests go straight to the agent
-            self._agents.network.watch_http(agent, partial(self._report_request, agent, report))
+        if isinstance(agents.network, Namespaces):  # otherwise requests go straight to the agent
+            agents.network.watch_http(agent, partial(self._report_request, agent, report))
         errors: list[ClusterError] = []
 
         async def poll(poller: Poller) -> None:
             try:
-                await poller.run(process.interval, self._agents.speed)
+                await poller.run(process.interval, speed)
             except ClusterError as error:
                 errors.append(error)
                 nursery.cancel_scope.cancel()
@@ -83,9 +70,9 @@ class RecipeObserver:
                 nursery.start_soon(poll, poller)
             if recipe.when_denied is not None:
                 nursery.start_soon(self._ask_for_access, agent, recipe.when_denied)
-            await self._agents.scheduler.until(lambda: agent.state is not ProcessState.NEW)
+            await agents.scheduler.until(lambda: agent.state is not ProcessState.NEW)
             process.started_at = trio.current_time()
-            await self._agents.scheduler.until(lambda: agent.has_ended)
+            await agents.scheduler.until(lambda: agent.has_ended)
             nursery.cancel_scope.cancel()
         if errors:
             raise errors[0]
@@ -96,10 +83,8 @@ class RecipeObserver:
         while True:
             await trio.sleep(max(ACCESS_INTERVAL, process.interval))
             if any(poller.failure is PollFailure.DENIED for poller in process.pollers):
-                with (
-                    closing(self._agents.caller(agent, action)) as caller,
-                    suppress(ActionFailed),
-                ):  # the polls will tell
+                # the polls report a failure
+                with closing(self._agents.caller(agent, action)) as caller, suppress(ActionFailed):
                     await caller.call(OPERATION_TIMEOUT)
 
     def _report_request(self, agent: ClusterAgent, report: Report, exchange: HttpExchange) -> None:

@@ -14,10 +14,7 @@ from moot.lab.language.selectors import select_one, with_agent_names
 from moot.lab.programs.recipe.actions import ActionFailed
 from moot.lab.programs.recipe.agents import RecipeAgents
 from moot.lab.programs.recipe.file import variables_in
-from moot.lab.programs.recipe.model import (
-    MEMBER_VARIABLES,
-    OperationAction,
-)
+from moot.lab.programs.recipe.model import MEMBER_VARIABLES, OperationAction
 
 EXIT_TIMEOUT: Final = 5.0
 """How many seconds a process gets to exit by itself after it has left, before `time_factor` is applied."""

@@ -15,22 +15,10 @@ from moot.lab.language.errors import ClusterError
 from moot.lab.language.selectors import original_of
 from moot.lab.programs.recipe.actions import ActionFailed
 from moot.lab.programs.recipe.agents import OPERATION_TIMEOUT, Reason, RecipeAgents
-from moot.lab.programs.recipe.model import (
-    Added,
-    Condition,
-)
+from moot.lab.programs.recipe.model import Added, Condition
 from moot.lab.programs.recipe.output import excerpt
-from moot.lab.programs.recipe.polling import (
-    POLL_TIMEOUT,
-    ClientPoller,
-    MemberPoller,
-    Poller,
-    ValuePoller,
-)
-from moot.lab.programs.recipe.variables import (
-    fill,
-    initial_pool,
-)
+from moot.lab.programs.recipe.polling import POLL_TIMEOUT, ClientPoller, MemberPoller, Poller, ValuePoller
+from moot.lab.programs.recipe.variables import fill, initial_pool
 
 RETRY_INTERVAL: Final = 0.05
 """Seconds between the checks of an agent that is starting."""
