@@ -26,8 +26,10 @@ class CheckContext:
     checks.
     """
 
-    def __init__(self, history: History) -> None:
+    def __init__(self, history: History, keys: Sequence[str] = ()) -> None:
         self.history = history
+        self.keys = keys
+        """The `keys` of the scenario's cluster. They may be secret; see `key_name`."""
         self.world = World.of(history)
         self.observers = list(self.world.by_agent)
         """The agents whose views and values are judged."""

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Sequence
 from functools import lru_cache
-from hashlib import blake2b
 from typing import TypeVar
 
 from msgspec.structs import replace
@@ -20,6 +19,7 @@ from moot.lab.history.records import (
     Refuted,
     Seen,
 )
+from moot.lab.language.keys import alias_of
 from moot.lab.language.views import Status
 
 R = TypeVar("R", Seen, EventDelivered)
@@ -73,7 +73,7 @@ class Observer:
 
     def on_keys(self, at: float, keys: Sequence[bytes]) -> None:
         """Record the agent's keys (primary key first) if they have changed."""
-        hashes = tuple(blake2b(key, digest_size=6).hexdigest() for key in keys)
+        hashes = tuple(map(alias_of, keys))
         if hashes != self._keys:
             self._keys = hashes
             self._add(KeyState(at, self._name, hashes))

@@ -53,7 +53,7 @@ class ProgramLoader:
         agents = RecipeAgents(
             recipe=recipe_for(recipe, role),
             spec=spec,
-            folder_of=files.folder,
+            files=files,
             network=network,
             scheduler=self.scheduler,
             supervisor=self.supervisor,

@@ -12,6 +12,8 @@ from moot.lab.history.records import (
     KeyState,
 )
 from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language.keys import key_alias, key_name
+from moot.lab.language.operations import KeyRequest
 
 
 class SameKeys(Checker):
@@ -30,13 +32,19 @@ class SameKeys(Checker):
         if not states:
             return inconclusive("no member reported its keys. Set `keys` in [cluster], or remove this check.")
         by_agent = {state.agent: state for state in states}
+        words = [each.operation.key for each in context.world.commands if isinstance(each.operation, KeyRequest)]
+        names = {key_alias(word): key_name(word) for word in (*context.keys, *words)}
+
+        def listed(keys: Sequence[str]) -> str:
+            return f"the keyring [{', '.join(names.get(key, key) for key in keys)}]"
+
         others = []
         keyrings = []
         for pool in context.world.pools.split(list(by_agent)):
             [(common, same)] = Counter(_keyring(by_agent[agent]) for agent in pool).most_common(1)
-            keyrings.append(f"{count(same, 'member')} with {_listed(common)}")
+            keyrings.append(f"{count(same, 'member')} with {listed(common)}")
             for state in (by_agent[agent] for agent in pool if _keyring(by_agent[agent]) != common):
-                text = f"{state.agent} ended with {_listed(state.keys)}, but most members had {_listed(common)}"
+                text = f"{state.agent} ended with {listed(state.keys)}, but most members had {listed(common)}"
                 symptom = Symptom(state.agent, "keys", Truth.CONNECTED, Claim.DIFFERENT)
                 others.append(Evidence(state.at, text, state, symptom))
         metrics = {"same": len(states) - len(others), "agents": len(states)}
@@ -48,7 +56,3 @@ class SameKeys(Checker):
 def _keyring(state: KeyState) -> tuple[str, ...]:
     """The primary key, and then the others in sorted order."""
     return (*state.keys[:1], *sorted(state.keys[1:]))
-
-
-def _listed(keys: Sequence[str]) -> str:
-    return f"the keyring [{', '.join(keys)}]"

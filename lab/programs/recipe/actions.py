@@ -2,7 +2,7 @@
 
 import json
 import ssl
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 from urllib.parse import quote
 
@@ -39,7 +39,7 @@ class ActionTimedOut(ActionFailed):
 class Caller:
     """One action with its variables filled in. It keeps its HTTP connection open until `close`.
 
-    `tls` is the context for the agent's port `http`, if that speaks HTTPS.
+    `tls` is the context for the agent's port `http`, if that speaks HTTPS. Messages hide the further `secrets`.
     """
 
     def __init__(
@@ -50,6 +50,7 @@ class Caller:
         variables: Variables,
         network: Network,
         tls: ssl.SSLContext | None = None,
+        secrets: Iterable[str] = (),
     ) -> None:
         self._agent = agent
         self._network = network
@@ -77,7 +78,7 @@ class Caller:
         else:
             self._secrets = Secrets((), environment)
             description = f"a connection to port {self._port}"
-        self._secrets.values.update(str(variables[name]) for name in TOKEN_VARIABLES)
+        self._secrets.values.update((str(variables[name]) for name in TOKEN_VARIABLES), secrets)
         self.description = self._secrets.hide(description)
 
     def excerpt(self, output: bytes) -> str:

@@ -3,11 +3,10 @@
 import enum
 import re
 import ssl
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 from math import inf
-from pathlib import Path
 from typing import Final, Protocol
 
 from moot.lab.cluster.status import AclTokens, ClusterAgent
@@ -15,6 +14,7 @@ from moot.lab.interpreter.backend import Scheduler
 from moot.lab.language.errors import ClusterError
 from moot.lab.language.spec import AgentSpec, ClusterSpec
 from moot.lab.network.network import Network
+from moot.lab.programs.files import ClusterFiles
 from moot.lab.programs.recipe.actions import ActionFailed, Caller
 from moot.lab.programs.recipe.file import variables_in
 from moot.lab.programs.recipe.model import Action, Condition, OperationAction, Recipe
@@ -82,7 +82,7 @@ class Process:
 
 @dataclass(kw_only=True)
 class RecipeAgents:
-    """The agents that run one recipe in one role. `folder_of` gives the folder in which an agent runs, by name.
+    """The agents that run one recipe in one role.
 
     `supervisor` is called only once the cluster starts, because the supervisor needs its programs first.
     `speed` is that of the cluster's clock.
@@ -90,7 +90,7 @@ class RecipeAgents:
 
     recipe: Recipe
     spec: ClusterSpec
-    folder_of: Callable[[str], Path]
+    files: ClusterFiles
     network: Network
     scheduler: Scheduler
     supervisor: Callable[[], Supervision]
@@ -109,7 +109,7 @@ class RecipeAgents:
         return variables_of(
             self.recipe,
             spec,
-            folder=self.folder_of(spec.name),
+            folder=self.files.folder(spec.name),
             pool=initial_pool(self.spec, spec),
             peers=peers,
             members=self.described(),
@@ -129,12 +129,14 @@ class RecipeAgents:
             raise ClusterError(f"{variables['member']} has not reported its value `{ID}`, so $member_id is unknown")
         return variables
 
-    def caller(self, agent: ClusterAgent, action: Action, more: Variables | None = None) -> Caller:
+    def caller(
+        self, agent: ClusterAgent, action: Action, more: Variables | None = None, secrets: Iterable[str] = ()
+    ) -> Caller:
         if process := self.processes.get(agent.name):
             own, tls = process.variables, process.tls
         else:  # it has been down since the cluster was started again
             own, tls = self.variables_of(self.described()[agent.name][0], ()), None
-        return Caller(self.recipe, action, agent, {**own, **(more or {})}, self.network, tls)
+        return Caller(self.recipe, action, agent, {**own, **(more or {})}, self.network, tls, secrets)
 
     async def match(self, agent: ClusterAgent, action: Condition | OperationAction, more: Variables) -> re.Match[str]:
         """Run an action once, and find its pattern in the output. Raises ActionFailed."""

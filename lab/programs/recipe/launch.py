@@ -8,6 +8,7 @@ from pathlib import Path
 import trio
 
 from moot.common.credentials import HIDDEN
+from moot.gossip.net.disk.files import save_keys
 from moot.lab.cluster.status import ClusterAgent, HttpsPort
 from moot.lab.history.records import GeneratedFile
 from moot.lab.interpreter.backend import Startup
@@ -52,7 +53,7 @@ class RecipeLauncher:
     ) -> Launch:
         recipe = self._recipe
         members = self._agents.described()
-        folder = self._agents.folder_of(agent.name)
+        folder = self._agents.files.folder(agent.name)
         pool = initial_pool(self._agents.spec, spec)
         to_join = [peer.name for peer in peers] or startup.fallback_peers
         variables = self._agents.variables_of(spec, to_join)
@@ -69,7 +70,10 @@ class RecipeLauncher:
         build = await trio.to_thread.run_sync(build_of, executable, recipe.version_argument) if executable else None
         if any(other.name == original_of(agent.name) for other in pool[: recipe.first.count]):
             command += fill_words(recipe.first.arguments, variables)
+        keys = await self._agents.files.keys_for(startup, recipe.keyring.file) if recipe.keyring else []
         await trio.to_thread.run_sync(_prepare_folder, folder, recipe, variables, config, startup.wipe)
+        if keys:
+            await trio.to_thread.run_sync(_ensure_keyring, self._agents.files.keyring(agent.name), keys)
         self._agents.known.refresh()
         reason, sponsors, output, has_files = await self._setup.plan(agent, startup, to_join)
         if sponsors:
@@ -147,3 +151,9 @@ def _prepare_folder(
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).touch(mode=0o600)  # some programs refuse a secret that others can read
         (folder / name).write_text(fill_lines(text, variables), encoding="utf-8")
+
+
+def _ensure_keyring(path: Path, keys: list[bytes]) -> None:
+    if not path.exists():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        save_keys(path, keys)

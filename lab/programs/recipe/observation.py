@@ -17,6 +17,7 @@ from moot.lab.programs.program import Report
 from moot.lab.programs.recipe.actions import ActionFailed
 from moot.lab.programs.recipe.agents import OPERATION_TIMEOUT, RecipeAgents
 from moot.lab.programs.recipe.direct_requests import command_of, leave_of
+from moot.lab.programs.recipe.keyring import follow_keys
 from moot.lab.programs.recipe.model import Action, Heartbeats, MemberList
 from moot.lab.programs.recipe.polling import ClientPoller, MemberPoller, Poller, ValuePoller
 from moot.lab.world.values import ID
@@ -68,6 +69,8 @@ class RecipeObserver:
         async with trio.open_nursery() as nursery:
             for poller in process.pollers:
                 nursery.start_soon(poll, poller)
+            if recipe.keyring is not None:
+                nursery.start_soon(follow_keys, agent.name, agents.files.keyring(agent.name), report)
             if recipe.when_denied is not None:
                 nursery.start_soon(self._ask_for_access, agent, recipe.when_denied)
             await agents.scheduler.until(lambda: agent.state is not ProcessState.NEW)

@@ -14,6 +14,7 @@ from moot.lab.language.selectors import select_one, with_agent_names
 from moot.lab.programs.recipe.actions import ActionFailed
 from moot.lab.programs.recipe.agents import RecipeAgents
 from moot.lab.programs.recipe.file import variables_in
+from moot.lab.programs.recipe.keyring import request_keys
 from moot.lab.programs.recipe.model import MEMBER_VARIABLES, OperationAction
 
 EXIT_TIMEOUT: Final = 5.0
@@ -41,6 +42,8 @@ class RecipeOperator:
                 await self._perform(agent, action, **self._agents.member_variables(subject, action))
             case op.SendEvent(name, payload):
                 await self._perform(agent, operations["event"], event=name, payload=payload)
+            case op.KeyRequest():
+                await request_keys(self._agents, agent, request)
             case op.Custom(name, argument):
                 action = operations[name]
                 if action.offline and not agent.has_ended:

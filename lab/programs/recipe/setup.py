@@ -224,7 +224,7 @@ class PoolSetup:
                 return (found[1] or "") if found.re.groups else found.string.strip()
 
     async def _mark_as_member(self, agent: ClusterAgent) -> None:
-        await trio.Path(self._agents.folder_of(agent.name) / MEMBER_MARK).touch()
+        await trio.Path(self._agents.files.folder(agent.name) / MEMBER_MARK).touch()
 
     async def _is_marked(self, agent: ClusterAgent) -> bool:
-        return await trio.Path(self._agents.folder_of(agent.name) / MEMBER_MARK).exists()
+        return await trio.Path(self._agents.files.folder(agent.name) / MEMBER_MARK).exists()

@@ -41,8 +41,12 @@ class Handler(BaseHTTPRequestHandler):
             self.respond(404, "no such thing")
 
     def do_PUT(self) -> None:
-        STORED.write_bytes(self.rfile.read(int(self.headers["Content-Length"])))
-        self.respond(200, "")
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        if self.path == "/refuse":
+            self.respond(500, f"cannot replace {STORED.read_text()} with {body.decode()}")
+        else:
+            STORED.write_bytes(body)
+            self.respond(200, "")
 
     def respond(self, status: int, body: str) -> None:
         self.send_response(status)
