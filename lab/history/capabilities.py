@@ -8,6 +8,8 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
+from moot.lab.language.goals import VOTERS
+from moot.lab.language.selectors import LEADER
 from moot.lab.language.views import GONE, Status
 
 
@@ -23,7 +25,7 @@ class Observable(enum.StrEnum):
     """The response times of the agent's API."""
     TRAFFIC = "traffic"
     VALUES = "values"
-    """The values that the program's recipe names."""
+    """The values that the program's recipe names, or the leader that a moot agent serves."""
 
     @property
     def noun(self) -> str:
@@ -74,6 +76,10 @@ class Capabilities(Struct, frozen=True, forbid_unknown_fields=True):
     def has_list_or_values(self) -> bool:
         """Whether the lab can read its member list, or any values."""
         return self.has_list or Observable.VALUES in self.observables
+
+    def may_have_value(self, name: str) -> bool:
+        """Whether a step may use this value. For a program with a recipe, the recipe has the last word."""
+        return Observable.VALUES in self.observables and (not self.is_observed_in_process or name in (LEADER, VOTERS))
 
     @property
     def is_observed_in_process(self) -> bool:

@@ -18,8 +18,10 @@ from moot.lab.history.records import (
     Record,
     Refuted,
     Seen,
+    Value,
 )
 from moot.lab.language.keys import alias_of
+from moot.lab.language.selectors import LEADER
 from moot.lab.language.views import Status
 
 R = TypeVar("R", Seen, EventDelivered)
@@ -41,6 +43,7 @@ class Observer:
         self._removed: set[str] = set()
         """The introduced members that the agent has removed at some time."""
         self._keys: tuple[str, ...] | None = None
+        self._leader: str | None = None
 
     def on_introduced(self, introduced: Introduced) -> None:
         """Note that the agent lists these members, without events. The caller records this once for all of them."""
@@ -77,6 +80,12 @@ class Observer:
         if hashes != self._keys:
             self._keys = hashes
             self._add(KeyState(at, self._name, hashes))
+
+    def on_leader(self, at: float, address: str) -> None:
+        """Record the address of the agent's leader, which may be empty, if it has changed."""
+        if address != self._leader:
+            self._leader = address
+            self._add(Value(at, self._name, LEADER, address))
 
     def entries(self) -> dict[str, Seen]:
         """The last record about each member that the agent lists."""

@@ -14,6 +14,8 @@ WITHIN = 60.0
 WITHIN_PER_MEMBER = 15.0
 WITHIN_MAX = 300.0
 NO_VIEWS = "goals need a member list, which no member reports; add [members] to the recipe"
+VOTERS = "voters"
+"""In a goal, the number of healthy voters, unless a recipe defines this value; see `CurrentState.why_no_voter`."""
 _CONDITION = re.compile(r"([\w.-]+)=(.*)")
 
 

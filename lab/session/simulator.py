@@ -1,5 +1,6 @@
 """The interpreter's backend for simulated members. It is the counterpart of `moot.lab.supervisor.supervisor`."""
 
+import sys
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -20,7 +21,9 @@ from moot.gossip.sim.flood import FLOOD_INTERVAL, forged_message
 from moot.gossip.sim.host import Done, Host
 from moot.gossip.sim.network import Traffic
 from moot.gossip.swim.events import JoinDone, Ticket
-from moot.lab.history.capabilities import MOOT, Capabilities
+from moot.http.agent import Identity
+from moot.http.regions import RegionServer, ServerList
+from moot.lab.history.capabilities import Capabilities
 from moot.lab.history.observer import Observer, metadata_of
 from moot.lab.history.records import Introduced, Record, Sample
 from moot.lab.interpreter.backend import REQUEST_TIMEOUT, ProcessState, Signal, Startup, check_operations
@@ -31,9 +34,10 @@ from moot.lab.language.faults import ActiveFaults, check_without_ip_packets, eff
 from moot.lab.language.keys import key_of
 from moot.lab.language.roster import Roster
 from moot.lab.language.scenario import Scenario
+from moot.lab.language.selectors import LEADER
 from moot.lab.language.spec import AgentSpec, ClusterSpec, Group, program_name
 from moot.lab.language.views import Status
-from moot.lab.programs.moot.settings import protocol_of
+from moot.lab.programs.moot.settings import capabilities_of, protocol_of
 from moot.lab.session.virtual_time import VirtualScheduler
 from moot.lab.world.values import no_values
 
@@ -72,6 +76,10 @@ class SimulatedBackend:
         )
         self.scheduler = VirtualScheduler(self.cluster.queue)
         self._spec = spec
+        self._capabilities = capabilities_of(spec)
+        self._has_leader = self._capabilities.may_have_value(LEADER)
+        self._unread: set[str] = set()
+        """The members whose leaders are about to be read."""
         self.interpreter = Interpreter(spec, self, self.scheduler, add)
         self._tags = {**spec.tags, **MINIMAL_SERVER_TAGS} if spec.pool == "nomad" else spec.tags
         self._observers: dict[str, Observer] = {}
@@ -96,7 +104,7 @@ class SimulatedBackend:
         return self._spec.member_name(agent)
 
     def capabilities(self, name: str) -> Capabilities:
-        return MOOT
+        return self._capabilities
 
     def can_join(self, name: str, other: str) -> bool:
         return True
@@ -188,6 +196,7 @@ class SimulatedBackend:
             sent = self._traffic[name]
             sample = Sample(now, name, sent.bytes, sent.messages, host.swim.health_score, host.serf.clocks[0])
             self.interpreter.observe(sample)
+            self._read_leader_soon(name)  # no event says that it has stopped awaiting a server
             if host.keyring is not None:
                 self._observers[name].on_keys(now, host.keyring.keys)
 
@@ -230,6 +239,7 @@ class SimulatedBackend:
         introduced = Introduced(self.cluster.now, addresses, metadata)
         for name in names:
             self._observers[name].on_introduced(introduced)
+            self._read_leader_soon(name)
         self.interpreter.observe(introduced)
 
     def _end(self, name: str) -> None:
@@ -242,6 +252,36 @@ class SimulatedBackend:
             self.interpreter.on_change(name)
         else:
             self._observers[name].on_event(at, event)
+            self._read_leader_soon(name)
+
+    def _read_leader_soon(self, name: str) -> None:
+        """A listener must not call back into the cluster, and one message often causes many events."""
+        if self._has_leader and name not in self._unread:
+            self._unread.add(name)
+            self.cluster.queue.after(0.0, self._read_leader, name)
+
+    def _read_leader(self, name: str) -> None:
+        """Record the leader that an agent with this member's list would serve."""
+        self._unread.discard(name)
+        if (host := self.cluster.hosts.get(name)) is None:
+            return
+        roster = self.interpreter.roster
+        # Simulated members have only minimal tags, so the regions come from the roster.
+        regions = {roster.member_name(each): agent.group.location["region"] for each, agent in roster.agents.items()}
+        servers = [
+            RegionServer(each.name, regions.get(each.name, ""), str(each.address), each.status, bootstrap=False)
+            for each in host.serf.members()
+        ]
+        identity = Identity(
+            node_name=name,
+            gossip_name=host.member,
+            **roster.agents[name].group.location,
+            pool="nomad",
+            is_server=True,
+            expected_servers=sys.maxsize,
+        )
+        leader = ServerList(identity, servers, host.serf.awaited_members).leader(identity.region)
+        self._observers[name].on_leader(self.cluster.now, leader)
 
     # requests
 
@@ -338,8 +378,9 @@ def check_scenario(scenario: Scenario) -> None:
     protocol_of(scenario.cluster)
     for agent in scenario.cluster.agents():
         _check_agent(agent)
-    if scenario.needed_values:
-        raise no_values(scenario.needed_values[0])
+    for value in scenario.needed_values:
+        if not capabilities_of(scenario.cluster).may_have_value(value):
+            raise no_values(value)
     check_operations(scenario, _check_operation)
 
 

@@ -1,7 +1,8 @@
 """Selects members by the values that they report, such as `role=master`, `role=master:1` and `leader`.
 
-Only members that are running and not paused report values. Two names of values have a meaning: `id` is the
-program's own identifier of a member, and `leader` names a member by its name, its address or that id.
+Only members that are running and not paused report values. Three names of values have a meaning: `id` is the
+program's own identifier of a member, `leader` names a member by its name, its address or that id, and `voter` is
+`true` while the member has a vote.
 """
 
 import re
@@ -12,10 +13,14 @@ from moot.common.errors import ConfigError
 from moot.common.text import printable
 from moot.lab.history.values import Json, abbreviated
 from moot.lab.language.errors import Unsupported
+from moot.lab.language.goals import VOTERS
 from moot.lab.language.selectors import LEADER, Selector, is_by_value, original_of
 from moot.lab.language.views import host_of
 
 ID: Final = "id"
+VOTER: Final = "voter"
+LEADER_POOL_MAX: Final = 50
+"""The largest pool of moot agents whose leader is observed. Each change makes every member read its whole list."""
 _WITH_COUNT: Final = re.compile(r"(.*):([1-9][0-9]?)")
 """A longer number is part of the value, like the port of an address."""
 
@@ -133,4 +138,7 @@ class CurrentValues:
 
 def no_values(name: str) -> Unsupported:
     """The error for a selector or a goal in a cluster whose programs have no values."""
-    return Unsupported(f"no member has a value `{name}`; only real programs with a recipe have [values]")
+    remedy = "only real programs with a recipe have [values]"
+    if name in (LEADER, VOTERS):
+        remedy = f'a recipe needs `{LEADER}` in [values], and up to {LEADER_POOL_MAX} moot agents need pool = "nomad"'
+    return Unsupported(f"no member has a value `{name}`; {remedy}")

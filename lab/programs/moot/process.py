@@ -25,9 +25,11 @@ from moot.gossip.messages.member import Member
 from moot.gossip.net.event_feed import NodeEvent
 from moot.gossip.net.node import Node
 from moot.gossip.serf.events import Event
+from moot.http.regions import Regions
 from moot.lab.cluster.lines import decode_line
 from moot.lab.history.history import encode_record
 from moot.lab.history.records import SAMPLE_INTERVAL, Record, Sample
+from moot.lab.language.selectors import LEADER
 from moot.lab.language.spec import ClusterSpec, Group
 from moot.lab.network.faulty import FaultInjector, FaultyMachine
 from moot.lab.network.feed import follow_faults
@@ -35,7 +37,7 @@ from moot.lab.programs.moot.direct_requests import record_of
 from moot.lab.programs.moot.group_file import load_config
 from moot.lab.programs.moot.introduction import add_members, own_record, receive_list, record_of_list
 from moot.lab.programs.moot.served_list import ServedList, request_members
-from moot.lab.programs.moot.settings import protocol_of
+from moot.lab.programs.moot.settings import capabilities_of, protocol_of
 from moot.lab.programs.moot.snapshots import forget_clocks, forget_members
 
 LISTENING: Final = b"listening"
@@ -104,6 +106,8 @@ async def _run(
             agent.node.listen(reporter.on_event)
             agent.member.requests.listen(reporter.on_request)
             nursery.start_soon(reporter.run, agent.node, injector, interval)
+            if capabilities_of(arguments.spec).may_have_value(LEADER):
+                nursery.start_soon(reporter.follow_leader, agent)
             if arguments.reads_api:
                 nursery.start_soon(_follow_api, agent, reporter.served)
         try:
@@ -165,6 +169,7 @@ class Reporter:
         self.served = ServedList(name, self._add)
         self._observer = self.served.observer
         self._arrived = trio.Event()
+        self._changed = trio.Event()
         self._is_introducing = False
 
     @contextlib.contextmanager
@@ -179,6 +184,7 @@ class Reporter:
             self.served.note_change()
 
     def on_event(self, event: NodeEvent) -> None:
+        self._changed.set()
         if isinstance(event, Event) and not self._is_introducing:
             self._observer.on_event(time.monotonic(), event)
 
@@ -204,6 +210,18 @@ class Reporter:
                     self._waiting.append(self._sample(node))
                 self._observer.on_keys(time.monotonic(), node.keys)
             await self.send_records()
+
+    async def follow_leader(self, agent: Agent) -> None:
+        """Report the leader that the agent's API serves, until cancelled."""
+        await agent.wait_until_listening()
+        regions = Regions(agent)
+        while True:
+            self._changed = trio.Event()
+            leader = await regions.leader(stale=True)
+            self._observer.on_leader(time.monotonic(), leader)
+            with trio.move_on_after(SAMPLE_INTERVAL):  # no event says that it has stopped awaiting a server
+                await self._changed.wait()
+                await trio.sleep(BATCH_TIME)
 
     async def send_records(self) -> None:
         self._arrived = trio.Event()

@@ -71,6 +71,8 @@ def parse_value(how: ValueSource, output: bytes) -> Json | UnsetType:
     value = _at_path(how, output) if how.path else output.decode(errors="replace").strip()
     if value is UNSET:
         return UNSET
+    if how.matches:
+        return re.search(how.matches, text_of(value), re.MULTILINE) is not None
     if how.pattern:
         match = re.search(how.pattern, text_of(value), re.MULTILINE)
         if match is None:

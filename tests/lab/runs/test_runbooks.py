@@ -1,0 +1,43 @@
+"""The runbooks in the guide to Nomad and Consul run unchanged on every program."""
+
+import re
+from base64 import b64encode
+from pathlib import Path
+
+import pytest
+
+from moot.lab.checks.results import RunOutcome, Trial
+from moot.lab.language.keys import key_of
+from moot.lab.runs import library, simulated
+from moot.lab.runs.headlines import headline_of
+from moot.lab.runs.real import run_on_agents
+from moot.lab.runs.scenario_file import load
+from tests.conftest import require_tool
+
+GUIDE = Path(__file__).parents[3] / "docs" / "guides" / "nomad-consul.md"
+RUNBOOKS = {each.name: each for each in map(load, re.findall(r"```toml\n(.*?)```", GUIDE.read_text(), re.DOTALL))}
+
+
+@pytest.mark.parametrize("name", ["replace-server", "rotate-key"])
+def test_a_runbook_passes_in_the_simulator(name: str) -> None:
+    result = simulated.run(RUNBOOKS[name])
+    assert result.outcome is RunOutcome.PASSED, headline_of(result)
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("own_state_folder", "user_namespaces")
+@pytest.mark.parametrize(
+    ("name", "program"),
+    [("rotate-key", "moot"), ("rotate-key", "nomad"), ("rotate-key", "consul"), ("replace-server", "consul")],
+)
+def test_a_runbook_passes_on_real_programs(name: str, program: str) -> None:
+    """Nomad takes a minute to notice a dead server, so only Consul replaces one."""
+    if program != "moot":
+        require_tool(program, f"HashiCorp's {program}")
+    (result,) = run_on_agents([Trial(library.for_program(RUNBOOKS[name], program, built_in=False), 1)], 1, print)
+    assert result.outcome is RunOutcome.PASSED, headline_of(result)
+    if name == "rotate-key":
+        assert "3 members with the keyring [new]" in [verdict.summary for _, verdict in result.verdicts]
+        history = "".join(result.history.dump())
+        assert not any(b64encode(key_of(word)).decode() in history for word in ("old", "new"))
