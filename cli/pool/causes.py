@@ -42,7 +42,8 @@ def processes_of(local: LocalAgent) -> dict[str, Process]:
     for agent in sorted(local.status.members, key=lambda agent: agent.has_ended):
         text = _describe(agent, local.status.exits.get(agent.name))
         must_be_listed = agent.has_list or agent.sends_heartbeats
-        processes.setdefault(agent.member, Process(agent.name, agent.state, text, agent.url, must_be_listed))
+        process = Process(agent.name, agent.state, text, agent.url, agent.host, must_be_listed)
+        processes.setdefault(agent.member, process)
     return processes
 
 
@@ -77,6 +78,15 @@ def _with_cause(problem: Problem, facts: Facts, local: LocalAgent) -> Problem:
     asked = local.agent.name
     if problem.situation is Situation.FAILED and ended and local.cluster.supports(op.ForceLeave(ended, by=(asked,))):
         return problem
+
+    lacks_key = problem.situation is Situation.KEY or (problem.situation is Situation.ALONE and facts.lacks_key)
+    if lacks_key and running and processes[0].url:
+        target = f"KEY --address {processes[0].url}"
+        advice = (
+            "It lacks the pool's key, as after a rotation that it has missed, and a restart keeps its old keys. "
+            f"Give it that key with `moot keys install {target}` and `moot keys use {target}`. Only then can it join."
+        )
+        return replace(problem, own_advice=advice)
 
     repairs: list[op.Operation] = []
     if problem.situation in NETWORK_SITUATIONS:

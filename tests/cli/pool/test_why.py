@@ -85,6 +85,12 @@ def refused(host: str, mismatch: Literal["key", "label"]) -> Event:
     return Event(id="a.1", time=TIME, kind=EventKind.REFUSED, name=host, reason="refused", mismatch=mismatch)
 
 
+def joined(name):
+    found = event("joined", name)
+    found.member.address = f"{HOSTS[name]}:4648"
+    return found
+
+
 def view(name: str, udp: Contact, tcp: Contact) -> dict[str, MemberView]:
     return {name: member_view(name, udp=udp, tcp=tcp)}
 
@@ -222,7 +228,7 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
     "the observer misses its own answer, too": (facts(ids="12", unanswered=["a", "b"]), [("unheard", "a", "")]),
     "a newcomer with a wrong key": (
         facts([refused("x", "key")], ids="1", join_errors={"x": JoinFailure(FailureKind.KEY, "no key")}),
-        [("alone", "a", "moot join ADDRESS")],
+        [("alone", "a", "")],
     ),
     "some answers are missing": (
         facts(unanswered=["b", "c"], view=view("b", NO_ANSWER, ANSWER) | view("c", NO_ANSWER, NO_ANSWER)),
@@ -256,6 +262,15 @@ CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
     "a conflict at the address of a member that has left": (
         facts([event("conflict", "b", other="10.0.0.3:4648")], c="left"),
         [("name", "b", "")],
+    ),
+    "a conflict that a rename had settled before that member left": (
+        facts([event("conflict", "b", other="10.0.0.3:4648"), joined("c")], c="left"),
+        [],
+    ),
+    "a refusal of a member that has since joined": (facts([refused(HOSTS["d"], "key"), joined("d")]), []),
+    "a member that has left, and returns with an old key": (
+        facts([refused(HOSTS["d"], "key")], d="left", processes=processes()),
+        [("key", "d", "moot keys list --show")],
     ),
     "the host has lost the agent's address": (
         facts(unanswered=["b", "c", "d"], lost_address="10.0.0.1"),
