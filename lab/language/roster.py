@@ -3,7 +3,6 @@
 import itertools
 from collections.abc import Callable, Iterable, Sequence
 from copy import copy
-from fnmatch import fnmatchcase
 from typing import assert_never
 
 from msgspec.structs import replace
@@ -55,6 +54,7 @@ class Roster:
             self.agents[agent.name] = agent
             self.by_member.setdefault(self._member_name(agent), original_of(agent.name))
         members = [name for name, agent in self.agents.items() if agent.is_member]
+        self._has_clients = any(self.agents[name].group.role == "client" for name in members)
         self.members = sorted(members, key=lambda name: CLONE in name)
         self.names = [*self.members, *(name for name, agent in self.agents.items() if not agent.is_member)]
 
@@ -189,7 +189,7 @@ class Roster:
             case op.Join(members, targets):
                 return self._resolve_join(self._members(members), targets)
             case op.ForceLeave(member) | op.Prune(member):
-                subject = select_one(member, self.members)
+                subject = select_one(member, self.members, has_clients=self._has_clients)
                 return replace(operation, member=(subject,), by=self._members(operation.by))
             case op.PoolRequest():
                 return replace(operation, by=self._members(operation.by))
@@ -206,19 +206,19 @@ class Roster:
 
     def _members(self, selector: Selector) -> Selector:
         try:
-            return _not_empty(selector, select(selector, self.members))
+            return _not_empty(selector, select(selector, self.members, has_clients=self._has_clients))
         except ConfigError:
-            for item in selector:
-                matches = [name for name in self.names if fnmatchcase(name, item.removeprefix("!"))]
-                if matches and not any(self.agents[name].is_member for name in matches):
+            for item in (each.removeprefix("!") for each in selector):
+                named = _selected(item, self.names)
+                if named and not _selected(item, self.members) and named[-1] not in self.members:
                     raise ConfigError(
-                        f"{matches[0]} is a client-only agent, which does not gossip; name a member of the pool"
+                        f"{named[-1]} is a client-only agent, which does not gossip; name a member of the pool"
                         " instead, or kill or pause the client"
                     ) from None
             raise
 
     def _agents(self, selector: Selector) -> Selector:
-        return _not_empty(selector, select(selector, self.names))
+        return _not_empty(selector, select(selector, self.names, has_clients=self._has_clients))
 
     def _sides(self, sides: Sequence[Selector]) -> tuple[Selector, ...]:
         placed: set[str] = set()
@@ -246,6 +246,13 @@ class Roster:
         if not joining:
             raise Refused(f"{members[0]} cannot join itself; name another member")
         return op.Join(joining, resolved)
+
+
+def _selected(item: str, names: Sequence[str]) -> Selector:
+    try:
+        return select((item,), names)
+    except ConfigError:
+        return ()
 
 
 def _not_empty(selector: Selector, names: Selector) -> Selector:

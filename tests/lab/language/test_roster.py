@@ -124,6 +124,19 @@ def test_a_number_that_misses_the_server_of_that_name_is_refused(roster: Roster,
         roster.resolve(parse_operation(text))
 
 
+@pytest.mark.parametrize("text", ["kill 2", "cut 2", "prune 2"])
+def test_a_number_is_also_ambiguous_if_the_groups_have_other_names(text):
+    groups = (Group(name="boss", program="nomad"), Group(name="worker", program="nomad", role="client"))
+    with pytest.raises(ConfigError, match="write boss-2 or worker-1"):
+        grown(Add(), groups=groups).resolve(parse_operation(text))
+
+
+@pytest.mark.parametrize("text", ["cut 4", "slow 3-4 1s", "cut m-client-1", "partition 1 4"])
+def test_a_fault_for_a_client_only_agent_is_refused_with_the_reason(text):
+    with pytest.raises(ConfigError, match="m-client-1 is a client-only agent"):
+        grown(size=3, prefix="m", pool="nomad", clients=1).resolve(parse_operation(text))
+
+
 @pytest.mark.parametrize(
     ("roster", "members", "names"),
     [
