@@ -28,6 +28,7 @@ from tests.support.runs import (
     prune,
     saw,
     started,
+    verdict,
     with_capabilities,
 )
 
@@ -320,3 +321,10 @@ def test_a_result_says_if_only_the_operations_were_judged(
     run = with_capabilities(history(Command(5, Custom("flush", by=("a",)))), replace(POLLED, observables=observables))
     result = judged(run, Expect(check="operations-succeed"))
     assert ("However, no check judged the members' views" in headline_of(result).reason) == has_remark
+
+
+@pytest.mark.parametrize(("tolerated", "is_excused"), [(None, True), (1.9, True), (2.0, False), (5.0, False)])
+@pytest.mark.parametrize("paused", ["a", "b"], ids=["the observer", "the member"])
+def test_a_tolerated_pause_excuses_nothing(paused, tolerated, is_excused):
+    run = history(pause(10, 12, paused), saw(12.1, "a", "b", "failed"), saw(13, "a", "b", "alive"))
+    assert bool(verdict(run, "accuracy", **({"tolerated_pause": tolerated} if tolerated else {}))) == is_excused
