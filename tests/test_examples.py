@@ -179,3 +179,9 @@ def follow_page(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
                 output = run(exports + command.replace("127.77.0.", subnet), documented)
                 if command.startswith("moot cluster up"):
                     subnet = re.findall(r"127\.77\.\d+\.", output)[0]
+
+
+@pytest.mark.usefixtures("user_namespaces")
+def test_the_careful_reaper_passes_and_the_naive_one_is_caught(tmp_path):
+    shutil.copytree(DOCS.parent / "examples" / "reaper", tmp_path, dirs_exist_ok=True)
+    subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=tmp_path, check=True)

@@ -67,7 +67,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
         self.records.append(record)
 
     def of(self, kind: type[R]) -> list[R]:
-        """The records of one type, in order."""
+        """The records of one type, in order, as in `of(Command)`."""
         return [record for record in self.records if isinstance(record, kind)]
 
     def digest(self) -> str:

@@ -77,7 +77,7 @@ class ControlServer:
             case control.GetVariables(address):
                 return supervisor.variables_for(address, is_inside=is_inside)
             case control.GetHost(agent):
-                return supervisor.host_of(agent)
+                return await supervisor.host_of(agent)
             case control.Do(operation, allow_failure, background):
                 return await supervisor.do(operation, allow_failure=allow_failure, background=background)
             case control.Supports(operation):

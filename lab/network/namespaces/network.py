@@ -27,6 +27,7 @@ from moot.lab.network.flood import check_flood, flood
 from moot.lab.network.namespaces.hosts import Host, Hosts
 from moot.lab.network.namespaces.permission import DOCKER_ADVICE, enter_user_namespace
 from moot.lab.network.ports.forwarding import ForwardedPorts, ReservedPorts
+from moot.lab.network.ports.http_sniffer import AF_PACKET, ETH_P_ALL, OWN_TTL
 from moot.lab.network.ports.http_tap import HttpExchange
 from moot.lab.network.ports.listeners import AF_NETLINK, listening_ports
 from moot.lab.network.ports.owner import NETLINK_SOCK_DIAG, OwnerCheck
@@ -107,6 +108,7 @@ class Namespaces:
         self._forwarded: dict[str, ForwardedPorts] = {}
         self._victims: list[ClusterAgent] = []
         self._is_flooding = False
+        self._has_visitors = False
         self._sampling = trio.CancelScope()
 
     @property
@@ -203,6 +205,20 @@ class Namespaces:
             self._forwarded.values,
             self._scheduler,
         )
+        if self._has_visitors:
+            await self._overhear(self._forwarded[agent.name])
+
+    async def expect_visitors(self) -> None:
+        """From now on, also watch the requests that commands send from the members' hosts. Raises OSError."""
+        if not self._has_visitors:
+            self._has_visitors = True
+            for forwarded in list(self._forwarded.values()):
+                await self._overhear(forwarded)
+
+    async def _overhear(self, forwarded: ForwardedPorts) -> None:
+        if forwarded.agent.http_port and not forwarded.agent.applies_faults:  # moot's agents report their requests
+            host, protocol = self._host_of[forwarded.agent.name], socket.htons(ETH_P_ALL)
+            forwarded.overhear(await self._hosts.open_socket(host, socket.SOCK_DGRAM, AF_PACKET, protocol))
 
     async def follow_ports(self, *, only_with_https: bool) -> None:
         """Also forward the ports that members open besides those of their programs, until cancelled.
@@ -251,13 +267,14 @@ class Namespaces:
         return self._feed.open_channel(agent)
 
     def watch_http(self, agent: ClusterAgent, report: Callable[[HttpExchange], None]) -> None:
-        """Report the requests from the machine to a running agent's port `http`."""
+        """Report the direct requests to a running agent's port `http`."""
         if agent.name in self._forwarded:  # otherwise the process has already exited
             self._forwarded[agent.name].http_watcher = report
 
     async def connect(self, agent: ClusterAgent, port: int) -> trio.SocketStream:
         connection = await self._hosts.open_socket(self._host_of[agent.name], socket.SOCK_STREAM)
         try:
+            connection.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, OWN_TTL)
             await connection.connect((agent.host, port))
         except BaseException:  # close the socket on cancellation, too
             connection.close()

@@ -16,6 +16,7 @@ from moot.lab.cluster.status import ClusterAgent, Endpoint
 from moot.lab.interpreter.backend import Scheduler
 from moot.lab.network.addresses import FALLBACK_OFFSET
 from moot.lab.network.ports.http_gate import Forbidden, HttpGate, MemberPorts
+from moot.lab.network.ports.http_sniffer import sniff
 from moot.lab.network.ports.http_tap import HttpExchange, HttpTap
 from moot.lab.network.ports.owner import OwnerCheck
 
@@ -114,6 +115,23 @@ class ForwardedPorts:
                 self._open(port)
         self.omitted = len(wanted) - len(self._opened)
         self._note_moves()
+
+    def overhear(self, sniffer: trio.socket.SocketType) -> None:
+        """Also tell `http_watcher` of the requests that a socket for `sniff` finds. This closes the socket."""
+        scope = trio.CancelScope()
+        self._serving.add(scope)
+        if self._is_closed:
+            scope.cancel()
+
+        def report(exchange: HttpExchange) -> None:
+            if self.http_watcher is not None:
+                self.http_watcher(exchange)
+
+        async def run() -> None:
+            with sniffer, scope, suppress(OSError):  # the host has been removed
+                await sniff(sniffer, self.agent.http_port, report)
+
+        self._scheduler.spawn(run)
 
     def close(self) -> None:
         """Stop listening at once, and end the open connections soon."""

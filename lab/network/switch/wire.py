@@ -10,7 +10,7 @@ import array
 import math
 import socket
 import struct
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from moot.lab.network import netlink
@@ -75,16 +75,21 @@ def _open_queue(*, full: int, others: int) -> socket.socket:
         (BPF_RETURN, 0, 0, full),
         (BPF_RETURN, 0, 0, others),
     ]
-    program = array.array("B", b"".join(struct.pack("HBBI", *instruction) for instruction in instructions))
-    pointer, _ = program.buffer_info()
     queue = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)  # type: ignore[attr-defined, unused-ignore]  # Linux only
     queue.setblocking(False)
     queue.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
     queue.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
     queue.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, WIRE_BUFFER)
-    queue.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HP", len(instructions), pointer))
+    attach_filter(queue.setsockopt, instructions)
     queue.bind(("wire", ETH_P_IP))
     return queue
+
+
+def attach_filter(setsockopt: Callable[[int, int, bytes], None], instructions: Sequence[Sequence[int]]) -> None:
+    """Give a socket a classic BPF program. Raises OSError."""
+    program = array.array("B", b"".join(struct.pack("HBBI", *instruction) for instruction in instructions))
+    pointer, _ = program.buffer_info()
+    setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HP", len(instructions), pointer))
 
 
 class Wire:

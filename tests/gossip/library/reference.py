@@ -5,12 +5,14 @@ import inspect
 import itertools
 from collections.abc import Iterator, Sequence
 from types import ModuleType
+from typing import get_args
 
 import moot
 import moot.lab
 import moot.testing
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.registry import CHECKERS
+from moot.lab.history.records import Record
 
 INTRODUCTION = """\
 # Python reference
@@ -23,6 +25,7 @@ These are all the names that moot exports. `make docs` generates this page from 
 """
 DESCRIBED_ELSEWHERE = {
     "Settings": "The scenario reference lists [the keys](scenario-reference.md#settings).",
+    "LifeEvent": "The values of `Life.what`. Each is also a string, such as `killed`.",
     "Views": "A mapping in which `views[observer][member]` is the status with which the observer lists the member.",
 }
 """The text that replaces the description of these names."""
@@ -50,9 +53,10 @@ def describe_module(module: ModuleType, described: set[str]) -> Iterator[str]:
     if repeated := [f"[`{name}`](#{name.lower()})" for name in module.__all__ if name in described]:
         yield f"This module also exports {' and '.join(repeated)}."
     checks = {name: cls for name, cls in CHECKERS.items() if cls.__name__ in module.__all__}
+    records = [each for each in get_args(Record) if each.__name__ in module.__all__]
     for name in module.__all__:
         value = getattr(module, name)
-        if name in described or value in checks.values():
+        if name in described or value in checks.values() or value in records:
             continue
         if name in DESCRIBED_ELSEWHERE:
             yield from (f"### {name}", DESCRIBED_ELSEWHERE[name])
@@ -60,8 +64,20 @@ def describe_module(module: ModuleType, described: set[str]) -> Iterator[str]:
             yield from describe_class(value)
         else:
             yield from describe_function(definition(value), f"### {name}()")
+    if records:
+        yield from describe_records(records)
     if checks:
         yield from describe_checks(checks)
+
+
+def describe_records(records):
+    yield "### Records"
+    yield (
+        "Pass one of these types to `History.of`. [The history file](lab-reference.md#the-history-file) describes "
+        "them under their `t`, with their fields. Each also has the time `at`, and an `operation` has its `verb`."
+    )
+    rows = [f"| `{each.__name__}` | `{each.__struct_config__.tag}` |" for each in records]
+    yield "\n".join(["| class | `t` |", "| --- | --- |", *rows])
 
 
 def describe_checks(checks: dict[str, type[Checker]]) -> Iterator[str]:

@@ -194,3 +194,19 @@ def test_the_report_of_a_failed_test_has_the_operations_the_views_and_the_path_o
         assert headline["violation"] is not None
         assert "simulator" in page.stem or "member joined" in (run / "logs" / page.stem / "moot-1.log").read_text()
     assert [folder.name for folder in own_state_folder.iterdir()] == ["testing"]  # the one that was killed
+
+
+@pytest.mark.usefixtures("user_namespaces")
+def test_commands_on_a_members_host_end_with_their_time_or_block():
+    with BlockingCluster(1, network="namespaces") as cluster:
+        done = cluster.exec(1, "sh", "-c", "hostname; exit 3")
+        assert (done.returncode, done.stdout) == (3, "moot-1\n")
+        with pytest.raises(subprocess.TimeoutExpired):
+            cluster.exec(1, "sleep", "600", timeout="1s")
+        with cluster.running(1, "sleep", "600") as daemon:
+            assert daemon.poll() is None
+        assert daemon.returncode < 0
+        with pytest.raises(ClusterError, match="false has exited with code 1"), cluster.running(1, "false") as broken:
+            broken.wait()
+    with BlockingCluster(1) as cluster, pytest.raises(ClusterError, match="namespaces"):
+        cluster.exec(1, "true")

@@ -1,0 +1,101 @@
+"""The checker for tools and runbooks that remove members."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from moot.common.text import count
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.context import CheckContext
+from moot.lab.checks.verdicts import Evidence, Verdict, failed, inconclusive, nothing_to_judge, passed
+from moot.lab.history.records import RESOLUTION, Command, RemovalBegan, Seen
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language import operations as op
+from moot.lab.language.views import Status
+from moot.lab.world.processes import Process
+from moot.lab.world.world import World, sent_at
+
+
+class _Request(NamedTuple):
+    """A request to remove `member`, which `sender` got at `at`. `text` describes it."""
+
+    at: float
+    member: str
+    sender: str
+    text: str
+    record: Command | RemovalBegan
+
+
+class NoLiveRemoval(Checker):
+    """No force-leave or prune names a member whose process is running, even if it is paused or cut off.
+
+    Use it to test a tool or a runbook that removes dead members. It judges steps and direct requests, also those
+    that fail. A member that is leaving may be removed. A program's own removals, such as autopilot's, do not count.
+    """
+
+    def judge(self, context: CheckContext) -> Verdict:
+        world = context.world
+        requests = list(_requests(context))
+        evidence = [
+            _evidence(context, request, staying[0])
+            for request in requests
+            if (staying := _staying(world, request.member, request.at))
+        ]
+        metrics = {"requests": len(requests), "live_removals": len(evidence)}
+        if evidence:
+            return failed(f"{count(len(evidence), 'request')} named a running member", evidence, **metrics)
+        if seen := next(_unexplained(context, {request.member for request in requests}), None):
+            return inconclusive(
+                f"{seen.observer} listed the running {seen.subject} as {seen.status}, but the lab saw no request for "
+                "that. Send force-leaves over HTTP to a member of this cluster."
+            )
+        if not requests and all(seen.status is not Status.FAILED for seen in context.history.of(Seen)):
+            return nothing_to_judge(
+                "no member was removed, or even listed as failed. Wait until one has failed, or remove this check."
+            )
+        return passed(f"{count(len(requests), 'request')} to remove a member, none for a running one", **metrics)
+
+
+def _requests(context: CheckContext) -> Iterator[_Request]:
+    unfinished: dict[tuple[str, str], RemovalBegan] = {}
+    for record in context.history.records:
+        match record:
+            case RemovalBegan():
+                unfinished[record.agent, record.member] = record
+            case Command(operation=op.ForceLeave([member], by=[by]) | op.Prune([member], by=[by])):
+                unfinished.pop((by, member), None)
+                if record.is_direct or record.seconds or not record.error:  # otherwise the lab has refused it
+                    origin = "a direct request" if record.is_direct else "an operation"
+                    text = f"{origin}, `{record.operation.verb} {member} by {by}`,"
+                    yield _Request(sent_at(record), member, by, text, record)
+    for began in unfinished.values():
+        text = f"a direct request to {began.agent} to remove {began.member}"
+        yield _Request(began.at + RESOLUTION, began.member, began.agent, text, began)
+
+
+def _staying(world: World, member: str, at: float) -> list[Process]:
+    return [process for process in world.processes_of(member, at) if not process.is_leaving(at)]
+
+
+def _evidence(context: CheckContext, request: _Request, process: Process) -> Evidence:
+    truth, state = Truth.RUNNING, "running"
+    if process.is_paused(request.at):
+        truth, state = Truth.PAUSED, "only paused"
+    elif request.sender in context.with_shortest(0.0).epochs.at(request.at).links.cuts(process.agent).either_way:
+        truth, state = Truth.UNREACHABLE, f"running, but cut off from {request.sender}"
+    text = f"{request.text} came while {process.agent} was {state}"
+    return Evidence(request.at, text, request.record, Symptom(request.sender, request.member, truth, Claim.LEFT))
+
+
+def _unexplained(context: CheckContext, named: set[str]) -> Iterator[Seen]:
+    """Yield the signs of a request that the lab cannot see, as one of `serf force-leave`.
+
+    Only programs with a recipe remove members by themselves.
+    """
+    world = context.world
+    if any(process.start.timing is None for process in world.processes):
+        return
+    explained = named | {process.member for process in world.processes if process.leaves}
+    for seen in context.history.of(Seen):
+        is_removed = seen.status in (Status.LEAVING, Status.LEFT) and seen.subject not in explained
+        if is_removed and (processes := world.by_member.get(seen.subject)) and processes[0].covers(seen.at):
+            yield seen
