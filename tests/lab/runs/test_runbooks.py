@@ -41,3 +41,11 @@ def test_a_runbook_passes_on_real_programs(name: str, program: str) -> None:
         assert "3 members with the keyring [new]" in [verdict.summary for _, verdict in result.verdicts]
         history = "".join(result.history.dump())
         assert not any(b64encode(key_of(word)).decode() in history for word in ("old", "new"))
+
+
+def test_same_keys_names_the_clusters_keys_but_reveals_none() -> None:
+    literal = b64encode(bytes(32)).decode()
+    result = simulated.run(
+        load(f'name = "x"\ncluster.keys = ["old", "{literal}"]\nexpect = [{{ check = "same-keys" }}]')
+    )
+    assert result.verdicts[0][1].summary == "5 members with the keyring [old, key-66687aad]"
