@@ -11,14 +11,12 @@ from moot.lab.history.records import Command, Life, Seen
 from moot.lab.history.symptoms import STALE_CLAIMS, Claim, Symptom, Truth
 from moot.lab.language.operations import Prune
 from moot.lab.language.views import Status
+from moot.lab.report.wrong_view import ADDRESS_CLAIMS, LIST_CLAIMS
 from moot.lab.world.epochs import Epoch, Epochs
 from moot.lab.world.processes import Span
 from moot.lab.world.stale_entries import differences
 from moot.lab.world.world import World
 
-_VIEW_CLAIMS: Final = frozenset(
-    {*map(Claim.of, Status), Claim.SUSPECT, Claim.OLD_ADDRESS, Claim.WRONG_ADDRESS, *STALE_CLAIMS}
-)
 _WRONG_ON_ANY_NETWORK: Final = frozenset({Claim.of(Status.LEAVING), Claim.WRONG_ADDRESS})
 """No fault makes these claims right, so the end of a fault is not when they went wrong."""
 
@@ -26,8 +24,9 @@ _WRONG_ON_ANY_NETWORK: Final = frozenset({Claim.of(Status.LEAVING), Claim.WRONG_
 class Violation(NamedTuple):
     """The check found the violation at time `at`. `members` are the names in its symptom, with the observer first.
 
-    If an entry is wrong, it went wrong at `since`. From then to `until`, nothing changed in that entry, in the two
-    members' processes, or in the links on which it depends. For other violations, both times equal `at`.
+    If an entry is wrong, it went wrong at `since`. From then to `until`, nothing changed in the wrong part of
+    that entry, in the two members' processes, or in the links on which it depends. For other violations, both times
+    equal `at`.
 
     For example, c crashes at 10 s, but b lists it as alive until 50 s. With a limit of 30 s, `since` is 10, `at` is
     40, and `until` is 50.
@@ -47,7 +46,7 @@ def locate(evidence: Evidence, history: History) -> Violation:
     if symptom is None:
         return Violation(at, at, at)
     members = (symptom.observer, symptom.subject)
-    if not symptom.observer or symptom.claim not in _VIEW_CLAIMS:
+    if not symptom.observer or symptom.claim not in LIST_CLAIMS:
         return Violation(at, at, at, members)
     changes = [round(time, 6) for time in _changes(history, symptom, evidence.at)]
     since = max((time for time in changes if time <= at), default=0.0)
@@ -65,7 +64,7 @@ def _changes(history: History, symptom: Symptom, at: float) -> list[float]:
     for record in history.records:
         match record:
             case Seen() if (record.observer, record.subject) == members and not is_stale:
-                view = (record.status, record.suspected, record.address)
+                view = _disputed_part(record, symptom.claim)
                 if view != last_view:
                     times.append(record.at)
                 last_view = view
@@ -80,6 +79,13 @@ def _changes(history: History, symptom: Symptom, at: float) -> list[float]:
             if _is_reachable(before, symptom) != _is_reachable(after, symptom):
                 times.append(after.began)
     return times
+
+
+def _disputed_part(seen: Seen, claim: Claim) -> tuple[object, ...]:
+    """The fields of an entry that a claim is about. A suspected member, for example, is still listed as alive."""
+    if claim is Claim.SUSPECT:
+        return seen.status, seen.suspected
+    return (seen.status, seen.address) if claim in ADDRESS_CLAIMS else (seen.status,)
 
 
 def _bounds_of_differences(world: World, symptom: Symptom, at: float) -> Iterator[float]:

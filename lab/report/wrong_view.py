@@ -12,8 +12,8 @@ from moot.lab.language.views import GONE, Status
 from moot.lab.world.stale_entries import own_entry
 from moot.lab.world.world import World
 
-_ADDRESS_CLAIMS: Final = (Claim.OLD_ADDRESS, Claim.WRONG_ADDRESS)
-_LIST_CLAIMS: Final = (*map(Claim.of, Status), Claim.SUSPECT, *_ADDRESS_CLAIMS, *STALE_CLAIMS)
+ADDRESS_CLAIMS: Final = (Claim.OLD_ADDRESS, Claim.WRONG_ADDRESS)
+LIST_CLAIMS: Final = (*map(Claim.of, Status), Claim.SUSPECT, *ADDRESS_CLAIMS, *STALE_CLAIMS)
 _SUBJECTS: Final[Mapping[Truth, tuple[str, frozenset[Status]]]] = {
     Truth.RUNNING: ("a running {}", frozenset({Status.ALIVE})),
     Truth.PAUSED: ("a paused {}", GONE),
@@ -42,7 +42,7 @@ class WrongView:
         """None unless the evidence is about an entry in a member list. An entry that misses a goal can be right."""
         if evidence is None or (symptom := evidence.symptom) is None or isinstance(evidence.record, Waited):
             return None
-        is_entry = symptom.claim in _LIST_CLAIMS and symptom.truth in _SUBJECTS and symptom.observer in world.by_agent
+        is_entry = symptom.claim in LIST_CLAIMS and symptom.truth in _SUBJECTS and symptom.observer in world.by_agent
         return cls(world, symptom, evidence.at) if is_entry else None
 
     @property
@@ -103,20 +103,20 @@ class WrongView:
             if process is None or process.is_paused(self.at) or not self.world.claims.current(name):
                 continue
             seen = self.world.view(name, subject, self.at)
-            is_misplaced = self.symptom.claim in _ADDRESS_CLAIMS and self.world.misplacement(seen, self.at)
+            is_misplaced = self.symptom.claim in ADDRESS_CLAIMS and self.world.misplacement(seen, self.at)
             is_right = seen.status in self._right_statuses and not (is_misplaced or seen.suspected)
             if is_right and self._entry(name, subject, self.at) != wrong:
                 return name
         return None
 
     def _expected(self) -> str:
-        if self.symptom.claim in _ADDRESS_CLAIMS:
+        if self.symptom.claim in ADDRESS_CLAIMS:
             return "alive at its current address"
         return " or ".join(_word(status) for status in Status if status in self._right_statuses)
 
     def _entry(self, observer: str, member: str, at: float) -> str:
         seen = self.world.view(observer, member, at)
-        address = f" at {seen.address}" if self.symptom.claim in _ADDRESS_CLAIMS and seen.address else ""
+        address = f" at {seen.address}" if self.symptom.claim in ADDRESS_CLAIMS and seen.address else ""
         suspicion = ", suspected" if seen.suspected else ""
         return f"{_word(seen.status)}{address}{self._metadata(seen, at)}{suspicion}"
 

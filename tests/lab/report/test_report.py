@@ -188,6 +188,7 @@ def test_network_faults_need_a_host_for_each_member(tmp_path: Path, operation: s
         ([*fault(5, 15, "cut c"), saw(12, "a", "c", "failed")], "convergence", 15),
         ([saw(12, "a", "c", "leaving"), *fault(20, 25, "delay 1ms b")], "convergence", 12),
         ([saw(12, "a", "c", "leaving"), *fault(20, 25, "cut c")], "convergence", 12),
+        ([crash(10, "c"), saw(12, "a", "c", "suspect"), saw(12, "b", "c", "suspect")], "detection", 10),
         (
             [crash(10, "c"), saw(12, "a", "c", "failed"), saw(12, "b", "c", "failed"), prune(20, "c")],
             "prune-removes-dead",
