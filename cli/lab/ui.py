@@ -47,7 +47,8 @@ def ui(
     if len(given) > 1:
         raise click.UsageError("FILE|FOLDER, --name and --address are mutually exclusive")
     if path is not None:
-        trio.run(_serve, RecordedRuns(find_histories(path)), page_host, port or 0, in_browser, as_json)
+        files = find_histories(path, lambda reason: echo(f"warning: skipped {reason}", err=True))
+        trio.run(_serve, RecordedRuns(files), page_host, port or 0, in_browser, as_json)
     elif addresses:
         addresses = [resolve_address(address) for address in addresses]
         trio.run(_serve, RemotePool(addresses, _observers(addresses)), page_host, port or 0, in_browser, as_json)

@@ -8,6 +8,8 @@ import base64
 import gzip
 import hashlib
 import json
+import re
+import zlib
 from collections.abc import Iterable, Mapping
 from html import escape
 from pathlib import Path
@@ -21,6 +23,7 @@ from moot.lab.language.syntax import VERBS
 ASSETS: Final = Path(__file__).parent / "assets"
 POLICY: Final = "default-src 'none'; base-uri 'none'; form-action 'none'"
 """The common part of both policies. Each kind of page adds its own exceptions."""
+_HISTORY_TAG: Final = '<script type="application/gzip" id="history">'
 _PLAIN_IN_URL: Final = " " + "".join(char for char in punctuation if char not in "%#")
 
 
@@ -67,6 +70,18 @@ def one_file(lines: Iterable[str], title: str = "moot", verdicts: str = "") -> s
     return _page(head, title, verdicts, history)
 
 
+def verdicts_in(file: Path, header: str) -> str:
+    """The `verdicts` of a page from `one_file`. Empty unless the page's history begins with the line `header`."""
+    try:
+        page = file.read_text(encoding="utf-8")
+        packed = page.rpartition(_HISTORY_TAG)[2].partition("<")[0]
+        is_same_run = gzip.decompress(base64.b64decode(packed)).startswith(f"{header}\n".encode())
+    except (OSError, ValueError, EOFError, zlib.error):
+        return ""
+    section = re.search(r'^ *<section id="verdicts".*?</section>', page, re.DOTALL | re.MULTILINE)
+    return section[0] if section and is_same_run else ""
+
+
 def asset_files(*suffixes: str) -> dict[str, Path]:
     """The page's files with these suffixes, by relative paths such as `draw/pool.js`."""
     paths = sorted(path for path in ASSETS.rglob("*") if path.suffix in suffixes)
@@ -90,7 +105,7 @@ def _page(head: Iterable[str], title: str, verdicts: str = "", history: str = ""
     }
     data = f'<script type="application/json" id="tables">{_json_for_script(tables)}</script>'
     if history:
-        data += f'\n<script type="application/gzip" id="history">{history}</script>'
+        data += f"\n{_HISTORY_TAG}{history}</script>"
     template = Template((ASSETS / "index.html").read_text(encoding="utf-8"))
     return template.substitute(head="\n".join(head), title=escape(title), verdicts=verdicts, data=data)
 

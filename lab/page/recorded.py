@@ -1,13 +1,14 @@
-"""Recorded runs for the live page: their histories, and their agents' logs."""
+"""Recorded runs for the live page: their histories, their checks, and their agents' logs."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import trio
 
 from moot.common.errors import ConfigError
-from moot.http.messages import LINES, HttpError, Request, Response
+from moot.http.messages import LINES, Request, Response
+from moot.lab.page.bundle import verdicts_in
 from moot.lab.page.commentary import notes_on
 from moot.lab.page.logs import log_records
 from moot.lab.page.server import Handler
@@ -22,24 +23,41 @@ class RecordedRuns:
         self.handlers: dict[tuple[str, str], Handler] = {("GET", "history"): self.history}
 
     async def history(self, request: Request) -> Response:
-        """Serve one run's history, notes and logs, with the names of all runs added to the header."""
+        """Serve one run's history, notes and logs. The header also names all runs, even if it has an `error`."""
         run = request.query.first("run") or next(iter(self._files))
-        if run not in self._files:
-            raise HttpError(404, "there is no such run")
-        text = await trio.Path(self._files[run]).read_text(errors="replace")
-        first, _, records = text.partition("\n")
-        header = json.loads(first) | {"run": run, "runs": list(self._files)}
-        logs = await trio.to_thread.run_sync(log_records, header.get("began", 0.0), logs_beside(self._files[run]))
-        notes = await trio.to_thread.run_sync(lambda: notes_on(history_of(self._files[run])))
-        lines = [json.dumps(header), records.rstrip("\n"), *notes, *logs]
-        return Response("\n".join(lines).encode(), LINES)
+        choice = {"run": run, "runs": list(self._files)}
+        try:
+            if run not in self._files:
+                raise ConfigError(f"there is no run named {run}")
+            header, lines = await trio.to_thread.run_sync(_read, self._files[run])
+        except ConfigError as error:
+            header, lines = {"error": str(error)}, []
+        return Response("\n".join([json.dumps(header | choice), *lines]).encode(), LINES)
 
 
-def find_histories(path: Path) -> list[Path]:
-    """The given history file, or all history files in the given folder. Raises ConfigError if there are none."""
-    files = sorted(path.glob("*.jsonl")) if path.is_dir() else [path]
-    for file in files:
-        history_of(file, lines_max=1)  # checks the header
+def _read(file: Path) -> tuple[dict[str, object], list[str]]:
+    """A run's header, with the checks from its report, and the other lines for the page. Raises ConfigError."""
+    history = history_of(file)
+    first, *records = file.read_text(errors="replace").rstrip("\n").split("\n")
+    header = json.loads(first) | {"verdicts": verdicts_in(file.with_suffix(".html"), first)}
+    return header, [*records, *notes_on(history), *log_records(history.began, logs_beside(file))]
+
+
+def find_histories(path: Path, on_skip: Callable[[ConfigError], object] = lambda _: None) -> list[Path]:
+    """The given history file, or all history files in the given folder. Raises ConfigError if there are none.
+
+    `on_skip` gets the reason for each other `.jsonl` file in the folder.
+    """
+    files, errors = [], []
+    for file in sorted(path.glob("*.jsonl")) if path.is_dir() else [path]:
+        try:
+            history_of(file, lines_max=1)  # checks the header
+            files.append(file)
+        except ConfigError as error:
+            errors.append(error)
     if not files:
-        raise ConfigError(f"{path} has no histories (*.jsonl); `moot lab run NAME --report DIR` writes them")
+        advice = "`moot lab run NAME --report DIR` writes them"
+        raise errors[0] if errors else ConfigError(f"{path} has no histories (*.jsonl); {advice}")
+    for skipped in errors:
+        on_skip(skipped)
     return files

@@ -2,15 +2,18 @@
 import { MatrixView } from "moot/draw/matrix.js";
 import { PoolView } from "moot/draw/pool.js";
 import { TimelineView } from "moot/draw/timeline.js";
-import { download, setting } from "moot/input/storage.js";
 import { listen } from "moot/input/input.js";
+import { ask, fetchDetails } from "moot/input/requests.js";
+import { setting } from "moot/input/storage.js";
 import { render } from "moot/lit.js";
 import { Model } from "moot/model/model.js";
 import { Player } from "moot/model/player.js";
 import { Source } from "moot/model/source.js";
 import { violationOf, wrongCell } from "moot/model/violation.js";
 import { readAloud } from "moot/panels/accessibility.js";
-import { failure, keysDialog, renderPanels } from "moot/panels/panels.js";
+import { SECTIONS_MAX, scrollActivity } from "moot/panels/activity.js";
+import { showChecks } from "moot/panels/checks.js";
+import { keysDialog, renderPanels } from "moot/panels/panels.js";
 import { arrangePanels, firstTab } from "moot/panels/tabs.js";
 
 const TEXT_INTERVAL = 100; // minimum milliseconds between text updates
@@ -31,18 +34,34 @@ class Page {
     this.timeline = new TimelineView(canvas("time"));
     this.hasShortcuts = setting("keys") !== "off";
     this.layout = 0; // changes whenever sizes or colours change
-    this.frameAt = this.textAt = this.fetchedAt = 0;
+    this.frameAt = this.fetchedAt = 0;
     this.announcement = 0; // a timer
     this.isRequested = false;
   }
 
-  async open(run) {
-    const { header, records } = await this.source.load(run);
+  // Show a run. If it cannot be shown, an empty history with an `error` replaces the previous run.
+  async open(run = "") {
+    this.wanted = run;
+    document.body.ariaBusy = "true";
+    if (run) history.replaceState(null, "", `?${new URLSearchParams({ run })}`); // for a reload
+    try {
+      const loaded = await this.source.load(run);
+      if (run === this.wanted) this.show(loaded);
+    } catch (error) {
+      if (run === this.wanted) this.show({ header: { run, runs: this.header?.runs, error: error.message } });
+    }
+  }
+
+  show({ header, records = [], logs = [] }) {
     this.header = header;
+    this.logs = logs; // the log lines of a recorded run, in time order
     this.model = new Model(header);
     this.model.add(records);
     this.player = new Player(this.model, header);
     this.violation = violationOf(header, this.model);
+    if (!this.source.embedded) showChecks(header.verdicts);
+    document.body.ariaBusy = null;
+    document.querySelector("main").hidden = Boolean(header.error);
     Object.assign(this, {
       tab: header.live ? null : firstTab(this), // a live page shows all panels at once
       selected: [],
@@ -52,6 +71,8 @@ class Page {
       sortsByView: false,
       enlarged: null, // "pool" or "views"
       showsMetrics: false,
+      sectionsMax: SECTIONS_MAX,
+      textAt: -Infinity,
       undo: [],
       error: "",
       details: {},
@@ -107,6 +128,7 @@ class Page {
     this.frameAt = time;
     this.now = player.time;
     this.state = model.at(player.cursor);
+    if (this.header.error) return renderPanels(this);
     const { from, to } = player.range;
     const key = `${this.state.applied} ${this.layout} ${this.selected}`;
     const speed = player.isPlaying ? player.speed : Number(player.live && player.isAtEnd);
@@ -128,7 +150,7 @@ class Page {
     this.textAt = time;
     this.isChanged = false;
     renderPanels(this);
-    this.scrollActivity();
+    scrollActivity(this);
     const log = part("log");
     if (log && log.textContent.length !== this.logLength) log.scrollTop = log.scrollHeight;
     this.logLength = log?.textContent.length;
@@ -136,33 +158,13 @@ class Page {
       this.announcement = 0;
       readAloud(this);
     }, ANNOUNCE_AFTER);
-    if (this.selected.length && this.player.live && this.player.isAtEnd && time - this.fetchedAt > FETCH_INTERVAL)
-      this.fetchDetails(time);
-  }
-
-  // Scroll to the last section before the displayed time.
-  scrollActivity() {
-    const list = document.querySelector(".sections");
-    const last = list.querySelector(".earlier");
-    if (last === this.lastActivity || (this.player.isAtEnd && !list.scrollTop)) return;
-    this.lastActivity = last;
-    list.scrollTop = last ? last.offsetTop - list.offsetTop : 0;
-  }
-
-  // Fetch the selected member's details and log, which are not in the history.
-  async fetchDetails(time) {
+    if (!this.selected.length || !this.player.isAtEnd || time - this.fetchedAt < FETCH_INTERVAL) return;
     this.fetchedAt = time;
-    const member = this.selected.at(-1);
-    const name = encodeURIComponent(this.model.names[member]);
-    try {
-      if (this.can("agents")) this.details[member] = await this.source.get(`member?name=${name}`);
-      if (this.log?.member === member) {
-        const { position, text } = await this.source.get(`log?name=${name}&after=${this.log.position}`);
-        this.log = { member, position, text: (this.log.text + text).slice(-20000) };
-      }
-    } catch {
-      return; // `source.follow` already reports a lost connection
-    }
+    fetchDetails(this);
+  }
+
+  showError(text) {
+    this.error = text;
     this.change();
   }
 
@@ -174,7 +176,7 @@ class Page {
         ? this.selected.filter((other) => other !== agent)
         : [...this.selected, agent];
     this.fetchedAt = 0;
-    if (this.log) this.log = { member: this.selected.at(-1), position: 0, text: "" };
+    if (this.log) this.log = { position: 0, text: "" };
     this.change();
   }
 
@@ -186,7 +188,7 @@ class Page {
   }
 
   toggleLog() {
-    this.log = this.log ? null : { member: this.selected.at(-1), position: 0, text: "" };
+    this.log = this.log ? null : { position: 0, text: "" };
     this.fetchedAt = 0;
     this.change();
   }
@@ -227,8 +229,9 @@ class Page {
   // Run an operation, which is given as text. Returns whether it succeeded.
   async run(operation, { canUndo = true } = {}) {
     this.toEnd();
-    const response = await this.source.post("do", { operation }).catch((error) => ({ error: error.message }));
-    this.error = response.error || (response.warnings?.length ? `Warning: ${response.warnings.join("; ")}` : "");
+    this.showError("");
+    const response = await ask(this, "do", { body: { operation } });
+    if (response.warnings?.length) this.showError(`Warning: ${response.warnings.join("; ")}`);
     if (response.undo && canUndo) this.undo.push(response.undo);
     this.change();
     return !response.error;
@@ -248,11 +251,6 @@ class Page {
 
   async submit(input) {
     if (input.value.trim() && (await this.run(input.value))) input.value = "";
-  }
-
-  async saveScenario() {
-    const text = await (await this.source.request("scenario")).text();
-    download("by-hand.toml", new Blob([text], { type: "application/toml" }));
   }
 
   seek(time) {
@@ -294,7 +292,4 @@ class Page {
 }
 
 const page = (window.page = new Page());
-page
-  .open()
-  .then(() => listen(page))
-  .catch((error) => render(failure(error), part("status")));
+page.open(new URLSearchParams(location.search).get("run") ?? "").then(() => listen(page));

@@ -1,6 +1,7 @@
 """Helpers for testing the live page."""
 
-from collections.abc import AsyncIterator
+import json
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -8,7 +9,7 @@ import trio
 
 from moot.lab.history.history import History
 from moot.lab.page.recorded import RecordedRuns
-from moot.lab.page.server import Page, listen
+from moot.lab.page.server import Handler, Page, listen
 from tests.support.chromium import Chromium
 
 ERROR_EVENTS = {"Runtime.exceptionThrown", "Runtime.consoleAPICalled", "Log.entryAdded"}
@@ -20,7 +21,14 @@ async def recorded(browser: Chromium, folder: Path, **runs: History) -> AsyncIte
     files = {folder / f"{name}.jsonl": run for name, run in runs.items()}
     for file, run in files.items():
         file.write_text("".join(f"{line}\n" for line in run.dump()))
-    page = Page(RecordedRuns(list(files)).handlers)
+    async with served(browser, RecordedRuns(list(files)).handlers):
+        yield
+
+
+@asynccontextmanager
+async def served(browser: Chromium, handlers: Mapping[tuple[str, str], Handler]) -> AsyncIterator[None]:
+    """Serve a page and open it. Fails if the page reports errors."""
+    page = Page(handlers)
     server, address = await listen(page)
     async with trio.open_nursery() as nursery:
         await nursery.start(server.serve)
@@ -44,7 +52,19 @@ async def until(browser: Chromium, condition: str) -> None:
 
 async def shows(browser: Chromium, selector: str, expected: str) -> None:
     """Wait until the text of an element contains `expected`."""
-    await until(browser, f"document.querySelector('{selector}')?.innerText.includes('{expected}')")
+    await until(browser, f"document.querySelector('{selector}')?.innerText.includes({json.dumps(expected)})")
+
+
+def button(label: str, within: str = "body") -> str:
+    """An expression for the last button whose text begins with `label`."""
+    buttons = f"[...document.querySelectorAll('{within} button')]"
+    return f"{buttons}.findLast((each) => each.innerText.trim().startsWith({json.dumps(label)}))"
+
+
+async def click(browser: Chromium, element: str) -> None:
+    """Wait until an expression yields an enabled element, and click that."""
+    await until(browser, f"{element} && !{element}.disabled")
+    await browser.run(f"{element}.click()")
 
 
 async def text(browser: Chromium, selector: str) -> str:

@@ -81,7 +81,7 @@ async def test_keys_kill_and_revive_an_agent_and_other_operations_appear(browser
     await trio.to_thread.run_sync(partial(os.kill, cluster.status().agents[2].pid, 9))
     await shows(browser, "#news", "dash-3 was killed")
     await shows(browser, ".verdict", "2 alive, dash-3 failed")
-    saved = load(await browser.run("return (await page.source.request('scenario')).text()"))
+    saved = load(await browser.run("return page.source.text('scenario')"))
     operations = [format_operation(step.do[0]) for step in saved.steps if isinstance(step, Step)]
     assert (operations[0], operations[-1]) == ("kill dash-2", "kill dash-3")
     await trio.to_thread.run_sync(cluster.do, parse_operation("add 1"))

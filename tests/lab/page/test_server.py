@@ -62,3 +62,7 @@ def test_files_that_are_not_histories_are_refused(tmp_path: Path) -> None:
     (tmp_path / "other.jsonl").write_text("{}\n")
     with pytest.raises(ConfigError, match=r"other\.jsonl: line 1"):
         find_histories(tmp_path)
+    (tmp_path / "run.jsonl").write_text("\n".join(history().dump()))
+    skipped: list[ConfigError] = []
+    assert find_histories(tmp_path, skipped.append) == [tmp_path / "run.jsonl"]
+    assert ["other.jsonl" in str(error) for error in skipped] == [True]

@@ -22,7 +22,7 @@ export function listen(page) {
     page.showTab("views");
   };
   window.addEventListener("hashchange", () => followLink(location));
-  for (const link of document.querySelectorAll("#verdicts a")) link.addEventListener("click", () => followLink(link));
+  document.addEventListener("click", ({ target }) => target.matches("#verdicts a") && followLink(target));
   followLink(location);
   const resized = new ResizeObserver(() => page.relayout());
   for (const picture of document.querySelectorAll(".picture")) resized.observe(picture);

@@ -12,7 +12,7 @@ const NOTES = ["agreement", "leader", "named", "effects"];
 const SAME_TIME = 0.0001; // seconds; closer changes are merged
 
 export class Model {
-  constructor({ names, remote = false, headline }) {
+  constructor({ names = [], remote = false, headline }) {
     this.isDecided = ["good", "bad"].includes(headline?.mark); // whether the run has passed or failed
     this.isRemote = remote; // the process states of remote agents are unknown
     this.names = [];
@@ -48,7 +48,6 @@ export class Model {
     this.viewCounts = [{ at: 0, count: 0 }]; // the number of different views, over time
     this.viewers = new Map(); // by view: how many running agents have it
     this.roles = new Set();
-    this.addresses = []; // by agent
     this.capabilities = []; // by agent: its program, and what that reveals; undefined for moot
     this.values = new Values(this);
   }
@@ -210,12 +209,11 @@ export class Model {
   }
 
   noteLife(record) {
-    const { at, agent, what, address, capabilities, role, command } = record;
+    const { at, agent, what, capabilities, role } = record;
     if (what === "started") this.capabilities[agent] = capabilities;
     if (this.now.processes[agent] === DOWN) this.values.forget(agent, at);
     if (role) this.roles.add(role);
-    if (address) this.addresses[agent] = address;
-    this.lives[agent].push({ at, what, role, command, process: this.now.processes[agent] });
+    this.lives[agent].push({ ...record, process: this.now.processes[agent] });
     this.viewers = new Map(this.now.observersByView().map((agents) => [this.now.views[agents[0]], agents.length]));
     this.noteViewCount(at);
     for (const member of this.names.keys()) this.noteSeen(member, at);

@@ -3,7 +3,7 @@
 const REPLAY_SECONDS = 6; // duration of a slow-motion replay
 const ZOOM_SECONDS = 0.35;
 const SPAN_MIN = 0.002;
-const SPAN_MAX = 3600;
+const LIVE_SPAN_MAX = 3600;
 const LIVE_SPAN = 60;
 const EMPTY_SPAN = 20; // the range for a new pool
 
@@ -123,10 +123,11 @@ export class Player {
   // Zoom the timeline around `time`.
   scale(factor, time) {
     const { to } = this.wantedRange();
-    const span = Math.min(SPAN_MAX, Math.max(SPAN_MIN, this.span * factor));
+    const widest = Math.max(this.end, this.live ? LIVE_SPAN_MAX : 0.1);
+    const span = Math.min(widest, Math.max(SPAN_MIN, this.span * factor));
     this.replay = null;
     const right = time + (to - time) * (span / this.span);
-    this.span = this.live ? span : Math.min(span, Math.max(0.1, this.end));
+    this.span = span;
     this.right = this.live && this.isAtEnd ? Infinity : Math.max(this.span, right);
   }
 

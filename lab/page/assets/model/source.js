@@ -6,47 +6,44 @@ const TOKEN = /^#[0-9a-f]{32}$/;
 export class Source {
   constructor() {
     this.embedded = document.getElementById("history")?.textContent;
-    this.logs = []; // the log lines of a recorded run, in time order
     // A new cluster's URL differs only after the #, so the browser would not reload the page by itself.
     window.addEventListener("hashchange", () => TOKEN.test(location.hash) && location.reload());
     if (!TOKEN.test(location.hash)) return;
     sessionStorage.setItem("token", location.hash.slice(1));
-    history.replaceState(null, "", location.pathname); // hide the token
+    history.replaceState(null, "", location.pathname + location.search); // hide the token
   }
 
   // The header of the history, and its records.
-  async load(run = "") {
-    const text = this.embedded
-      ? await unpack(this.embedded)
-      : await (await this.request(`history?run=${run}`)).text();
+  async load(run) {
+    const text = this.embedded ? await unpack(this.embedded) : await this.text("history", { run });
     const [header, ...lines] = text
       .trimEnd()
       .split("\n")
       .map((line) => JSON.parse(line));
-    this.logs = lines.filter(({ t }) => t === "log");
-    return { header, records: lines.filter(({ t }) => t !== "log") };
+    const { logs = [], records = [] } = Object.groupBy(lines, ({ t }) => (t === "log" ? "logs" : "records"));
+    return { header, records, logs };
   }
 
-  async request(path, options = {}) {
+  // A GET request, or a POST request if there is a `body`. Throws a TypeError after a network error.
+  async request(path, query = {}, body = undefined) {
     const headers = { "X-Moot-Token": sessionStorage.getItem("token") || "", "Content-Type": "application/json" };
-    const response = await fetch(`/v1/ui/${path}`, { ...options, headers });
-    if (!response.ok) throw new Error(await response.text());
+    const options = { headers, method: body ? "POST" : "GET", body: JSON.stringify(body) };
+    const response = await fetch(`/v1/ui/${path}?${new URLSearchParams(query)}`, options).catch(() => {
+      throw new TypeError("The page's server does not respond.");
+    });
+    if (!response.ok) throw new Error((await response.text()).trim() || `HTTP ${response.status}`);
     return response;
   }
 
-  async get(path) {
-    return (await this.request(path)).json();
-  }
-
-  async post(path, body) {
-    return (await this.request(path, { method: "POST", body: JSON.stringify(body) })).json();
+  async text(path, query, body) {
+    return (await this.request(path, query, body)).text();
   }
 
   // Pass new records and the supervisor's time to the callbacks. Reconnect after network errors.
   async follow(position, { onRecords, onTime, onConnected }) {
     for (;;) {
       try {
-        const response = await this.request(`stream?after=${position}`);
+        const response = await this.request("stream", { after: position });
         onConnected(true);
         for await (const { id, event, data } of events(response.body)) {
           if (event === "now") onTime(Number(data));

@@ -8,6 +8,7 @@ const ROWS_MAX = 8;
 
 export function readAloud(page) {
   const { model, state, now, player } = page;
+  if (page.header.error) return;
   const { summary, details } = explainPool(model, state, now);
   const text = `${summary}. ${details}`;
   const announced = document.getElementById("announced"); // a live region: changes are announced immediately

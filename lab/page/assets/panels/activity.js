@@ -1,11 +1,12 @@
 // The "What happened" panel. Each section shows an operation and the changes that it caused, the newest first.
 import { badge } from "moot/panels/controls.js";
+import { saveScenario } from "moot/input/requests.js";
 import { html, nothing } from "moot/lit.js";
 import { currentSections, listingsAt } from "moot/model/sections.js";
 import { ALIVE, NONE, STATUSES, lastBefore } from "moot/model/state.js";
 import { clock, count, describeListing, duration, printable, shortText, someNames } from "moot/format.js";
 
-const SECTIONS_MAX = 60;
+export const SECTIONS_MAX = 60; // until the user asks for all
 const LISTINGS_MAX = 3; // in one row
 const SLOW_MOTION_MAX = 2; // seconds; news that took longer to spread needs no slow motion
 const CHANGES = {
@@ -20,8 +21,17 @@ const CHANGES = {
 
 export function activity(page) {
   const { model } = page;
-  const sections = currentSections(model).slice(-SECTIONS_MAX).reverse();
-  const save = html`<button class="link" title="Download a file for moot lab run" @click=${() => page.saveScenario()}>
+  const all = currentSections(model);
+  const sections = all.slice(-page.sectionsMax).reverse();
+  const omitted = all.length - sections.length;
+  const showAll = () => {
+    page.sectionsMax = Infinity;
+    page.change();
+  };
+  const more = html`<li>
+    <button class="link" @click=${showAll}>Show ${count(omitted, "earlier section")}</button>
+  </li>`;
+  const save = html`<button class="link" title="Download a file for moot lab run" @click=${() => saveScenario(page)}>
     Save as scenario
   </button>`;
   const items = sections.map((section, index) => sectionItem(page, section, sections[index - 1]?.began ?? Infinity));
@@ -30,8 +40,17 @@ export function activity(page) {
       ${page.can("process") && model.commands.length ? save : nothing}
     </div>
     <ol class="sections" tabindex="0" aria-labelledby="news-title">
-      ${items.length ? items : html`<li class="empty">Nothing yet.</li>`}
+      ${items.length ? items : html`<li class="empty">Nothing yet.</li>`} ${omitted ? more : nothing}
     </ol>`;
+}
+
+// Scroll to the last section before the displayed time.
+export function scrollActivity(page) {
+  const list = document.querySelector(".sections");
+  const last = list.querySelector(".earlier");
+  if (last === page.lastActivity || (page.player.isAtEnd && !list.scrollTop)) return;
+  page.lastActivity = last;
+  list.scrollTop = last ? last.offsetTop - list.offsetTop : 0;
 }
 
 function when(page, time) {

@@ -1,5 +1,5 @@
 // The logs of a recorded run, around the displayed time: those of the selected members, or else of all.
-import { clock, printable, someNames } from "moot/format.js";
+import { clock, count, printable, someNames } from "moot/format.js";
 import { html, nothing } from "moot/lit.js";
 import { lastBefore } from "moot/model/state.js";
 
@@ -7,15 +7,16 @@ const EARLIER_MAX = 200;
 const LATER_MAX = 3; // more would push the lines of the displayed time out of sight
 
 export function logPanel(page) {
-  const { source, model, selected, now, logFilter } = page;
-  if (!source.logs.length) return nothing;
+  const { logs, model, selected, now, logFilter } = page;
+  if (!logs.length) return nothing;
   const names = new Set(selected.map((agent) => model.names[agent]));
-  const chosen = names.size ? source.logs.filter(({ agent }) => names.has(agent)) : source.logs;
+  const chosen = names.size ? logs.filter(({ agent }) => names.has(agent)) : logs;
   const wanted = logFilter.toLowerCase();
   const matches = wanted ? chosen.filter(({ text }) => text.toLowerCase().includes(wanted)) : chosen;
   const next = lastBefore(matches, now) + 1;
   // the style sheet turns the lines back
   const lines = matches.slice(Math.max(0, next - EARLIER_MAX), next + LATER_MAX).reverse();
+  const omitted = html`<li class="empty">Go back in time for ${count(next - EARLIER_MAX, "earlier line")}.</li>`;
   const setFilter = ({ target }) => {
     page.logFilter = target.value;
     page.change();
@@ -32,6 +33,7 @@ export function logPanel(page) {
     </div>
     <ol tabindex="0" aria-label="Log lines">
       ${lines.length ? lines.map((line) => logLine(page, line)) : html`<li class="empty">No lines match.</li>`}
+      ${next > EARLIER_MAX ? omitted : nothing}
     </ol>`;
 }
 

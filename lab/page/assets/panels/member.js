@@ -45,8 +45,9 @@ function offerButton(page, offer, main) {
   return operationButton(page, { ...offer, main });
 }
 
-function facts({ model, state, now, details, header }, member) {
-  const { views = {}, tags = {} } = details[member] || {};
+// All facts are those at the displayed time. The server's details describe only the present.
+function facts({ model, state, now, details, header, player }, member) {
+  const { views = {}, tags = {} } = (player.isAtEnd && details[member]) || {};
   const trips = Object.values(views)
     .map((view) => view.rtt?.measured)
     .filter(Boolean);
@@ -60,12 +61,13 @@ function facts({ model, state, now, details, header }, member) {
       html`<dt>${name}</dt>
         <dd>${printable(value)}</dd>`,
     );
-  const capabilities = model.capabilities[member];
-  const program = capabilities?.program ?? "moot";
   const start = model.lives[member].findLast(({ at, what }) => what === "started" && at <= now);
-  if (model.lives[member].length && !model.isRemote) add("Program", programWithVersion(header, program));
+  const { capabilities, build } = start ?? {};
+  const program = capabilities?.program ?? "moot";
+  const described = build?.version ? `${program} ${build.version}` : programWithVersion(header, program);
+  add("Program", start && !model.isRemote && described);
   add("Role", start?.role);
-  add("Address", model.addresses[member]?.replace(/:0$/, "")); // a member that does not gossip has no such port
+  add("Address", start?.address?.replace(/:0$/, "")); // a member that does not gossip has no such port
   if (state.viewless[member]) add("View", "not reported");
   if (state.processes[member] !== DOWN) {
     for (const name of model.values.namesOf(member)) add(printable(name), describeValue(model, member, name, now));

@@ -46,16 +46,16 @@ function headline({ mark, summary, details, link }) {
 
 function statusLine(page) {
   const { header, model, state, now } = page;
+  if (header.error) return failure(page);
   const { mark, summary, details, offer } = explainPool(model, state, now);
   const scenario = header.scenario === "moot" ? "" : printable(header.scenario); // omit the default cluster name
   const names = new Set(model.capabilities.filter(Boolean).map(({ program }) => program));
   const programs = [...names].map((program) => programWithVersion(header, program));
   const hasOtherProgram = [...names].some((program) => program !== "moot");
   const title = hasOtherProgram ? `${scenario} with ${programs.join(", ")}` : scenario;
-  const name = header.runs?.length > 1 ? runChoice(page) : html`<span>${title}</span>`;
   const clearAll = operationButton(page, { label: "Clear all", operation: "clear", key: "c" });
   const ended = html`<span class="fault error">The cluster has ended. This is its last state.</span>`;
-  return html`<p class="name">moot ${name}</p>
+  return html`${runName(page, title)}
     ${header.headline ? headline(header.headline) : nothing}
     <p class="verdict">
       ${header.headline ? html`<time>At ${clock(now)}</time>` : nothing}
@@ -79,11 +79,15 @@ function activeFault(page, { display }) {
   >`;
 }
 
-function runChoice(page) {
-  const option = (run) => html`<option ?selected=${run === page.header.run}>${run}</option>`;
-  return html`<select aria-label="Run" @change=${(event) => page.open(event.target.value)}>
-    ${page.header.runs.map(option)}
+// The title, or a choice if there are other runs.
+function runName(page, title) {
+  const { run: chosen, runs = [] } = page.header;
+  const names = [...new Set([...runs, chosen])];
+  const option = (run) => html`<option value=${run} .selected=${run === chosen}>${printable(run)}</option>`;
+  const choice = html`<select aria-label="Run" @change=${(event) => page.open(event.target.value)}>
+    ${names.length > 1 ? names.map(option) : nothing}
   </select>`;
+  return html`<p class="name">moot ${names.length > 1 ? choice : html`<span>${title}</span>`}</p>`;
 }
 
 function actionBar(page) {
@@ -183,7 +187,12 @@ function playerBar(page) {
         ${end}
       </button>
     </div>
-    ${page.error ? html`<p class="error" role="alert">${printable(page.error)}</p>` : nothing}`;
+    ${page.error ? html`<p class="error" role="alert">${message(page.error)}</p>` : nothing}`;
+}
+
+// A text from the server, which can have several lines, and commands in backticks.
+function message(text) {
+  return text.split("\n").map((line, index) => html`${index ? html`<br />` : nothing}${withCode(printable(line))}`);
 }
 
 function inputLine(page) {
@@ -233,9 +242,10 @@ export function keysDialog(page) {
     <form method="dialog"><button class="button main">Close</button></form>`;
 }
 
-export function failure(error) {
-  return html`<p class="verdict">
-    <i class="mark bad" aria-hidden="true">✗</i><b>This page cannot show the history</b
-    ><span>${printable(error.message)}</span>
-  </p>`;
+function failure(page) {
+  return html`${runName(page, "")}
+    <p class="verdict failure" role="alert">
+      <i class="mark bad" aria-hidden="true">✗</i><b>This page cannot show the history</b
+      ><span>${message(page.header.error)}</span>
+    </p>`;
 }

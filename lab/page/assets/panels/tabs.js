@@ -28,7 +28,7 @@ export function tabBar(page) {
     { id: "pool", title: "Pool" },
   ];
   if (page.model.values.byName.size && !page.model.hasOnlyValues) tabs.push({ id: "value-list", title: "Values" });
-  if (page.source.logs.length) tabs.push({ id: "logs", title: "Logs" });
+  if (page.logs.length) tabs.push({ id: "logs", title: "Logs" });
   if (document.getElementById("verdicts")) tabs.push({ id: "verdicts", title: "Checks" });
   const tab = ({ id, title }) =>
     html`<button role="tab" aria-controls=${id} aria-selected=${id === page.tab} @click=${() => page.showTab(id)}>

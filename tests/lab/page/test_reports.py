@@ -1,0 +1,95 @@
+"""A recorded run shows its own data, all of it, and as it was at the displayed time."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from moot.lab.history.builds import Build
+from moot.lab.history.history import History
+from moot.lab.history.records import Record
+from moot.lab.page.recorded import RecordedRuns, find_histories
+from moot.lab.report.report import write_report
+from tests.lab.page.pages import button, click, recorded, served, shows, text, until
+from tests.lab.page.test_recorded import did
+from tests.lab.report.test_report import failed_run
+from tests.support.chromium import Chromium
+from tests.support.runs import crash, history, started
+
+pytestmark = pytest.mark.slow
+
+
+async def choose(browser: Chromium, run: str) -> None:
+    await until(browser, "document.querySelector('select')")
+    await browser.run(f"""
+        const list = document.querySelector("select");
+        list.value = {json.dumps(run)};
+        list.dispatchEvent(new Event("change"));
+    """)
+
+
+async def test_the_chosen_run_is_shown_or_else_its_error(browser: Chromium, tmp_path: Path) -> None:
+    names = ["kill+partition", "a#b", "100%25", "a&run=b", "two  spaces", "ü?"]
+    runs = {name: history(names=[f"m{each}" for each in range(size)]) for size, name in enumerate(names, 3)}
+    async with recorded(browser, tmp_path, other=history(names="ab"), damaged=history(), empty=History(), **runs):
+        for size, name in enumerate(names, 3):
+            await choose(browser, name)
+            await shows(browser, ".verdict", f"All {size} members agree")
+        await browser.open(await browser.run("return location.href"))
+        await shows(browser, ".verdict", "All 8 members agree")
+        assert await browser.run("return document.querySelector('select').value") == "ü?"
+
+        with (tmp_path / "damaged.jsonl").open("a") as file:
+            file.write('{"t":"se')
+        await choose(browser, "damaged")
+        await shows(browser, ".verdict", "damaged.jsonl: line 15: not JSON")
+        assert await browser.run("return document.querySelector('main').offsetHeight") == 0
+        await browser.open(await browser.run("return location.href"))
+        await shows(browser, ".verdict", "not JSON")
+        await choose(browser, "empty")
+        await shows(browser, "#member", "0 simulated members")
+        await choose(browser, "other")
+        await shows(browser, ".verdict", "Both members agree")
+
+
+async def test_a_served_report_has_the_checks_of_its_own_run(browser: Chromium, tmp_path: Path) -> None:
+    file = write_report([failed_run()], tmp_path)
+    file.write_text(file.read_text().replace("<small>within 30s", "<img src=x><small>within 30s"))
+    (tmp_path / "other.jsonl").write_text("\n".join(history().dump()))
+    shutil.copy(file, tmp_path / "other.html")
+    async with served(browser, RecordedRuns(find_histories(tmp_path)).handlers):
+        await click(browser, button("Checks", "#tabs"))
+        await shows(browser, "#verdicts", "detection: failed within 30s")
+        assert await browser.run("return document.querySelectorAll('img').length") == 0
+        await click(browser, "document.querySelector('#verdicts a')")
+        await until(browser, "page.now === 40 && page.tab === 'views'")
+        await choose(browser, "other")
+        await shows(browser, ".verdict", "All 3 members agree")
+        await until(browser, "page.header.run === 'other' && !page.isChanged")
+        assert await text(browser, "#tabs") == "Views Pool"
+
+
+@pytest.mark.parametrize("end", [100, 5000])
+async def test_the_timeline_zooms_back_out(browser: Chromium, tmp_path: Path, end: int) -> None:
+    async with recorded(browser, tmp_path, run=history(end=end)):
+        await browser.run("page.player.scale(0.25, 0); page.change()")
+        await until(browser, f"page.timeline.from === 0 && page.timeline.to === {end / 4}")
+        await browser.run("page.player.scale(100, 0); page.change()")
+        await until(browser, f"page.timeline.from === 0 && page.timeline.to === {end}")
+
+
+async def test_the_past_is_complete_and_has_no_later_facts(browser: Chromium, tmp_path: Path) -> None:
+    moved: list[Record] = [crash(80, "c"), started(81, "c", address="elsewhere:1", build=Build("2.0", "f00"))]
+    run = history(moved, [did(at, f"event e{at} by a") for at in range(2, 72)])
+    async with recorded(browser, tmp_path, run=run):
+        await browser.key("3")
+        await shows(browser, "#member", "elsewhere:1")
+        assert "Program moot 2.0" in await text(browser, "#member")
+        await browser.run("page.seek(50)")
+        await shows(browser, "#member", "c:1")
+        assert "2.0" not in await text(browser, "#member")
+
+        assert "event e2 " not in await text(browser, "#news")
+        await click(browser, button("Show 13 earlier sections"))
+        await shows(browser, "#news", "event e2 ")
