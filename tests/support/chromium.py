@@ -74,16 +74,24 @@ class Chromium:
         assert "exceptionDetails" not in result, result["exceptionDetails"]
         return result["result"].get("value")
 
-    async def key(self, name: str) -> None:
-        """Press a key, such as `k` or `ArrowLeft`, and release it."""
-        text = {"text": name} if len(name) == 1 else {}
-        await self.call("Input.dispatchKeyEvent", type="keyDown", key=name, **text)
-        await self.call("Input.dispatchKeyEvent", type="keyUp", key=name)
+    async def key(self, name: str, *, repeats: int = 0, **details: object) -> None:
+        """Press a key, such as `k` or `ArrowLeft`, and release it. `details` are as in `Input.dispatchKeyEvent`."""
+        text = {"text": name} if len(name) == 1 else {"text": "\r"} if name == "Enter" else {}
+        for number in range(1 + repeats):
+            await self.call(
+                "Input.dispatchKeyEvent", type="keyDown", key=name, autoRepeat=number > 0, **text, **details
+            )
+        await self.call("Input.dispatchKeyEvent", type="keyUp", key=name, **details)
+
+    async def mouse(self, kind: str, point: tuple[float, float], clicks: int = 1) -> None:
+        """Send an event of the left button, such as `mousePressed`. `clicks` is 2 in a double click."""
+        x, y = point
+        await self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", buttons=1, clickCount=clicks)
 
     async def drag(self, start: tuple[float, float], end: tuple[float, float]) -> None:
         """Move the mouse from one point of the page to another with its button pressed."""
-        for kind, (x, y) in (("mousePressed", start), ("mouseMoved", end), ("mouseReleased", end)):
-            await self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", buttons=1, clickCount=1)
+        for kind, point in (("mousePressed", start), ("mouseMoved", end), ("mouseReleased", end)):
+            await self.mouse(kind, point)
 
     async def size(self, width: int, height: int, *, dark: bool = False) -> None:
         """Set the size of the page in CSS pixels, and its theme."""

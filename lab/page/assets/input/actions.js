@@ -31,44 +31,42 @@ function rounded(number) {
   return Number(number.toFixed(6));
 }
 
-// The actions available for the selected agents. `key` is a letter of `label`.
+// The actions for the selected agents. Each acts on those to which it applies. `key` is a letter of `label`.
 export function actionsFor(model, selected) {
-  const targets = model.selector(selected);
-  const processes = selected.map((agent) => model.now.processes[agent]);
-  const any = (process) => processes.includes(process);
+  const that = (...processes) => selected.filter((agent) => processes.includes(model.now.processes[agent]));
+  const [running, paused, down, own] = [that(RUNNING), that(PAUSED), that(DOWN), that(RUNNING, PAUSED, DOWN)];
+  const staying = running.filter((agent) => model.lives[agent].at(-1).what !== "leaving");
+  const on = (agents, verb, suffix = "") => ({
+    operation: `${verb} ${model.selector(agents)}${suffix}`,
+    enabled: agents.length > 0,
+    hint: "It applies to none of the selected members.",
+  });
   const percent = rounded(100 * (lastUsed(model, "loss", "share") ?? 0.3));
   const milliseconds = rounded(1000 * (lastUsed(model, "slow", "delay") ?? 0.5));
   return [
-    { key: "k", label: "Kill", operation: `kill ${targets}`, enabled: any(RUNNING) || any(PAUSED) },
-    any(PAUSED)
-      ? { key: "s", label: "Resume", operation: `resume ${targets}`, enabled: true }
-      : { key: "s", label: "Pause", operation: `pause ${targets}`, enabled: any(RUNNING) },
-    {
-      key: "p",
-      label: "Split off",
-      operation: `partition ${targets}`,
-      enabled: selected.length < model.agents.length,
-    },
-    { key: "o", label: `Loss ${percent}%`, operation: `loss ${percent}% ${targets}`, enabled: true },
-    { key: "w", label: "Slow", operation: `slow ${targets} ${milliseconds}ms`, enabled: true },
-    any(DOWN)
-      ? { key: "r", label: "Start", operation: `start ${targets}`, enabled: true }
-      : { key: "r", label: "Restart", operation: `restart ${targets}`, enabled: true },
+    { key: "k", label: "Kill", ...on(that(RUNNING, PAUSED), "kill") },
+    paused.length
+      ? { key: "s", label: "Resume", ...on(paused, "resume") }
+      : { key: "s", label: "Pause", ...on(running, "pause") },
+    { key: "p", label: "Split off", ...on(selected.length < model.agents.length ? own : [], "partition") },
+    { key: "o", label: `Loss ${percent}%`, ...on(own, `loss ${percent}%`) },
+    { key: "w", label: "Slow", ...on(own, "slow", ` ${milliseconds}ms`) },
+    down.length
+      ? { key: "r", label: "Start", ...on(down, "start") }
+      : { key: "r", label: "Restart", ...on(own, "restart") },
     { key: "j", label: "Join", isFirstRequest: true, ...joinFor(model, model.now, selected) },
-    { key: "l", label: "Leave", operation: `leave ${targets}`, enabled: any(RUNNING) },
+    { key: "l", label: "Leave", ...on(staying, "leave") },
     { key: "f", label: "Force-leave", ...removalOf(model, "force-leave", selected) },
     { key: "n", label: "Prune", ...removalOf(model, "prune", selected) },
   ];
 }
 
-// A single agent joins the largest pool that it is not connected to. If several are selected, they join the last one.
+// A single running agent joins the largest pool that it is not connected to. Several join the last one.
 export function joinFor(model, state, selected) {
-  const joining = selected.length > 1 ? selected.slice(0, -1) : selected;
-  if (!joining.every((agent) => state.processes[agent] === RUNNING)) {
-    return { operation: "join", enabled: false, hint: "Only a running member can join." };
-  }
-  if (selected.length > 1) return joinOf(model, joining, selected.at(-1));
-  const [agent] = selected;
+  const running = selected.filter((agent) => state.processes[agent] === RUNNING);
+  if (!running.length) return { operation: "join", enabled: false, hint: "Only a running member can join." };
+  if (running.length > 1) return joinOf(model, running.slice(0, -1), running.at(-1));
+  const [agent] = running;
   const isApart = (other) => !isAlive(state.status(agent, other)) || !isAlive(state.status(other, agent));
   const apart = state.observersByView().flat().filter((other) => other !== agent && isApart(other));
   if (!apart.length) {
@@ -111,7 +109,7 @@ export function removalOf(model, verb, selected) {
 
 export const KEYS = [
   ["1 … 9, arrows", "select a member; with Shift, select several"],
-  ["Esc", "clear the selection"],
+  ["Esc", "cancel a drag, or clear the selection"],
   ["k s p o w r j l f n", "act on the selected members, like the buttons below the pool"],
   ["a", "add a member"],
   ["c", "clear all faults"],

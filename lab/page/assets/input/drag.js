@@ -9,32 +9,38 @@ const HEAL = { operation: "heal partition", label: "heal partition" };
 export function listenToDrags(page) {
   const { canvas } = page.pool;
   let start = null;
+  let isDragged = false; // the click that ends a drag selects nothing
+  const end = () => {
+    start = page.drag = null;
+    page.change();
+  };
   canvas.addEventListener("pointerdown", (event) => {
     const { x, y } = pointOf(event);
     const agent = page.pool.agentAt({ x, y });
-    if (agent === null || !page.can("faults") || !page.player.isAtEnd) return;
+    isDragged = false;
+    if (agent === null || event.button || !page.can("faults") || !page.player.isAtEnd) return;
     start = { x, y, agents: page.selected.includes(agent) ? page.selected : [agent] };
     canvas.setPointerCapture(event.pointerId);
   });
   canvas.addEventListener("pointermove", (event) => {
     const { x, y } = pointOf(event);
     if (!start || (!page.drag && Math.hypot(x - start.x, y - start.y) < DRAG_THRESHOLD)) return;
+    isDragged = true;
     page.drag = { agents: start.agents, x, y, ...partitionAfter(page, start.agents, x, y) };
     page.change();
   });
   canvas.addEventListener("pointerup", () => {
-    start = null;
-    if (!page.drag) return;
-    const signal = AbortSignal.timeout(50); // ignore the click that ends the drag
-    canvas.addEventListener("click", (event) => event.stopImmediatePropagation(), { capture: true, signal });
-    if (page.drag.operation) page.run(page.drag.operation);
-    page.drag = null;
-    page.change();
+    if (page.drag?.operation) page.run(page.drag.operation);
+    end();
   });
-  canvas.addEventListener("pointercancel", () => {
-    start = page.drag = null;
-    page.change();
-  });
+  canvas.addEventListener("pointercancel", end);
+  canvas.addEventListener("click", (event) => isDragged && event.stopImmediatePropagation(), { capture: true });
+  const cancel = (event) => {
+    if (event.key !== "Escape" || !start) return;
+    event.stopPropagation(); // keep the selection
+    end();
+  };
+  window.addEventListener("keydown", cancel, { capture: true });
 }
 
 // The operation that puts members where they are dropped, and its label. Both are empty if nothing would change.

@@ -3,18 +3,22 @@ import { actionsFor } from "moot/input/actions.js";
 import { listenToDrags } from "moot/input/drag.js";
 import { pointOf, resetColours } from "moot/draw/paint.js";
 
+const SYMBOLS = ["/", "?", "+", "-"]; // shortcuts that some keyboards have on the key of a digit
 const DIGITS_TIME = 700; // milliseconds; typing 1 and then 2 within this time selects member 12
 
 export function listen(page) {
+  ignoreRepeats();
   listenToDrags(page);
   listenToPool(page);
   listenToMatrix(page);
   listenToTimeline(page);
   document.addEventListener("keydown", (event) => {
-    if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog[open]")) return;
+    const isModified = event.ctrlKey || event.metaKey || event.altKey;
+    const isTyped = SYMBOLS.includes(event.key) && event.getModifierState("AltGraph");
+    if ((isModified && !isTyped) || document.querySelector("dialog[open]")) return;
     if (event.target.matches("input, select")) {
       if (event.key === "Escape") event.target.blur();
-    } else if (selectByNumber(page, event) || press(page, event)) event.preventDefault();
+    } else if (press(page, event) || selectByNumber(page, event)) event.preventDefault();
   });
   const followLink = ({ hash }) => {
     if (!hash.startsWith("#t=")) return;
@@ -32,13 +36,30 @@ export function listen(page) {
   });
 }
 
+// A double click presses a button once, and a held key acts once. After the first time, another button or another
+// operation can be in the same place. Only typing, moving and changing the speed repeat.
+function ignoreRepeats() {
+  const ignore = (type, isRepeat) => {
+    const listener = (event) => {
+      if (!isRepeat(event)) return;
+      event.preventDefault();
+      event.stopPropagation();
+    };
+    window.addEventListener(type, listener, { capture: true });
+  };
+  const isShortcut = ({ key, target, ctrlKey, metaKey }) =>
+    /^[^+-]$/.test(key) && !(ctrlKey || metaKey || target.matches("input"));
+  ignore("click", ({ detail, target }) => detail > 1 && target.closest("button"));
+  ignore("keydown", (event) => event.repeat && (event.key === "Enter" || isShortcut(event)));
+}
+
 let digits = ""; // the member number typed so far
 let typedAt = 0;
 
 function selectByNumber(page, { code, key, shiftKey, timeStamp }) {
   // with Shift, `key` is a symbol instead of the digit
   const digit = /^(?:Digit|Numpad)(\d)$/.exec(code)?.[1] ?? /^\d$/.exec(key)?.[0];
-  if (digit === undefined) return false;
+  if (digit === undefined || SYMBOLS.includes(key)) return false;
   const { agents } = page.model;
   digits = timeStamp - typedAt < DIGITS_TIME && digits + digit <= agents.length ? digits + digit : digit;
   typedAt = timeStamp;
